@@ -15,6 +15,7 @@
 #include "core/key/source.hpp"
 #include "http/authority.hpp"
 #include "http/form/form.hpp"
+#include "http/routing/location.hpp"
 #include "http/routing/variants.hpp"
 #include "http/target.hpp"
 
@@ -211,12 +212,19 @@ class BypassCheck {
         if (has_policy && !is_counterpart && has_same_policy(route, selected_)) return false;
         const auto& key = route.policy->key;
         const bool has_token = route.jwt && head_.fields.contains(route.jwt->header);
-        if (has_policy && is_counterpart)
+        if (has_policy && (is_counterpart || is_replaced(route, method)))
             return (has_token && !selected_.jwt) ||
                    (requires_key(route) && !requires_key(selected_) && !has_key_in_head(selected_.policy->key, head_));
         // The body is not read yet, so it may contain a key, and a signed payload serves as a key itself.
         return requires_key(route) || core::reads_body(key) || route.signature || has_token ||
                has_key_in_head(key, head_);
+    }
+
+    /// Returns true if select_route() has moved the request from `route`, a prefix route, to a more specific one.
+    bool is_replaced(const Route& route, std::string_view method) const {
+        if (method != head_.method || !is_subtree(route) || (route.jwt && route.jwt != selected_.jwt)) return false;
+        const auto found = table_.find(head_);
+        return found && &config_.routes[*found] == &route;
     }
 
     bool requires_key(const Route& route) const {
@@ -312,6 +320,46 @@ std::optional<std::string> find_bypass(const Config& config, const http::RouteTa
     if (auto reason = check.find(head.method)) return reason;
     if (needs_form != nullptr) *needs_form = check.needs_form();
     return std::nullopt;
+}
+
+Selection select_route(const Config& config, const http::RouteTable& table, const http::RequestHead& head,
+                       RequestDetails details, bool* needs_form) {
+    Selection selection{table.find(head)};
+    if (selection.route) selection.bypass = find_bypass(config, table, *selection.route, head, details, needs_form);
+    const auto [path, query] = http::split_target(head.target);
+    if (selection.route ? !selection.bypass : selection.route.error() != http::RouteTable::Miss::none) return selection;
+    if (path == "/" || !path.starts_with('/')) return selection;
+
+    auto other = head;
+    const auto end = head.target.size() - query.size();
+    path.ends_with('/') ? other.target.erase(end - 1, 1) : other.target.insert(end, 1, '/');
+    const auto index = table.find(other);
+    if (!index) return selection;
+    const auto& route = config.routes[*index];
+    if (route.match.exact_path || !route.deduplicates(head.method) ||
+        path_pattern(route).matches(http::normalise_path(path)) ||
+        find_bypass(config, table, *index, head, details, needs_form))
+        return selection;
+    return {index};
+}
+
+bool leaves_scope(const Config& config, const http::RouteTable& table, const Route& route,
+                  const http::RequestHead& head, std::string_view location) {
+    auto next = head;
+    const std::vector hosts{std::string(http::effective_host(head))};
+    const auto path = http::split_target(head.target).path;
+    const auto target = http::local_target(location, path, hosts);
+    if (!target && !http::target_authority(location)) return false;
+    next.target = target.value_or(std::string(location.substr(0, location.find('#'))));
+    const auto selection = select_route(config, table, next);
+    if (!selection.route || selection.bypass) return false;
+    const auto& other = config.routes[*selection.route];
+    if (!other.deduplicates(head.method)) return false;
+    const auto& scope = route.policy->scope;
+    if (has_kind(scope, core::ScopePart::Kind::route) && route.id() != other.id()) return true;
+    return has_kind(scope, core::ScopePart::Kind::path) &&
+           route.match.canonical_path(http::normalise_path(path)) !=
+               other.match.canonical_path(http::normalise_path(http::split_target(next.target).path));
 }
 
 bool has_key_header(const http::RequestHead& head) {

@@ -38,15 +38,29 @@ struct RequestDetails {
 /// Returns an explanation for the client if the request must be rejected. That is the case if some reading of its
 /// path, host, method or headers (see http/routing/variants) reaches a route whose policy, `authorize` or `signature`
 /// the selected route does not apply, or if its path could leave the selected route's `rewrite.to`. `selected` is the
-/// route that `table` found for `head`.
-///
-/// A request is never moved to the other route, because that would skip the selected route's protection.
+/// route that `table` or select_route() found for `head`.
 ///
 /// If `needs_form` is not null, it is set to true if the body may be a form in which a `_method` field would skip a
 /// protection. The caller must then check the values of that field as method overrides.
 std::optional<std::string> find_bypass(const Config& config, const http::RouteTable& table, std::size_t selected,
                                        const http::RequestHead& head, RequestDetails details = {},
                                        bool* needs_form = nullptr);
+
+struct Selection {
+    Result<std::size_t, http::RouteTable::Miss> route;
+    std::optional<std::string> bypass = std::nullopt;  ///< The result of find_bypass(), if there is a route.
+};
+
+/// Finds the route of a request and calls find_bypass(). A request that would be rejected uses the route with a policy
+/// that matches it with or without a trailing slash, if that skips no protection. Many frameworks redirect between
+/// these two paths. No other request is moved to another route.
+Selection select_route(const Config& config, const http::RouteTable& table, const http::RequestHead& head,
+                       RequestDetails details = {}, bool* needs_form = nullptr);
+
+/// Returns true if repeating `head`, a request on `route`, at the URL `location` selects a route with a policy and is
+/// certain to use another record, because the route or the path in its scope differs.
+bool leaves_scope(const Config& config, const http::RouteTable& table, const Route& route,
+                  const http::RequestHead& head, std::string_view location);
 
 /// Returns true if the method is unsafe and the request has an Idempotency-Key header, or a header or query parameter
 /// from which any route reads its key.

@@ -328,15 +328,14 @@ std::string explain(const Config& config, const http::RequestHead& head) {
         return fmt::format("{}{}preflight: handled by the proxy using this route's cors settings\n", out,
                            route_text(config, *preflight));
     }
-    const auto found = table.find(head);
+    const auto [found, bypass] = select_route(config, table, head);
     if (!found) {
         if (found.error() == http::RouteTable::Miss::none) return out + "route: none (404 no-route)\n";
         return out +
                "route: rejected (400 bad-request): the path contains an encoded separator that makes the route "
                "ambiguous\n";
     }
-    if (const auto bypass = find_bypass(config, table, *found, head))
-        return fmt::format("{}route: rejected (400 bad-request): {}\n", out, *bypass);
+    if (bypass) return fmt::format("{}route: rejected (400 bad-request): {}\n", out, *bypass);
     const Route& route = config.routes[*found];
     out += route_text(config, *found) + forwarding_text(config, route, head) +
            upstream_text(config.upstreams[route.upstream]);

@@ -33,11 +33,11 @@ std::optional<std::size_t> announced_route(const http::RouteTable& routes, const
         const auto& route = config.routes[index];
         if (route.match.headers.empty()) continue;
         const auto request = announced_request(head, *method, route.match);
-        const auto found = routes.find(request);
+        const auto found = select_route(config, routes, request).route;
         if (found && *found == index && accepts(route, request)) return index;
     }
     const auto request = announced_request(head, *method, {});
-    const auto found = routes.find(request);
+    const auto found = select_route(config, routes, request).route;
     if (found.has_error() || !accepts(config.routes[*found], request)) return std::nullopt;
     return *found;
 }
@@ -80,14 +80,13 @@ std::optional<std::size_t> keyed_preflight_route(const http::RouteTable& routes,
     return announced_route(routes, config, head, inherits_cors);
 }
 
-Result<std::size_t, http::RouteTable::Miss> find_forwarding_route(const http::RouteTable& routes, const Config& config,
-                                                                  const http::RequestHead& head,
-                                                                  std::optional<std::size_t> announced) {
-    const auto found = routes.find(head);
-    if (found || found.error() != http::RouteTable::Miss::none || !announced) return found;
+Selection find_forwarding_route(const http::RouteTable& routes, const Config& config, const http::RequestHead& head,
+                                std::optional<std::size_t> announced, RequestDetails details, bool* needs_form) {
+    auto found = select_route(config, routes, head, details, needs_form);
+    if (found.route || found.route.error() != http::RouteTable::Miss::none || !announced) return found;
     const auto& route = config.routes[*announced];
     if (route.authorize || route.jwt) return found;
-    return *announced;
+    return {*announced, find_bypass(config, routes, *announced, head, details, needs_form)};
 }
 
 }  // namespace oncegate::config

@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "config/config.hpp"
+#include "config/coverage.hpp"
 #include "http/routing/route_table.hpp"
 
 namespace oncegate::config {
@@ -32,10 +33,10 @@ bool inherits_cors(const Route& route, const http::RequestHead& head);
 std::optional<std::size_t> keyed_preflight_route(const http::RouteTable& routes, const Config& config,
                                                  const http::RequestHead& head);
 
-/// Returns the route that forwards `head`. `announced` is the result of keyed_preflight_route(). A preflight that
+/// Extends select_route(). `announced` is the result of keyed_preflight_route(). A preflight that
 /// matches no route uses the announced one, unless that route authenticates its requests.
-Result<std::size_t, http::RouteTable::Miss> find_forwarding_route(const http::RouteTable& routes, const Config& config,
-                                                                  const http::RequestHead& head,
-                                                                  std::optional<std::size_t> announced);
+Selection find_forwarding_route(const http::RouteTable& routes, const Config& config, const http::RequestHead& head,
+                                std::optional<std::size_t> announced, RequestDetails details,
+                                bool* needs_form = nullptr);
 
 }  // namespace oncegate::config

@@ -7,6 +7,7 @@
 #include "core/record/attempt_token.hpp"
 #include "http/grpc.hpp"
 #include "http/routing/rewrite.hpp"
+#include "idempotency/redirect.hpp"
 #include "idempotency/response/late_reader.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/date.hpp"
@@ -119,7 +120,9 @@ Task<Reply> Execution::receive(const http::ResponseHead& received) {
     auto head = http::for_client(received, proxy::http_date_now());
     const bool streaming = is_streaming(head);
     std::optional<std::chrono::steady_clock::time_point> buffer_until;
-    if (!upstream_.stream().declared_length()) buffer_until = std::chrono::steady_clock::now() + max_buffering_time;
+    // A client can follow a redirect as soon as it has the head, so the key must be released before that.
+    if (!upstream_.stream().declared_length() && !repeats_request(head.status))
+        buffer_until = std::chrono::steady_clock::now() + max_buffering_time;
     std::string body;
     auto part = upstream_.read_available();
     while (part) {

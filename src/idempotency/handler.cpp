@@ -13,6 +13,7 @@
 #include "idempotency/delivery/resend.hpp"
 #include "idempotency/execute.hpp"
 #include "idempotency/probe.hpp"
+#include "idempotency/redirect.hpp"
 #include "idempotency/store_call.hpp"
 #include "idempotency/stored_request.hpp"
 #include "proxy/filters/forward_auth.hpp"
@@ -86,7 +87,8 @@ class Handler {
             if (!existing_) {
                 if (auto found = co_await claim_or_follow(); !found) co_return std::move(found).error();
             }
-            const auto input = decision_input();
+            auto input = decision_input();
+            if (input && !input->fingerprint_matches) input = co_await allow_for_redirects(*input);
             if (!input) co_return reject(input.error());
             auto step =
                 std::visit([this](auto action) { return on(action); }, core::decide(policy_, existing_.get(), *input));
@@ -262,6 +264,27 @@ class Handler {
         return input;
     }
 
+    /// Revises `input` if this request and the record are steps of the same series of redirects. The result never lets
+    /// the request be forwarded.
+    Task<Result<core::DecisionInput, proxy::Rejection>> allow_for_redirects(core::DecisionInput input) {
+        const auto state = existing_->state;
+        if (is_async() || !core::differs_in_target(existing_->fingerprint, comparable_fingerprint())) co_return input;
+        auto redirect = co_await find_redirect(request_, engine_.store, identity_.id, comparable_fingerprint().digest);
+        if (redirect && *redirect) {
+            leave_single_flight();  // Duplicates must not receive the redirect as the record of the key.
+            existing_ = *redirect;
+            co_return decision_input();
+        }
+        if (redirect && input.credentials_match && (state == core::State::in_flight || state == core::State::unknown))
+            redirect = co_await find_redirect(request_, engine_.store, identity_.id, existing_->fingerprint.digest);
+        if (!redirect) co_return proxy::rejection(ProblemKind::store_unavailable);
+        if (!*redirect) co_return input;
+        // A duplicate holds the key at the old target while this request follows the redirect.
+        if (state == core::State::unknown) co_return key_rejection(ProblemKind::outcome_unknown);
+        input.fingerprint_matches = true;
+        co_return input;
+    }
+
     // One overload for each result of core::decide().
 
     Task<Next> on(core::Forward) {
@@ -278,7 +301,20 @@ class Handler {
         request_.info.attempt = granted_.attempt;
         auto recorder = take_claim();
         Execution execution(engine_.store, request_, recorder);
-        co_return co_await execution.forward(upstream_head(), body_.to_forward());
+        auto reply = co_await execution.forward(upstream_head(), body_.to_forward());
+        const auto* response = std::get_if<FirstResponse>(&reply);
+        const auto disposition = recorder.result().disposition;
+        if (response != nullptr && repeats_request(response->head.status) &&
+            (disposition == core::Disposition::release || disposition == core::Disposition::unknown)) {
+            auto operation = PendingClaim(request_.route, identity_.id).operation(fingerprint_);
+            operation.summary = summarize(request_, identity_, body_);
+            const bool is_recorded = co_await record_redirect(engine_, request_, operation, response->stored);
+            // Without the record, a retry would be told to use a new key after the new target has executed it.
+            if (!is_recorded && policy_.store_down != core::StoreDown::pass)
+                reply = proxy::rejection(ProblemKind::store_unavailable,
+                                         "The upstream's redirect could not be recorded. Retry with the same key.");
+        }
+        co_return std::move(reply);
     }
 
     Task<Next> on(core::Replay) {
@@ -392,7 +428,15 @@ class Handler {
         co_return changed;
     }
 
-    Next reject(ProblemKind kind) {
+    Next reject(ProblemKind kind) { return reject(key_rejection(kind)); }
+
+    proxy::Rejection key_rejection(ProblemKind kind) const {
+        if (kind == ProblemKind::key_reused && !shadow_ &&
+            core::differs_in_spelling(existing_->fingerprint, comparable_fingerprint()))
+            return proxy::rejection(
+                ProblemKind::bad_request,
+                "The idempotency key was first used with another spelling of this path. This request "
+                "was not processed. Retry with the same key and exactly the original path.");
         auto error = proxy::rejection(kind);
         auto& problem = error.problem;
         if (kind == ProblemKind::key_reused) {
@@ -408,7 +452,7 @@ class Handler {
                 kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
             problem.retry_after = std::max(policy_.in_flight.retry_after, held ? held_retry_after : milliseconds(0));
         }
-        return reject(std::move(error));
+        return error;
     }
 
     /// Returns an error reply. In shadow mode, idempotency errors such as a reused key are only logged and counted, and

@@ -161,13 +161,11 @@ class ActiveRequest {
         }
         if (client_.stream().declared_length() == 0U)
             announced_route_ = config::keyed_preflight_route(routes(), config_, head_);
-        const auto index = config::find_forwarding_route(routes(), config_, head_, announced_route_);
-        if (index) {
-            auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &needs_form_method_;
-            if (auto bypass = config::find_bypass(config_, routes(), *index, head_, details(), needs_form))
-                return variant_rejection(std::move(*bypass));
-            return *index;
-        }
+        auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &needs_form_method_;
+        auto [index, bypass] =
+            config::find_forwarding_route(routes(), config_, head_, announced_route_, details(), needs_form);
+        if (bypass) return variant_rejection(std::move(*bypass));
+        if (index) return *index;
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
         return close_after(rejection(ProblemKind::bad_request,
                                      "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));

@@ -40,8 +40,8 @@ std::string route_for(const Config& settings, const std::string& url, std::vecto
     lines.emplace_back("Idempotency-Key: \"k\"");
     const auto head = make_head("POST", url, lines);
     const auto table = config::make_route_table(settings);
-    const auto index = table.find(head).value();
-    return config::find_bypass(settings, table, index, head) ? "rejected" : settings.routes[index].name;
+    const auto [index, bypass] = config::select_route(settings, table, head);
+    return bypass ? "rejected" : settings.routes[index.value()].name;
 }
 
 bool warns_once(const Config& settings, const std::string& text) {
@@ -145,7 +145,9 @@ TEST_CASE("a variant of a matched header cannot bypass a policy") {
     CHECK(route_for(settings, "/pay", {"x-canary: on"}) == "r0");
     CHECK(route_for(settings, "/pay") == "r1");
     CHECK(route_for(settings, "/pay/", {"X-Canary: off"}) == "r1");
-    CHECK(route_for(settings, "/pay/", {"X-Canary: on"}) == "rejected");
+    CHECK(route_for(settings, "/pay/", {"X-Canary: on"}) == "r0");
+    CHECK(route_for(settings, "/pay/", {"X-Canary: ON"}) == "rejected");
+    CHECK(route_for(settings, "/Pay", {"X-Canary: on"}) == "rejected");
     CHECK(route_for(settings, "/pay", {"X-Canary: ON"}) == "rejected");
     CHECK(route_for(settings, "/pay", {"X_Canary: on"}) == "rejected");
     CHECK(route_for(settings, "/pay", {"X-Canary: off, on"}) == "rejected");

@@ -148,8 +148,9 @@ class Variants(RoutesCase):
     def test_prefix_route_does_not_take_variants_of_a_placeholder_with_a_trailing_slash(self):
         proxy = self.start(protected(path="/orders/{id}/"), {"match": {"path": "/orders/**"}},
                            protected(path="/{kind}/"))
-        self.assert_rejected(send(proxy, "/orders/7"), "/orders/{id}/")
-        self.assert_rejected(send(proxy, "/payments"), "/{kind}/")
+        for path, pattern in (("/orders/7", "/orders/{id}/"), ("/payments", "/{kind}/")):
+            self.assert_replay_of(send(proxy, path), send(proxy, path))
+            self.assert_rejected(send(proxy, path + "/;a"), pattern)
 
     def test_prefix_may_end_in_a_format_suffix(self):
         proxy = self.start(protected(path="/api.json/**"), protected(path="/**", host=HOST))
@@ -165,7 +166,7 @@ class Variants(RoutesCase):
         fields = [("X-Signature", hmac.digest(secret.read_bytes(), b"{}", "sha256").hex())]
         self.assertEqual(send(proxy, "/in/push", None, fields=[("webhook-id", "m1"), *fields]).status, 201)
         with self.subTest("variant without the optional key"):
-            self.assert_rejected(send(proxy, "/in/push/", None, fields=fields), "/in/push")
+            self.assert_rejected(send(proxy, "/in/Push", None, fields=fields), "/in/push")
         with self.subTest("renamed route"):
             self.settings["routes"][0]["name"] = "new"
             proxy.reload(self.settings, expect="failure")
@@ -179,10 +180,10 @@ class Variants(RoutesCase):
     def test_keys_outside_headers_are_protected(self):
         proxy = self.start(protected(path="/query", key={"from": "query:id", "required": False}),
                            protected(path="/body", key={"from": "json:/id", "required": False}))
-        self.assert_rejected(send(proxy, "/query/?id=1", key=None), "/query")
-        self.assert_rejected(send(proxy, "/body/", key=None), "/body")
-        self.assertEqual(send(proxy, "/query/", key=None).status, 201)
-        self.assertIn("variant of /body", run_command("explain", "-c", proxy.config_path, "POST", "/body/").stdout)
+        self.assert_rejected(send(proxy, "/Query?id=1", key=None), "/query")
+        self.assert_rejected(send(proxy, "/Body", key=None), "/body")
+        self.assertEqual(send(proxy, "/Query", key=None).status, 201)
+        self.assertIn("variant of /body", run_command("explain", "-c", proxy.config_path, "POST", "/Body").stdout)
 
     def test_method_override_cannot_select_a_protected_handler(self):
         proxy = self.start(protected(path="/order", methods=["DELETE"]), protected(path="/pay"))

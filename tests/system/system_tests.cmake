@@ -5,7 +5,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         store_format
         delivery_recovery
         late_response recording handoff handoff_transports upstream_restart
-        request_variants routers route_identity
+        request_variants routers route_identity redirected_retries server_addresses
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
         matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
         credentials signature summary

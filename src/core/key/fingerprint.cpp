@@ -8,6 +8,7 @@
 #include "base/text/ascii.hpp"
 #include "core/key/canonical.hpp"
 #include "http/content_coding.hpp"
+#include "http/routing/variants.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::core {
@@ -31,6 +32,14 @@ base::Digest tagged(std::string_view tag, const base::Digest& digest) {
     base::Sha256 hash;
     hash.update_prefixed(tag);
     hash.update(digest);
+    return hash.finish();
+}
+
+/// Returns the same hash for all spellings of the request's path.
+base::Digest hash_any_spelling(const http::RequestHead& head) {
+    base::Sha256 hash;
+    for (const auto& segment : http::lenient_segments(http::split_target(head.target).path))
+        hash.update_prefixed(base::to_lower(segment));
     return hash.finish();
 }
 
@@ -126,8 +135,9 @@ Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& he
     hash.update_prefixed(result.spec);
     result.parts.reserve(rule.include.size());
     for (const auto& part : rule.include) {
-        const base::Digest digest = parts.hash(part);
+        base::Digest digest = parts.hash(part);
         hash.update(digest);
+        if (part.kind == FingerprintPart::Kind::path) digest = hash_any_spelling(head);
         result.parts.push_back(boost::endian::load_big_u64(digest.data()));
     }
     result.digest = hash.finish();

@@ -22,7 +22,8 @@ struct Fingerprint {
     std::string spec;
     base::Digest digest{};
     /// The first 8 bytes of the hash of each request part (method, path and so on), in the order listed in `spec`. They
-    /// let an error message name the part in which a retry differs from the original request.
+    /// let an error message name the part in which a retry differs from the original request. The path is
+    /// hashed in a form that all its spellings share; see differs_in_spelling().
     std::vector<std::uint64_t> parts;
     /// The result of credential_digest(), or nullopt if the record is not bound to credentials. It is independent of
     /// `spec` and `digest`. It is stored here so that the store also compares it before a takeover.
@@ -49,5 +50,12 @@ Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& he
 /// Returns the first part in which two fingerprints differ: "method", "host", "path", "query", "header", "operation
 /// header" or "body". Returns an empty string if they are equal or have different specs.
 std::string differing_part(const Fingerprint& a, const Fingerprint& b);
+
+/// Returns true if two requests differ only in the spelling of their paths, such as `/a/b` and `/A//b/`. Most servers
+/// treat them as one request, but some, such as S3, do not.
+bool differs_in_spelling(const Fingerprint& a, const Fingerprint& b);
+
+/// Returns true if two requests differ in the host, the path or the query, so that one may be a redirect of the other.
+bool differs_in_target(const Fingerprint& a, const Fingerprint& b);
 
 }  // namespace oncegate::core

@@ -134,4 +134,13 @@ std::string differing_part(const Fingerprint& a, const Fingerprint& b) {
     return {};
 }
 
+bool differs_in_spelling(const Fingerprint& a, const Fingerprint& b) {
+    return a.spec == b.spec && a.digest != b.digest && !a.parts.empty() && a.parts == b.parts;
+}
+
+bool differs_in_target(const Fingerprint& a, const Fingerprint& b) {
+    const auto part = differing_part(a, b);
+    return part == "host" || part == "path" || part == "query" || differs_in_spelling(a, b);
+}
+
 }  // namespace oncegate::core

@@ -128,12 +128,12 @@ std::optional<std::size_t> own_preflight_route(const RequestContext& request) {
     auto head = request.head();
     convert_to_preflight(head, request.head().method);
     const auto& routes = request.snapshot().routes();
-    const auto index = config::find_forwarding_route(routes, request.config(), head, request.route_index);
-    if (!index) return std::nullopt;
-    const auto& route = request.config().routes[*index];
     const config::RequestDetails details{request.client.peer().trust >= http::Peer::Trust::host};
-    if (route.authorize || route.signature || config::find_bypass(request.config(), routes, *index, head, details))
-        return std::nullopt;
+    const auto [index, bypass] =
+        config::find_forwarding_route(routes, request.config(), head, request.route_index, details);
+    if (!index || bypass) return std::nullopt;
+    const auto& route = request.config().routes[*index];
+    if (route.authorize || route.signature) return std::nullopt;
     return *index;
 }
 

@@ -1,0 +1,196 @@
+"""Tests retries that follow a 307 or 308 redirect, or that spell the path differently."""
+
+import concurrent.futures
+import itertools
+import json
+import pathlib
+import subprocess
+import unittest
+import uuid
+
+import yaml
+
+from harness.cases import SystemCase, on_both_stores
+from harness.http import response_bytes
+from harness.programs import Gunicorn
+from harness.upstream import CLOSE, Gate
+from harness.waiting import DEFAULT_TIMEOUT
+from proxy_command_test import ProxyCommand
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+SHIPPED = ("config/edge.yaml", "config/quickstart.yaml", "config/sidecar.yaml", "deploy/compose/oncegate.yaml",
+           "deploy/kubernetes/edge/oncegate.yaml", "deploy/kubernetes/sidecar/oncegate.yaml")
+CREATED = response_bytes(201, b"created")
+
+
+def redirect(location, status=307):
+    return response_bytes(status, b"moved", [("Location", location)])
+
+
+def curl(proxy, target, key):
+    """Sends a POST request with `curl -L`, and returns the last status, its replay marker and the body."""
+    output = subprocess.run(
+        ["curl", "-sL", "--noproxy", "*", "--path-as-is", "--connect-to", f"::127.0.0.1:{proxy.port}", "-d", "a=1",
+         "-H", f"Idempotency-Key: {key}", "-H", "Authorization: Bearer a",
+         "-w", "\n%{http_code}\n%header{idempotent-replayed}", f"http://api.example.com{target}"],
+        capture_output=True, text=True, timeout=DEFAULT_TIMEOUT, check=True).stdout
+    body, status, replayed = output.rsplit("\n", 2)
+    return int(status), replayed == "true", body
+
+
+class RedirectCase(SystemCase):
+    def application(self):
+        """Starts an upstream that follows `self.redirects`, and lists the other targets in `self.executed`."""
+        self.redirects, self.executed = {}, []
+
+        def respond(request):
+            if request.target in self.redirects:
+                return self.redirects[request.target]
+            self.executed.append(request.target)
+            return CREATED
+
+        return self.upstream(respond)
+
+    def assert_once_then_replayed(self, proxy, *targets, status=307):
+        with self.subTest(targets=targets, status=status):
+            self.redirects = {old: redirect(new, status) for old, new in itertools.pairwise(targets)}
+            self.executed, key = [], uuid.uuid4()
+            self.assertEqual(curl(proxy, targets[0], key), (201, False, "created"))
+            self.redirects = {}  # The upstream would now execute a retry at any target.
+            for target in targets:
+                self.assertEqual(curl(proxy, target, key), (201, True, "created"))
+            self.assertEqual(self.executed, [targets[-1]])
+
+
+class ShippedConfigurations(RedirectCase):
+    def start(self, name, application):
+        self.use_new_store()
+        if name == "proxy":
+            arguments = ("--to", f"http://127.0.0.1:{application.port}", "--store", self.store_url())
+            self._proxies.append(ProxyCommand(self.directory, arguments, {}))
+            return self._proxies[-1].start()
+        shipped = yaml.safe_load((ROOT / name).read_text())
+        servers = {"servers": [f"http://127.0.0.1:{application.port}"]}
+        return self.proxy({"server": {"threads": 1}, "store": self.store_config(), "routes": shipped["routes"],
+                           "policies": shipped.get("policies", {}),
+                           "upstreams": dict.fromkeys(shipped["upstreams"], servers)})
+
+    def test_added_or_removed_slash(self):
+        """[R144]"""
+        application = self.application()
+        for name in ("proxy", *SHIPPED):
+            with self.subTest(name):
+                proxy = self.start(name, application)
+                self.assert_once_then_replayed(proxy, "/v1/payments", "/v1/payments/")
+                self.assert_once_then_replayed(proxy, "/v1/payments/", "/v1/payments", status=308)
+                if "edge" in name:
+                    self.assert_once_then_replayed(proxy, "/v1/orders/7/refunds", "/v1/orders/7/refunds/")
+                    self.assert_once_then_replayed(proxy, "/v1/orders/7/pay", "/v1/payments", "/v1/payments/")
+
+    def test_flask(self):
+        application = Gunicorn("redirects:app")
+        self.addCleanup(application.stop)
+        proxy = self.start("config/edge.yaml", application)
+        for number, target in enumerate(("/v1/payments", "/v1//payments"), 1):
+            key = uuid.uuid4()
+            for is_replay in (False, True):
+                status, replayed, body = curl(proxy, target, key)
+                self.assertEqual((status, replayed, json.loads(body)), (201, is_replay, {"execution": number}))
+
+    def test_other_spelling_gets_the_replay_or_400(self):
+        application = self.application()
+        spellings = ("/v1//payments", "/v1/./payments", "/v1/x/../payments", "/v1/%2e/payments", "/v1/payments/",
+                     "/v1/%70ayments")
+        for name in ("proxy", "config/edge.yaml"):
+            proxy = self.start(name, application)
+            for spelling, order in itertools.product(spellings, (1, -1)):
+                with self.subTest(name=name, spelling=spelling, order=order):
+                    self.executed, key = [], str(uuid.uuid4())
+                    first, second = ("/v1/payments", spelling)[::order]
+                    self.assertEqual(curl(proxy, first, key)[:2], (201, False))
+                    status, replayed, body = curl(proxy, second, key)
+                    # RFC 3986, section 6.2.2.2 makes only the encoded letter equivalent for every server.
+                    self.assertEqual((status, replayed), (201, True) if "%70" in spelling else (400, False))
+                    self.assertNotIn("new key", body)
+                    self.assertEqual(self.executed, [first])
+
+
+class Redirects(RedirectCase):
+    def test_redirect_to_another_target(self):
+        application = self.application()
+        for scope in (["route"], ["route", "path"]):
+            self.use_new_store()
+            proxy = self.proxy(self.config(application, {"scope": scope}))
+            self.assert_once_then_replayed(proxy, "/pay/v1", "/pay/v2")
+            self.assert_once_then_replayed(proxy, "/pay?a=1", "/pay?a=1&region=eu", status=308)
+            self.assert_once_then_replayed(proxy, "/pay/a", "/pay/b?c", "/pay/d", "/pay/d/")
+
+    def test_different_request_is_rejected(self):
+        proxy = self.proxy(self.config(self.application()))
+        self.redirects = {"/pay": redirect("/pay/"), "/pay/old": redirect("/pay/")}
+        first = proxy.post("k", b"1", "/pay")
+        self.assertEqual(proxy.post("k", b"1", "/pay/").status, 201)
+        self.assert_replay_of(first, proxy.post("k", b"1", "/pay"))
+        for target, body in (("/pay", b"2"), ("/pay/", b"2"), ("/pay/old", b"1"), ("/pay?a", b"1")):
+            self.assert_problem(proxy.post("k", body, target), "key-reused")
+        self.assert_problem(proxy.post("k", b"1", "/pay", [("Authorization", "Bearer b")]), "credentials-mismatch")
+        self.assertEqual(self.executed, ["/pay/"])
+
+    def test_retry_while_the_new_target_is_in_flight_or_unknown(self):
+        upstream, proxy = self.setup_pair()
+        gate = Gate()
+        upstream.respond_once(redirect("/pay/eu"))
+        upstream.respond_once(gate, CLOSE)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            first = pool.submit(curl, proxy, "/pay", "k")
+            upstream.wait_for(2)
+            in_flight = curl(proxy, "/pay", "k")
+            gate.set()
+        self.assertEqual(first.result()[0], 502)
+        for (status, _, body), code in ((in_flight, "in-flight"), (curl(proxy, "/pay", "k"), "outcome-unknown")):
+            self.assertEqual((status, json.loads(body)["code"]), (409, code))
+        self.assertEqual(upstream.hits(), 2)
+
+    def test_duplicate_at_the_old_target_delays_the_redirected_request(self):
+        upstream, proxy = self.setup_pair()
+        gate = Gate()
+        upstream.respond_once(redirect("/pay/eu"))
+        upstream.respond_once(gate, redirect("/pay/eu"))
+        proxy.post("k")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            pool.submit(proxy.post, "k")
+            upstream.wait_for(2)
+            redirected = proxy.post("k", target="/pay/eu")
+            gate.set()
+        self.assert_problem(redirected, "in-flight")
+        self.assertEqual(proxy.post("k", target="/pay/eu").status, 201)
+
+
+@on_both_stores
+class StoredRedirect(SystemCase):
+    def test_latest_redirect_is_replayed(self):
+        upstream, proxy = self.setup_pair()
+        for location in ("/pay/a", "/pay/b"):
+            upstream.respond_once(redirect(location))
+            latest = proxy.post("k")
+            self.assertEqual((latest.get("Location"), latest.replayed), (location, False))
+        proxy.post("k", target="/pay/b")
+        self.assert_replay_of(latest, proxy.post("k"))
+
+
+class TrailingSlash(SystemCase):
+    def test_slash_selects_the_route_unless_that_skips_a_protection(self):
+        upstream, denial = self.upstream(), self.upstream(response_bytes(403))
+        config = self.config(upstream)
+        pay = {**config["routes"][0], "match": {"methods": ["POST"], "path": "/pay"}}
+        guarded = {**config["routes"][1], "authorize": {"url": f"http://127.0.0.1:{denial.port}/"}}
+        exact = {**pay, "match": {**pay["match"], "exact": "path"}}
+        for routes, status in (([pay], 201), ([pay, guarded], 400), ([exact], 404)):
+            self.use_new_store()
+            proxy = self.proxy({**config, "store": self.store_config(), "routes": routes})
+            self.assertEqual(proxy.post("k", target="/pay/").status, status)
+        self.assertEqual(upstream.hits(), 1)
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
