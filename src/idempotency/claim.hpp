@@ -24,6 +24,9 @@ struct ActiveClaim {
     /// Set only for background delivery. It is called once, after the upstream connection is established and before the
     /// lease is checked. If it returns false, the request is not sent.
     std::function<Task<bool>(ActiveClaim&)> before_send = nullptr;
+    /// Set if an ordered message was marked as a dead letter before it was sent. This command removes the mark. Like
+    /// `sequence`, it runs under the entity lock, because the next message does not wait for a dead letter.
+    std::optional<store::Reschedule> unmark = std::nullopt;
 };
 
 }  // namespace oncegate::idempotency

@@ -296,6 +296,11 @@ class Handler {
         log_claim();
         if (is_async()) {
             engine_.deliveries->enqueue({request_.route.id(), fingerprint_, std::move(*claim_), stored_request_});
+            if (policy_.order) {
+                // The arrival order is recorded in milliseconds, and the sender's next message must get a later time.
+                Timer timer(engine_.executor, milliseconds(1));
+                co_await timer.async_wait(as_result);
+            }
             co_return Reply(Acknowledged());
         }
         request_.info.attempt = granted_.attempt;

@@ -49,6 +49,8 @@ Task<void> Recorder::record(Disposition disposition, core::UpstreamOutcome outco
     const bool no_effect = disposition == Disposition::retryable || disposition == Disposition::permanent_failure;
     if (claim_.sequence && no_effect && claim_.lease.never_expired())
         co_await timed(request_, "advance_sequence", engine_.store.execute(*claim_.sequence));
+    if (claim_.unmark && disposition == Disposition::retryable)
+        co_await timed(request_, "reschedule", engine_.store.execute(*claim_.unmark));
 
     FinalWrite write;
     switch (disposition) {

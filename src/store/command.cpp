@@ -10,6 +10,7 @@ struct CommandNameVisitor {
     const char* operator()(const DropRequest&) const { return "drop_request"; }
     const char* operator()(const FindRequest&) const { return "find_request"; }
     const char* operator()(const ListDeadLetters&) const { return "list_dead_letters"; }
+    const char* operator()(const FindEarlierRequest&) const { return "find_earlier_request"; }
     const char* operator()(const LockEntity&) const { return "lock_entity"; }
     const char* operator()(const AdvanceSequence&) const { return "advance_sequence"; }
     const char* operator()(const PutCheckpoint&) const { return "put_checkpoint"; }

@@ -104,6 +104,15 @@ struct ListDeadLetters {
     using Output = std::vector<DeliveryStatus>;
 };
 
+/// Finds the first stored request that has the same entity and sort key as a message and was created before it. Returns
+/// a dead letter only if no such request is queued.
+struct FindEarlierRequest {
+    RecordId entity{};
+    std::string sequence;
+    std::int64_t created_ms = 0;
+    using Output = std::optional<DeliveryStatus>;
+};
+
 /// Acquires the delivery lock of an entity, the object (such as one customer) whose messages the `order` setting keeps
 /// in sequence. The lock allows one delivery per entity at a time and rejects messages older than the last one
 /// delivered. It is held whenever the record that last acquired it is in flight, which includes later attempts.
@@ -292,8 +301,8 @@ struct Probe {
 };
 
 using Command = std::variant<DequeueDue, FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters,
-                             LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords, Reap, CountRecords,
-                             PollInvalidations, ListRoutes, UpdateRoutes, Probe>;
+                             FindEarlierRequest, LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords,
+                             Reap, CountRecords, PollInvalidations, ListRoutes, UpdateRoutes, Probe>;
 
 /// Holds the `Output` type of the command that was run.
 using CommandResult =

@@ -143,6 +143,7 @@ class Metrics final : public store::StoreObserver {
                                                                              "drop_request",
                                                                              "find_request",
                                                                              "list_dead_letters",
+                                                                             "find_earlier_request",
                                                                              "lock_entity",
                                                                              "advance_sequence",
                                                                              "put_checkpoint",

@@ -1,5 +1,6 @@
 """Tests that resends, crashes and failed deliveries neither lose, repeat nor reorder acknowledged messages."""
 
+import itertools
 import json
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -94,6 +95,59 @@ class Recovery(DeliveryCase):
         wait_until(lambda: sum(proxy.metric("oncegate_deliveries_total", route="pay", result=result)
                                for result in ("delivered", "superseded")) == 4, "the queue is empty")
         self.assertEqual(versions(upstream)[-1], 4)
+
+
+class EqualValuesCase(DeliveryCase):
+    UNAVAILABLE = response_bytes(503, b"", [("Retry-After", "0")])
+    POLICY = {**RETRY, **ORDER, "completer": {"attempts": 50, "backoff": "1ms..1ms"}}
+
+    def send_events(self, proxies, names):
+        for proxy, name in zip(itertools.cycle(proxies), names):
+            self.assertEqual(proxy.post(name, json.dumps({"id": 1, "version": 7, "name": name}).encode()).status, 202)
+
+    def assert_received(self, upstream, names):
+        upstream.wait_for(len(names))
+        wait_until(lambda: all(request.complete.is_set() for request in upstream.requests), "the bodies are complete")
+        self.assertEqual([json.loads(request.body)["name"] for request in upstream.requests], names)
+
+
+@on_both_stores
+class EqualValues(EqualValuesCase):
+    def test_later_event_waits_for_a_retry(self):
+        """With `hold`, the first event is marked as a dead letter during its attempt."""
+        for policy in (RETRY, HOLD):
+            self.use_new_store()
+            gate = Gate()
+            upstream, proxy = self.setup_pair(policy={**self.POLICY, **policy})
+            upstream.respond_once(gate, self.UNAVAILABLE)
+            self.send_events([proxy], ["open"])
+            upstream.wait_for(1)
+            self.send_events([proxy], ["paid"])
+            gate.set()
+            self.assert_received(upstream, ["open", "open", "paid"])
+
+    def test_dead_letter_neither_blocks_nor_follows_a_later_event(self):
+        upstream, proxy = self.setup_pair(policy={**HOLD, **ORDER})
+        upstream.respond_once(response_bytes(400))
+        self.send_events([proxy], ["open", "paid"])
+        self.assert_deliveries(proxy, "delivered")
+        self.send_events([proxy], ["open", "refunded"])
+        self.assert_deliveries(proxy, "superseded")
+        self.assert_received(upstream, ["open", "paid", "refunded"])
+
+
+class EqualValuesOnTwoInstances(OnPostgres, EqualValuesCase):
+    def test_order_survives_a_crash(self):
+        upstream = self.upstream()
+        upstream.respond_once(Gate())
+        config = self.config(upstream, {**self.POLICY, "lease": "1s"})
+        crashed, survivor = self.proxy(config), self.proxy(config)
+        names = [f"event{number}" for number in range(10)]
+        self.send_events([crashed, survivor], names)
+        upstream.wait_for(1)
+        crashed.kill()
+        crashed.restart()
+        self.assert_received(upstream, names[:1] + names)
 
 
 class TwoInstances(OnPostgres, DeliveryCase):

@@ -7,6 +7,7 @@
 #include "base/json/document.hpp"
 #include "base/json/pointer.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/hex.hpp"
 #include "core/record/sort_key.hpp"
 
 namespace oncegate::core {
@@ -56,6 +57,12 @@ Error missing_value(std::string_view pointer) {
 }
 
 }  // namespace
+
+std::string arrival_sort_key(std::string_view sequence, std::int64_t arrival_ms) {
+    // The space sorts before every digit, so a sequence value still sorts before the values that start with it.
+    const auto digits = base::to_hex({reinterpret_cast<const std::uint8_t*>(sequence.data()), sequence.size()});
+    return fmt::format("{} {:016x}", digits, arrival_ms);
+}
 
 Result<SequenceKey, Error> read_sequence_key(const OrderRule& rule, std::string_view route,
                                              const std::vector<ScopeValue>& scope, std::string_view body) {

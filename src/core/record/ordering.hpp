@@ -23,6 +23,9 @@ struct SequenceKey {
     std::string sequence;  ///< a bytewise sort key for a number, an RFC 3339 timestamp or any other string
 };
 
+/// Returns a bytewise sort key that orders messages by `sequence` and then by `arrival_ms`, which must not be negative.
+std::string arrival_sort_key(std::string_view sequence, std::int64_t arrival_ms);
+
 /// Reads the entity and the sequence value from the JSON `body`, or returns an error message for the operator. Numbers,
 /// timestamps and other strings cannot be compared with each other, so an entity's messages are ordered separately for
 /// each type of sequence value.

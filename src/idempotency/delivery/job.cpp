@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/execute.hpp"
 #include "idempotency/store_call.hpp"
@@ -21,6 +22,12 @@ using EntityLock = store::LockEntity::Status;
 constexpr std::size_t max_concurrent_deliveries = 32;
 constexpr milliseconds lock_backoff_min{20};
 constexpr milliseconds lock_backoff_max{500};
+/// How long a message waits in memory for one earlier message. Waiting longer could fill the backlog, or keep an entity
+/// lock from a previous attempt, and so prevent the delivery of the earlier message.
+constexpr milliseconds earlier_wait_max{1'000};
+constexpr milliseconds earlier_poll_max{100};
+/// The longest time for which a waiting message is returned to the queue. An operator may remove the earlier message.
+constexpr milliseconds earlier_delay_max{30'000};
 
 /// Builds a Reschedule command. If `delay` is nullopt, the command marks the request as a dead letter.
 store::Reschedule reschedule(const store::FencingToken& token, std::optional<milliseconds> delay, std::string reason) {
@@ -58,6 +65,8 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
     if (is_retry) allowed = co_await may_send_again(engine_.store, policy_, token_.id);
     if (!allowed) co_return co_await requeue(engine_, std::move(message_));
     if (message_.request->entity.empty()) co_return co_await send(queues);
+    const auto delay = co_await wait_for_earlier();
+    if (delay) co_return co_await requeue(engine_, std::move(message_), *delay);
 
     // A retry may still hold the lock from its previous attempt. It would cause a deadlock if it queued behind a
     // message that waits for this lock.
@@ -72,8 +81,50 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
 }
 
 Task<void> DeliveryJob::send_in_order(async::KeyedSemaphore& queues, std::optional<EntityLock> lock) {
-    if (!lock) return requeue(engine_, std::move(message_));
-    return *lock == EntityLock::superseded ? drop_superseded() : send(queues);
+    if (!lock) co_return co_await requeue(engine_, std::move(message_));
+    if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
+    if (follows_dead_letter_) {
+        // mark_sending() may have set the mark only for the duration of an attempt, which has ended by now.
+        const auto earlier = co_await find_earlier();
+        if (!earlier || (*earlier && !(*earlier)->dead_lettered))
+            co_return co_await requeue(engine_, std::move(message_));
+        follows_dead_letter_ = earlier->has_value();
+    }
+    co_await send(queues);
+}
+
+Task<store::StoreResult<store::FindEarlierRequest::Output>> DeliveryJob::find_earlier() {
+    const store::FindEarlierRequest command{entity(), message_.request->sequence, token_.created_ms};
+    co_return co_await timed(request_, "find_earlier_request", engine_.store.execute(command));
+}
+
+/// Waits until no earlier message with the same entity and sequence value is queued. Returns nullopt if that happens,
+/// and otherwise the delay with which to return this message to the queue.
+Task<std::optional<milliseconds>> DeliveryJob::wait_for_earlier() {
+    Timer timer(engine_.executor);
+    store::DeliveryStatus first;
+    auto deadline = start_;
+    for (auto pause = lock_backoff_min; !engine_.draining.is_set(); pause = std::min(pause * 2, earlier_poll_max)) {
+        const auto earlier = co_await find_earlier();
+        if (!earlier) co_return milliseconds(0);
+        if (!*earlier || (*earlier)->dead_lettered) {
+            follows_dead_letter_ = earlier->has_value();
+            co_return std::nullopt;
+        }
+        const auto now = std::chrono::steady_clock::now();
+        if ((*earlier)->id != first.id) deadline = now + earlier_wait_max;
+        first = **earlier;
+        if (now >= deadline) break;
+        timer.expires_after(pause);
+        co_await engine_.draining.wait(timer);
+    }
+    // All messages that wait for the same retry become due with it, and then follow it without further delays.
+    const auto record = co_await lookup(request_, engine_.store, first.id);
+    if (!record || !*record || (*record)->state != core::State::unknown) co_return earlier_wait_max;
+    // The due time is too late if an attempt is just starting or ending, so the delay is limited to this message's age.
+    const auto now_ms = (*record)->now_ms;
+    const milliseconds delay(std::min(first.due_ms - now_ms, now_ms - token_.created_ms));
+    co_return std::clamp(delay, earlier_wait_max, earlier_delay_max);
 }
 
 core::RecordId DeliveryJob::entity() const {
@@ -84,7 +135,8 @@ core::RecordId DeliveryJob::entity() const {
 
 /// Requests the store's lock on the message's entity (its `order.entity` value). Returns nullopt on a store error.
 Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity() {
-    const store::LockEntity command{entity(), message_.request->sequence, token_.id, policy_.ttl};
+    const auto sort_key = core::arrival_sort_key(message_.request->sequence, token_.created_ms);
+    const store::LockEntity command{entity(), sort_key, token_.id, policy_.ttl};
     const auto lock = co_await timed(request_, "lock_entity", engine_.store.execute(command));
     if (!lock) co_return std::nullopt;
     co_return *lock;
@@ -123,7 +175,11 @@ Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
 /// Stores what other instances must know if this one crashes during the attempt. Returns false if that fails.
 Task<bool> DeliveryJob::mark_sending(ActiveClaim& claim) {
     if (!message_.request->entity.empty()) {
-        const store::AdvanceSequence advance{entity(), message_.request->sequence, policy_.ttl};
+        // The arrival time prevents a later redelivery of the dead letter. It is not stored otherwise, because it would
+        // discard a concurrent message whose earlier claim was not yet visible to find_earlier().
+        const auto sort_key =
+            core::arrival_sort_key(message_.request->sequence, follows_dead_letter_ ? token_.created_ms : 0);
+        const store::AdvanceSequence advance{entity(), sort_key, policy_.ttl};
         const auto previous = co_await timed(request_, "advance_sequence", engine_.store.execute(advance));
         if (!previous) co_return false;
         claim.sequence = store::AdvanceSequence{advance.entity, *previous, policy_.ttl, advance.sequence};
@@ -133,6 +189,7 @@ Task<bool> DeliveryJob::mark_sending(ActiveClaim& claim) {
         // no instance resends it if this process crashes during the attempt.
         auto command = reschedule(token_, std::nullopt, "delivery started, but no result was recorded");
         command.maybe_executed = true;
+        if (claim.sequence) claim.unmark = reschedule(token_, policy_.lease, "the last attempt had no effect");
         const auto marked = co_await timed(request_, "reschedule", engine_.store.execute(command));
         co_return marked.has_value() && *marked == store::WriteResult::applied;
     }
@@ -183,13 +240,13 @@ Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core:
     co_return !(*status)->dead_lettered;
 }
 
-Task<void> requeue(Engine& engine, QueuedRequest message) {
+Task<void> requeue(Engine& engine, QueuedRequest message, milliseconds delay) {
     const auto claim = std::move(message.claim);
     const store::MarkUnknown unsent{
         claim.token, "the request was returned to the delivery queue before this attempt was sent to the upstream"};
     // An error can be ignored, because the record also enters the `unknown` state when its lease expires.
     co_await engine.store.mark_unknown(unsent);
-    auto command = reschedule(claim.token, milliseconds(0), unsent.reason);
+    auto command = reschedule(claim.token, delay, unsent.reason);
     command.tries = message.count_if_unsent;
     command.unless_dead_lettered = true;
     // After an error, the request keeps its previous due time.

@@ -22,6 +22,8 @@ class DeliveryJob {
 
  private:
     core::RecordId entity() const;
+    Task<store::StoreResult<store::FindEarlierRequest::Output>> find_earlier();
+    Task<std::optional<std::chrono::milliseconds>> wait_for_earlier();
     Task<std::optional<store::LockEntity::Status>> try_lock_entity();
     Task<std::optional<store::LockEntity::Status>> lock_entity();
     Task<void> send_in_order(async::KeyedSemaphore& queues, std::optional<store::LockEntity::Status> lock);
@@ -41,6 +43,7 @@ class DeliveryJob {
     telemetry::RequestInfo info_;
     proxy::RequestContext request_;
     const core::Policy& policy_ = *request_.route.policy;
+    bool follows_dead_letter_ = false;  ///< An earlier message with the same sequence value is a dead letter.
 };
 
 /// Returns false if the policy forbids duplicates and the request `id` is no longer queued, or the store cannot confirm
@@ -48,7 +51,8 @@ class DeliveryJob {
 /// owns the claim.
 Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core::RecordId id);
 
-/// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it.
-Task<void> requeue(Engine& engine, QueuedRequest message);
+/// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it after
+/// `delay`.
+Task<void> requeue(Engine& engine, QueuedRequest message, std::chrono::milliseconds delay = {});
 
 }  // namespace oncegate::idempotency

@@ -136,6 +136,12 @@ class PgCommand {
                        all_rows<DeliveryStatus, read_status>);
     }
 
+    Reply run(const FindEarlierRequest& command) {
+        return convert(
+            database_.query(Sql::find_earlier_request, full_id(command.entity), command.sequence, command.created_ms),
+            first_row<DeliveryStatus, read_status>);
+    }
+
     /// Reads the current holder, checks that it is no longer in flight, and replaces it. The last step is a
     /// compare-and-swap, so no database lock is needed between the statements.
     Reply run(const LockEntity& command) {

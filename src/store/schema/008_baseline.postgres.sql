@@ -141,6 +141,7 @@ CREATE TABLE requests (
 ALTER TABLE requests ALTER head SET STORAGE EXTERNAL, ALTER body SET STORAGE EXTERNAL;
 CREATE INDEX requests_by_due_time ON requests (due_ms) WHERE NOT dead_letter;
 CREATE INDEX requests_dead_letters ON requests (id) WHERE dead_letter;
+CREATE INDEX requests_by_arrival ON requests (entity, sequence, dead_letter, created_ms) WHERE entity <> '';
 COMMENT ON TABLE requests IS 'requests that are stored for background delivery';
 COMMENT ON COLUMN requests.created_ms IS 'created_ms of the record, which distinguishes reuses of a key';
 COMMENT ON COLUMN requests.acknowledged IS 'the sender was told that the request is accepted and will not retry';

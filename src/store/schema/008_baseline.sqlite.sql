@@ -66,6 +66,7 @@ CREATE TABLE requests (
 ) STRICT;
 CREATE INDEX requests_due ON requests (due_at) WHERE given_up = 0;
 CREATE INDEX requests_given_up ON requests (id) WHERE given_up = 1;
+CREATE INDEX requests_arrival ON requests (entity, sequence, given_up, created_at) WHERE entity <> x'';
 
 -- The head and body are in a separate table, because SQLite rewrites the whole row on every update.
 CREATE TABLE request_contents (

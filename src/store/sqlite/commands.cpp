@@ -20,7 +20,7 @@ namespace dequeue_column {
 enum : int { id, created_at, route, tries, entity, sequence, head, body };
 }
 
-/// The result columns of `find_request` and `list_dead_letters`.
+/// The result columns of status_sql().
 namespace status_column {
 enum : int { id, created_at, route, tries, dead_lettered, due_at, reason, maybe_executed, missing_route_count };
 }
@@ -241,6 +241,11 @@ StoreResult<CommandResult> SqliteCommands::run(const ListDeadLetters& command, s
                                          static_cast<std::int64_t>(command.limit)));
 }
 
+StoreResult<CommandResult> SqliteCommands::run(const FindEarlierRequest& command, std::int64_t now_ms) {
+    return command_result(db_->query_one(sql_.find_earlier_request, read_status, now_ms, command.entity,
+                                         Blob{command.sequence}, command.created_ms));
+}
+
 StoreResult<CommandResult> SqliteCommands::run(const LockEntity& command, std::int64_t now_ms) {
     using LockStatus = LockEntity::Status;
     const auto read = [](const SqliteStatement& row) {
@@ -353,6 +358,9 @@ StoreResult<SqliteCommandStatements> SqliteCommandStatements::prepare(SqliteConn
         {&statements.drop_request, drop_request_sql},
         {&statements.find_request, status_sql("q.id = ?2")},
         {&statements.list_dead_letters, status_sql("q.given_up = 1 AND q.id > ?2 ORDER BY q.id LIMIT ?3")},
+        {&statements.find_earlier_request,
+         status_sql("q.entity <> x'' AND q.entity = ?2 AND q.sequence = ?3 AND q.created_at < ?4"
+                    " ORDER BY q.given_up, q.created_at LIMIT 1")},
         {&statements.get_entity_lock, get_entity_lock_sql()},
         {&statements.lock_entity, lock_entity_sql},
         {&statements.get_sequence, get_sequence_sql},

@@ -24,6 +24,7 @@ struct SqliteCommandStatements {
     SqliteStatement drop_request;
     SqliteStatement find_request;
     SqliteStatement list_dead_letters;
+    SqliteStatement find_earlier_request;
     SqliteStatement get_entity_lock;  ///< selects whether the message is superseded and whether the lock is busy
     SqliteStatement lock_entity;
     SqliteStatement get_sequence;
@@ -59,6 +60,7 @@ class SqliteCommands {
     StoreResult<CommandResult> run(const DropRequest& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const FindRequest& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const ListDeadLetters& command, std::int64_t now_ms);
+    StoreResult<CommandResult> run(const FindEarlierRequest& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const LockEntity& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const AdvanceSequence& command, std::int64_t now_ms);
     StoreResult<CommandResult> run(const PutCheckpoint& command, std::int64_t now_ms);

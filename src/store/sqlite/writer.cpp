@@ -17,6 +17,7 @@ struct IsReadOnly {
     bool operator()(const GetChunk&) const { return true; }
     bool operator()(const FindRequest&) const { return true; }
     bool operator()(const ListDeadLetters&) const { return true; }
+    bool operator()(const FindEarlierRequest&) const { return true; }
     bool operator()(const GetCheckpoint&) const { return true; }
     bool operator()(const ListRecords&) const { return true; }
     bool operator()(const CountRecords&) const { return true; }

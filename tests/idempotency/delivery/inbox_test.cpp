@@ -212,7 +212,7 @@ TEST_CASE("unknown_outcome 'hold' resends a message after a retryable status", "
 
 TEST_CASE("a store failure at any step does not lose an acknowledged message", "[R57][R72]") {
     const auto step = GENERATE(as<std::string>{}, "claim", "complete", "mark_unknown", "lookup", "dequeue_due",
-                               "reschedule", "lock_entity", "advance_sequence");
+                               "reschedule", "find_earlier_request", "lock_entity", "advance_sequence");
     const auto when = GENERATE(When::before_applying, When::after_applying);
     const auto rule = GENERATE(UnknownOutcome::retry, UnknownOutcome::hold);
     INFO(step << (when == When::before_applying ? " before" : " after"));

@@ -43,6 +43,35 @@ class Message {
     std::string sequence_;
 };
 
+TEST_CASE("the first queued request with an equal sort key is found, and otherwise a dead letter") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const auto queue = [&](std::uint32_t number, const store::RecordId& target, const char* sequence) {
+        auto claim = make_claim(make_id(number));
+        auto request = std::make_shared<store::StoredRequest>();
+        request->entity.assign(target.begin(), target.end());
+        request->sequence = sequence;
+        claim.request = request;
+        sut->advance(1s);
+        require_claimed(client.claim(claim));
+        return claim;
+    };
+    queue(1, make_id(1'000'001), "5");
+    queue(2, entity, "4");
+    const auto first = queue(3, entity, "5");
+    const auto second = queue(4, entity, "5");
+    const auto last = client.execute(store::FindRequest{queue(5, entity, "5").id});
+    const store::FindEarlierRequest find{entity, "5", last.value().created_ms};
+
+    CHECK(client.execute(find).value().id == first.id);
+    REQUIRE(client.execute(store::Reschedule{first.id, 0, std::nullopt, "rejected"}) == WriteResult::applied);
+    CHECK(client.execute(find).value().id == second.id);
+    REQUIRE(write_status(client.complete(make_completion(make_token(second), "done"))) == WriteResult::applied);
+    CHECK(client.execute(find).value().dead_lettered);
+    REQUIRE(write_status(client.complete(make_completion(make_token(first), "done"))) == WriteResult::applied);
+    CHECK_FALSE(client.execute(find));
+}
+
 TEST_CASE("only one message at a time holds the ordering lock of an entity") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());

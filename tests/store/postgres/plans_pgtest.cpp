@@ -59,6 +59,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::drop_request, {"bytea, int8"}},
     {Sql::find_request, {"bytea"}},
     {Sql::list_dead_letters, {"bytea, int8", {"requests_dead_letters"}}},
+    {Sql::find_earlier_request, {"bytea, bytea, int8", {"requests_by_arrival"}}},
     {Sql::get_entity_lock, {"bytea"}},
     {Sql::is_holder_running, {"bytea"}},
     {Sql::lock_entity, {"bytea, bytea, bytea, int8, int8"}},

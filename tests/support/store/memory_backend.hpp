@@ -140,6 +140,7 @@ class MemoryDatabase final : public store::Database {
     store::CommandResult run(const store::DropRequest& command);
     store::CommandResult run(const store::FindRequest& command);
     store::CommandResult run(const store::ListDeadLetters& command);
+    store::CommandResult run(const store::FindEarlierRequest& command);
     store::CommandResult run(const store::LockEntity& command);
     store::CommandResult run(const store::AdvanceSequence& command);
     store::CommandResult run(const store::PutCheckpoint& command);

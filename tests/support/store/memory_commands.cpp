@@ -114,6 +114,19 @@ CommandResult MemoryDatabase::run(const store::ListDeadLetters& command) {
     return listed;
 }
 
+CommandResult MemoryDatabase::run(const store::FindEarlierRequest& command) {
+    const auto rank = [](const auto& status) { return std::pair(status.dead_lettered, status.created_ms); };
+    std::optional<store::DeliveryStatus> first;
+    for (const auto& [id, row] : rows_) {
+        if (find_with_request(id) == nullptr || row.record.created_ms >= command.created_ms) continue;
+        const auto& request = *row.delivery->request;
+        if (request.entity != std::string(command.entity.begin(), command.entity.end())) continue;
+        const auto status = delivery_status(id, row);
+        if (request.sequence == command.sequence && (!first || rank(status) < rank(*first))) first = status;
+    }
+    return first;
+}
+
 bool MemoryDatabase::is_running(const store::RecordId& id) {
     const auto* row = find(id);
     return row != nullptr && store::effective_state(row->record, now_ms_) == State::in_flight;

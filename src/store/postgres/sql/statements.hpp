@@ -49,6 +49,7 @@ enum class Sql : std::uint8_t {
     drop_request,
     find_request,
     list_dead_letters,
+    find_earlier_request,
     get_entity_lock,
     is_holder_running,
     lock_entity,
