@@ -102,14 +102,16 @@ routes:                                        # required; the first matching ro
     # How many times to resend a request with a safe method, such as GET, that got no response. At most 10.
     retries: 0
     # signature:                               # rejects requests without a valid webhook signature
-    #   scheme: hmac                           # standard-webhooks | stripe | github | shopify | hmac
+    #   scheme: hmac                           # or standard-webhooks, svix, stripe, paddle, slack, github, shopify
     #   secret_file: /run/secrets/webhook      # one secret per line; reloaded when it changes
     #   tolerance: 5m
     #   header: X-Signature                    # this and the following settings require scheme: hmac
+    #   separator: ","                         # no default
     #   prefix: ""
     #   algorithm: sha256                      # sha256 | sha512 | sha1
     #   encoding: hex                          # hex | base64
-    #   timestamp_header: X-Timestamp          # no default
+    #   secret_encoding: text                  # text | base64 | hex
+    #   timestamp_header: X-Timestamp          # no default; or a field of the header, such as timestamp_prefix: t=
     #   payload: "{timestamp}.{body}"
     # cors: { allow_origins: ["https://shop.example"], allow_headers: [], expose_headers: [], allow_credentials: false, max_age: 10m }
     # authorize: { url: "http://127.0.0.1:9100/check", headers: [Authorization], forward: [X-User], timeout: 5s }

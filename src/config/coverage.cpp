@@ -215,8 +215,8 @@ class BypassCheck {
         if (has_policy && (is_counterpart || is_replaced(route, method)))
             return (has_token && !selected_.jwt) ||
                    (requires_key(route) && !requires_key(selected_) && !has_key_in_head(selected_.policy->key, head_));
-        // The body is not read yet, so it may contain a key, and a signed payload serves as a key itself.
-        return requires_key(route) || core::reads_body(key) || route.signature || has_token ||
+        // The body is not read yet, so it may contain a key.
+        return requires_key(route) || core::reads_body(key) || core::uses_signed_content(key) || has_token ||
                has_key_in_head(key, head_);
     }
 

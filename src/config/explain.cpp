@@ -81,14 +81,20 @@ std::string jwt_text(const Jwt& jwt) {
 
 std::string signature_text(const Route& route) {
     const auto& rule = *route.signature;
-    Rows rows{{"scheme", signature_scheme_name(rule.scheme)},
+    Rows rows{{"scheme", rule.scheme},
               {"secret_file", yaml_text(rule.secret_file)},
               {"header", rule.header},
               {"payload", yaml_text(core::payload_template(rule.payload))},
               {"tolerance", rule.signs_timestamp() ? duration_text(rule.tolerance) : "none; no timestamp is signed"}};
-    if (route.policy && !core::signature_covers_identity(rule, *route.policy))
-        rows.emplace_back("key and scope",
-                          "not signed; a captured message can be sent again under another ID or scope");
+    if (const auto& policy = route.policy) {
+        if (!core::signs_key(rule, policy->key))
+            rows.emplace_back("key",
+                              "not signed; a captured message can be sent again under another ID, shop or topic");
+        if (!core::signs_scope(rule, policy->scope))
+            rows.emplace_back("scope", "not signed; a captured message can be sent again in another scope");
+        if (!rule.signs_timestamp())
+            rows.emplace_back("expiry", "none; a captured message can be sent again when its record has been deleted");
+    }
     return table("signature (required on every request; explain does not verify it):", rows);
 }
 
@@ -214,8 +220,7 @@ std::string key_text(const Route& route, const http::RequestHead& head) {
     std::string text = core::reads_body(policy.key)
                            ? "key: may be in the request body, which explain does not read; otherwise "
                            : "key: ";
-    if (route.signature && policy.key.required == core::KeyRule::Required::no)
-        return text + "the hash of the signed payload\n";
+    if (core::uses_signed_content(policy.key)) return text + "the hash of the signed content\n";
     return fmt::format("{}{}\n", text, missing_key_text(policy.key, "rejected (400 key-missing): " + error.detail));
 }
 

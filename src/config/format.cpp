@@ -49,7 +49,7 @@ std::string yaml_text(std::string_view text) {
 std::string yaml_text(const core::StatusSet& statuses) { return fmt::format("[{}]", statuses.describe("\"")); }
 
 std::string yaml_text(const core::KeyLocation& location) {
-    constexpr std::array<std::string_view, 4> kinds{"header:", "query:", "json:", "form:"};
+    constexpr std::array<std::string_view, 5> kinds{"header:", "query:", "json:", "form:", "signed_content"};
     return yaml_text(std::string(kinds.at(static_cast<std::size_t>(location.kind))) + location.name);
 }
 

@@ -12,6 +12,7 @@
 #include "base/crypto/sha256.hpp"
 #include "base/text/ascii.hpp"
 #include "config/policy/settings.hpp"
+#include "core/key/key.hpp"
 #include "core/key/syntax.hpp"
 #include "core/record/scope.hpp"
 #include "core/signature/rule.hpp"
@@ -72,10 +73,8 @@ RouteIdentity policy_identity(const Route& route, const Server& server) {
     if (route.jwt) settings["jwt.header"] = base::to_lower(route.jwt->header);
     if (has_kind(policy.scope, ScopeKind::client_ip)) add_client_address_settings(server, settings);
     if (identity.scope_has_route || policy.stores_requests()) settings["id"] = identity.id;
-    if (!route.signature) return identity;
-    identity.signed_payload = hash_setting("payload", core::payload_template(route.signature->payload));
-    identity.payload_is_key = policy.key.required != core::KeyRule::Required::yes;
-    if (identity.payload_is_key) settings["signature"] = identity.signed_payload;
+    if (route.signature && core::uses_signed_content(policy.key))
+        settings["signature"] = hash_setting("payload", core::payload_template(route.signature->payload));
     return identity;
 }
 
@@ -89,7 +88,6 @@ struct SettingChange {
 std::vector<SettingChange> changed_settings(const RouteIdentity& previous, const RouteIdentity& next) {
     auto values = next.settings;
     values["id"] = next.id;
-    values["signature"] = next.signed_payload;
     std::vector<SettingChange> changes;
     for (const auto& [name, value] : previous.settings) {
         // A setting that `next` does not use disappeared with a change of `scope` or `key.from`, which is listed too.
@@ -97,8 +95,7 @@ std::vector<SettingChange> changed_settings(const RouteIdentity& previous, const
         if (found != values.end() && found->second != value) changes.push_back({name, value, found->second});
     }
     // An alternative at the end of the list applies only to requests that had no key before.
-    const auto [before, after] = std::ranges::mismatch(previous.key_sources, next.key_sources);
-    if (before != previous.key_sources.end() || (previous.payload_is_key && after != next.key_sources.end())) {
+    if (std::ranges::mismatch(previous.key_sources, next.key_sources).in1 != previous.key_sources.end()) {
         changes.push_back({"key.from", fmt::format("{}", fmt::join(previous.key_sources, " or ")),
                            fmt::format("{}", fmt::join(next.key_sources, " or "))});
     }
@@ -284,7 +281,6 @@ std::string encode_identity(const RouteIdentity& route) {
                                                       {"methods", boost::json::value_from(route.methods)},
                                                       {"key_sources", boost::json::value_from(route.key_sources)},
                                                       {"settings", boost::json::value_from(route.settings)},
-                                                      {"payload_is_key", route.payload_is_key},
                                                       {"scope_has_route", route.scope_has_route},
                                                       {"scope_has_path", route.scope_has_path},
                                                       {"keeps_tombstones", route.keeps_tombstones}});
@@ -303,7 +299,6 @@ RouteIdentity decode_identity(std::string_view id, std::string_view text) {
         read_member(value, "methods", route.methods);
         read_member(value, "key_sources", route.key_sources);
         read_member(value, "settings", route.settings);
-        read_member(value, "payload_is_key", route.payload_is_key);
         read_member(value, "scope_has_route", route.scope_has_route);
         read_member(value, "scope_has_path", route.scope_has_path);
         read_member(value, "keeps_tombstones", route.keeps_tombstones);

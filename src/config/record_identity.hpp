@@ -24,8 +24,6 @@ struct RouteIdentity {
     std::vector<std::string> key_sources;   ///< The alternatives of `key.from`.
     /// The other settings on which record IDs depend, by name. A later route must have the same value for each.
     std::map<std::string, std::string> settings;
-    std::string signed_payload;     ///< A hash of the signature's payload template, or empty.
-    bool payload_is_key = false;    ///< The signed payload is the key of a request that has no other key.
     bool scope_has_route = false;   ///< If false, the route also finds records that other routes wrote.
     bool scope_has_path = false;    ///< If true, record IDs also depend on `match`.
     bool keeps_tombstones = false;  ///< Tombstones prevent an execution (`after_ttl: reject`).

@@ -8,6 +8,7 @@
 #include "core/key/key.hpp"
 #include "core/record/credentials.hpp"
 #include "core/record/summary.hpp"
+#include "http/content_coding.hpp"
 #include "proxy/filters/jwt_auth.hpp"
 
 namespace oncegate::idempotency {
@@ -20,10 +21,17 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
     if (error.kind != core::KeyError::Kind::missing)
         return proxy::rejection(core::ProblemKind::key_invalid, error.detail);
     const auto& rule = request.route.policy->key;
+    // Content-Encoding is not signed, so an attacker could add it to hide the key of a captured message.
+    if (request.signed_payload && core::reads_body(rule) && !http::content_coding(request.head().fields).empty())
+        return proxy::rejection(core::ProblemKind::key_missing, error.detail);
     switch (
         core::missing_key_action(rule, std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now()))) {
         case core::MissingKeyAction::rejected: return proxy::rejection(core::ProblemKind::key_missing, error.detail);
-        case core::MissingKeyAction::forwarded: break;
+        case core::MissingKeyAction::forwarded:
+            if (request.signed_payload)
+                request.warn("event ID on route",
+                             "forwarded a signed request without an event ID; it is neither queued nor deduplicated");
+            break;
         case core::MissingKeyAction::deprecated:
             request.warn(
                 "route",
@@ -90,12 +98,9 @@ Task<IdentityResult> identify(Engine& engine, proxy::RequestContext& request, pr
     } else {
         key = core::read_key(rule, request.head());
     }
-    if (!key) {
-        auto keyless = handle_key_error(request, key.error());
-        if (!keyless || !request.signed_payload) co_return keyless;
-        // Otherwise an attacker could repeat a captured message by removing its optional key.
-        key = base::to_hex(*request.signed_payload);
-    }
+    if (!key && key.error().kind == core::KeyError::Kind::missing && core::uses_signed_content(rule))
+        key = base::to_hex(request.signed_payload.value());
+    if (!key) co_return handle_key_error(request, key.error());
     co_return make_identity(request, std::move(*key), std::move(*claims));
 }
 

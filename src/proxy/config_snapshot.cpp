@@ -178,7 +178,7 @@ Result<void, Error> ConfigSnapshot::read_signature_secrets() {
         const auto prefix = fmt::format("route {}: signature.secret_file: {}: ", route.name, path);
         const auto content = config::read_file(path);
         if (!content) return Error{prefix + content.error().message};
-        auto parsed = core::parse_signature_secrets(route.signature->scheme, *content);
+        auto parsed = core::parse_signature_secrets(*route.signature, *content);
         if (!parsed) return Error{prefix + parsed.error().message};
         secrets = std::move(*parsed);
     }

@@ -17,7 +17,7 @@ struct RequestContext {
     const config::Route& route = worker_config.config().routes[route_index];
     http::Fields response_fields = {};                         ///< Headers that the proxy adds to the response.
     std::optional<http::Fields> authorization = std::nullopt;  ///< The response fields of the authorization service.
-    /// The hash of the data that the sender signed. Set only after the signature has been verified.
+    /// The hash of the signed content without its timestamp. Set only after the signature has been verified.
     std::optional<base::Digest> signed_payload = std::nullopt;
     /// Read before any `key_hash` is computed, because the secret can change during the request.
     const bool has_shared_log_ids = process.log_ids.is_shared();

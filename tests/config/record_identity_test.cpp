@@ -74,21 +74,21 @@ TEST_CASE("trusted proxies matter only to a scope with the client's address") {
     CHECK(change(identities({keyed()}), identities({keyed()}, trusted)).reason == "");
 }
 
-TEST_CASE("the signature matters if its payload is the key of a request without one") {
-    const auto make = [](const std::string& key, const std::string& payload) {
+TEST_CASE("the signature matters only if its content is the key") {
+    const auto make = [](const core::KeyLocation& key, const std::string& payload) {
         auto config = load_valid(
             "server: { listeners: [{ bind: ':8080' }] }\n"
             "upstreams: { app: { servers: ['http://app'] } }\nroutes:\n- { upstream: app, " +
-            keyed("scope: [route], key: { " + key + " }") + " }\n");
+            keyed("scope: [route]") + " }\n");
+        config.routes[0].policy->key.from = {{key}};
         if (!payload.empty()) config.routes[0].signature.emplace().payload = *core::parse_payload_template(payload);
         return config::route_identities(config);
     };
-    const auto optional = make("required: false", "{body}");
-    CHECK(names(change(optional, make("required: false", "")), "signature"));
-    CHECK(names(change(optional, make("required: false", "v1:{body}")), "signature"));
-    CHECK(names(change(optional, make("from: { any: ['header:Idempotency-Key', 'header:K'] }", "{body}")), "key.from"));
-    CHECK(change(optional, make("required: true", "{body}")).reason == "");
-    CHECK(change(make("required: true", "{body}"), make("required: true", "")).reason == "");
+    const core::KeyLocation content{core::KeyLocation::Kind::signed_content, ""};
+    const core::KeyLocation header{core::KeyLocation::Kind::header, "K"};
+    CHECK(names(change(make(content, "{body}"), make(content, "v1:{body}")), "signature"));
+    CHECK(names(change(make(content, "{body}"), make(header, "{body}")), "key.from"));
+    CHECK(change(make(header, "{body}"), make(header, "")).reason == "");
 }
 
 TEST_CASE("changes that keep the records usable are accepted") {

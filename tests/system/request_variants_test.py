@@ -161,16 +161,16 @@ class Variants(RoutesCase):
         secret = pathlib.Path(self.directory, "secret")
         secret.write_text("s" * 32)
         signed = {"signature": {"scheme": "hmac", "secret_file": str(secret)},
-                  "idempotency": {"preset": "webhook", "scope": ["path"]}}
+                  "idempotency": {"preset": "webhook", "scope": ["path"], "key": {"from": "signed_content"}}}
         proxy = self.start({"match": {"path": "/in/push"}, **signed}, {"match": {"path": "/in/**"}, **signed})
         fields = [("X-Signature", hmac.digest(secret.read_bytes(), b"{}", "sha256").hex())]
         self.assertEqual(send(proxy, "/in/push", None, fields=[("webhook-id", "m1"), *fields]).status, 201)
-        with self.subTest("variant without the optional key"):
+        with self.subTest("variant without an ID"):
             self.assert_rejected(send(proxy, "/in/Push", None, fields=fields), "/in/push")
         with self.subTest("renamed route"):
             self.settings["routes"][0]["name"] = "new"
-            proxy.reload(self.settings, expect="failure")
-            self.assertIn("set id: r0", proxy.stderr_text())
+            proxy.reload(self.settings)
+            self.assertTrue(send(proxy, "/in/push", None, fields=fields).replayed)
 
     def test_other_host_is_rejected_in_any_route_order(self):
         proxy = self.start({"match": {"host": "internal"}}, protected(host=HOST, path="/pay"), protected(path="/pay"))

@@ -16,9 +16,9 @@ from harness.proxy import run_command
 from harness.waiting import wait_until
 
 OLD, NEW = ("whsec_" + base64.b64encode(letter * 24).decode() for letter in (b"o", b"n"))
-SCHEMES = ("standard-webhooks", "stripe", "github", "shopify", "hmac")
-TIMESTAMPED = ("standard-webhooks", "stripe", "hmac")
-UNSIGNED_ID = SCHEMES[1:]
+SCHEMES = ("standard-webhooks", "svix", "stripe", "paddle", "github", "shopify", "hmac")
+UNTIMED = ("github", "shopify")
+SIGNED_ID = {"standard-webhooks": "webhook", "svix": "svix"}  # The prefix of each scheme's headers.
 HMAC_SETTINGS = {"header": "X-Token", "prefix": "v0=", "algorithm": "sha512", "encoding": "base64",
                  "timestamp_header": "X-Time", "payload": "v0:{timestamp}:{body}"}
 ASYNC = {"delivery": "async", "accepted": {"status": 200},
@@ -52,9 +52,13 @@ def sign(scheme, event="m1", body=BODY, secret=OLD, age=0):
             **call_vendor("/sign", scheme=scheme, id=event, body=body, secret=secret, timestamp=timestamp)}
 
 
-def receiver_accepts(request, secret=OLD):
+def without(headers, name):
+    return {key: value for key, value in headers.items() if key != name}
+
+
+def receiver_accepts(request, secret=OLD, scheme=None):
     """Returns whether a receiver with the usual tolerance of five minutes accepts the upstream request."""
-    scheme, body = request.target.split("/")[1], request.body.decode()
+    scheme, body = scheme or request.target.split("/")[1], request.body.decode()
     if scheme == "hmac":
         timestamp = int(request.get("x-time"))
         return time.time() - timestamp < 300 and request.all("x-token") == [custom_mac(secret, timestamp, body)]
@@ -63,6 +67,8 @@ def receiver_accepts(request, secret=OLD):
 
 
 class SignatureCase(SystemCase):
+    KEY = {"key": {"from": "header:webhook-id"}}  # sign() adds this header for every scheme.
+
     def write_secrets(self, *lines):
         with open(f"{self.directory}/secrets.new", "w", encoding="ascii") as file:
             file.write("\r\n".join(lines))
@@ -78,7 +84,7 @@ class SignatureCase(SystemCase):
         routes = [{"name": scheme, "match": {"path": f"/{scheme}/**"}, "upstream": "app"} for scheme in SCHEMES]
         for route in routes:
             if policy is not None:
-                route["idempotency"] = {"preset": "webhook", "scope": ["route"], **dict(policy)}
+                route["idempotency"] = {"preset": "webhook", "scope": ["route"], **self.KEY, **dict(policy)}
             if signature is not None:
                 route["signature"] = {"scheme": route["name"], "secret_file": f"{self.directory}/secrets",
                                       **(HMAC_SETTINGS if route["name"] == "hmac" else {}), **dict(signature)}
@@ -117,11 +123,11 @@ class Verification(SignatureCase):
             forgeries = [{"webhook-id": "m1"}, sign(scheme, secret=NEW), sign(scheme, body=OTHER_BODY),
                          {**genuine, name: ""}, {**genuine, name: value[:-4]}, {**genuine, name.upper(): value},
                          {**genuine, "Connection": name}]
-            if scheme in TIMESTAMPED:
+            if scheme not in UNTIMED:
                 forgeries += [sign(scheme, age=310), sign(scheme, age=-360)]
-            if scheme not in UNSIGNED_ID:
-                forgeries += [{**genuine, "webhook-id": "m2"}, {**genuine, "webhook_id": "m2"},
-                              {**genuine, "webhook-timestamp": "9" * 19}]
+            if prefix := SIGNED_ID.get(scheme):
+                forgeries += [{**genuine, f"{prefix}-id": "m2"}, {**genuine, f"{prefix}_id": "m2"},
+                              {**genuine, f"{prefix}-id": ""}, {**genuine, f"{prefix}-timestamp": "9" * 19}]
             for headers in forgeries:
                 with self.subTest(headers):
                     self.assert_problem(self.send(scheme, headers), "unauthorized")
@@ -169,7 +175,7 @@ class Verification(SignatureCase):
 
     def test_forged_cloud_event_does_not_displace_genuine_event(self):
         """Without authentication, the sender at least gets an error instead of an acknowledgment."""
-        policy = {**ASYNC, "preset": "cloudevents"}
+        policy = {**ASYNC, "preset": "cloudevents", "key": {}}
         self.start(policy)
         event = {"ce-source": "/shop", "ce-id": "1"}
         self.assert_problem(self.send("hmac", event, OTHER_BODY), "unauthorized")
@@ -195,7 +201,7 @@ class Delivery(SignatureCase):
         self.rotate("# current", NEW, "", OLD)
         for scheme, request in self.next_attempts().items():
             self.assertTrue(receiver_accepts(request, OLD), scheme)
-            self.assertEqual(receiver_accepts(request, NEW), scheme in ("standard-webhooks", "stripe"), scheme)
+            self.assertEqual(receiver_accepts(request, NEW), scheme in (*SIGNED_ID, "stripe"), scheme)
             self.assertEqual([self.send(scheme, sign(scheme, secret=s)).status for s in (OLD, NEW)], [200, 200])
         self.rotate(NEW)
         self.rotate("", expect="failure")
@@ -229,6 +235,80 @@ class CapturedMessages(SignatureCase):
             for event in ("m1", "m2"):
                 self.assert_executed(self.send(scheme, sign(scheme, event)))
         self.assertEqual(len(self.gate.admin_request("GET", "/v1/records").json()["records"]), 2 * len(SCHEMES))
+
+
+class EventIds(SignatureCase):
+    KEY = {}
+
+    def start_route(self, signature, policy):
+        """Serves /hook with the given settings."""
+        self.use_new_store()
+        self.write_secrets(OLD)
+        self.receiver = self.upstream(OK)
+        config = self.configure(policy)
+        route = {**config["routes"][0], "name": "hook", "match": {"path": "/hook"},
+                 "signature": {"secret_file": f"{self.directory}/secrets", **signature}}
+        self.gate = self.proxy({**config, "routes": [route]})
+
+    def test_named_schemes_find_their_event_id(self):
+        self.start()
+        for scheme in SCHEMES[:-1]:
+            with self.subTest(scheme):
+                for event in ("m1", "m2"):
+                    body = BODY if scheme in UNTIMED else json.dumps({"id": event, "event_id": event})
+                    messages = [sign(scheme, event, body, age=age) for age in (60, 0)]
+                    if scheme != "standard-webhooks":
+                        messages = [without(message, "webhook-id") for message in messages]
+                    first = self.send(scheme, messages[0], body)
+                    self.assert_executed(first)
+                    self.assert_replay_of(first, self.send(scheme, messages[1], body))
+
+    def test_unsigned_id_cannot_be_removed(self):
+        self.start(ASYNC)
+        for scheme, name in (("github", "x-github-delivery"), ("shopify", "x-shopify-webhook-id"),
+                             ("hmac", "webhook-id")):
+            self.assert_problem(self.send(scheme, without(sign(scheme), name)), "key-missing")
+        self.assertEqual(self.receiver.hits(), 0)
+
+    def test_signed_content_identifies_redeliveries_and_captured_copies(self):
+        self.start({**ASYNC, "key": {"from": "signed_content"}})
+        for scheme in SCHEMES:
+            copy = sign(scheme, "m1" if scheme in SIGNED_ID else "m2")
+            for headers, body in ((sign(scheme, age=60), BODY), (copy, BODY), (sign(scheme, body="[]"), "[]")):
+                response = self.send(scheme, headers, body)
+                self.assertEqual((response.status, response.body), (200, b""))
+            self.assert_metric(self.gate, 2, "oncegate_deliveries_total", route=scheme, result="delivered")
+        self.assertEqual(len(self.gate.admin_request("GET", "/v1/records").json()["records"]), 2 * len(SCHEMES))
+
+    def test_slack_request_without_an_event_id_gets_the_response_of_the_receiver(self):
+        """See https://docs.slack.dev/authentication/verifying-requests-from-slack."""
+        def send(body, **headers):
+            now = str(int(time.time()))
+            mac = hmac.new(OLD.encode(), f"v0:{now}:{body}".encode(), "sha256").hexdigest()
+            return self.send("hook", {"X-Slack-Request-Timestamp": now, "X-Slack-Signature": f"v0={mac}", **headers},
+                             body)
+
+        self.start_route({"scheme": "slack"}, ASYNC)
+        for body in ('{"type":"url_verification","challenge":"3eZ"}', "command=%2Fweather&text=94070") * 2:
+            self.assert_executed(send(body))
+        for body in ('{"event_id":""}', '{"event_id":[1]}', '{"event_id":"a","event_id":"b"}'):
+            self.assert_problem(send(body), "key-invalid")
+        self.assertEqual([send('{"event_id":"Ev1"}').body for _ in range(2)], [b"", b""])
+        self.assert_delivered("hook")
+        self.assertEqual(self.receiver.hits(), 5)
+
+    def test_hmac_settings_can_describe_svix_and_paddle(self):
+        svix = {"header": "svix-signature", "separator": " ", "prefix": "v1,", "encoding": "base64",
+                "secret_encoding": "base64", "timestamp_header": "svix-timestamp",
+                "payload": "{header:svix-id}.{timestamp}.{body}"}
+        paddle = {"header": "Paddle-Signature", "separator": ";", "prefix": "h1=", "timestamp_prefix": "ts=",
+                  "payload": "{timestamp}:{body}"}
+        for scheme, settings in (("svix", svix), ("paddle", paddle)):
+            self.start_route({"scheme": "hmac", "tolerance": "1h", **settings}, {**ASYNC, "key": {"from": "json:/id"}})
+            self.assert_problem(self.send("hook", sign(scheme, secret=NEW)), "unauthorized")
+            self.assertEqual(self.send("hook", sign(scheme, age=600)).status, 200)
+            self.assert_delivered("hook")
+            self.assertTrue(receiver_accepts(self.receiver.requests[0], scheme=scheme))
 
 
 @on_both_stores
@@ -275,17 +355,28 @@ class Check(SignatureCase):
     def test_unsafe_settings_cause_warnings(self):
         self.assertEqual(self.check({**ASYNC, "key": {"from": "json:/id"}}), (0, ""))
         for policy, signature, text in ((ASYNC, None, "without authentication"), ({"ttl": "9m"}, {}, "twice"),
-                                        ({}, {}, "no webhook-id"),
+                                        ({"key": {"from": "signed_content"}}, {}, "json:/event_id"),
                                         ({}, {"tolerance": "5m"}, "has no effect")):
             code, messages = self.check(policy, signature)
             self.assertEqual(code, 0, messages)
             self.assertRegex(messages, f"warning: .*{text}")
+
+    def test_key_settings_that_the_signature_does_not_support_are_reported(self):
+        for key, signature, text in (({"from": "signed_content"}, None, "requires a signature"),
+                                     ({"required": False}, {}, "has no timestamp"),
+                                     ({"from": {"any": ["signed_content", "json:/id"]}}, {}, "never used")):
+            code, messages = self.check({"key": key}, signature)
+            self.assertEqual(code, 1, messages)
+            self.assertIn(text, messages)
+        _, messages = self.check({"key": {"from": {"any": ["header:Id", "signed_content"]}, "required": False}})
+        self.assertEqual(messages, "")
 
     def test_invalid_settings_are_errors(self):
         for signature, secret, text in (
                 ({"scheme": "strip"}, OLD, "stripe"), ({"header": "X"}, OLD, "requires scheme: hmac"),
                 ({"payload": "{timestamp}"}, OLD, "must contain {body}"),
                 ({"payload": "{body}"}, OLD, "unsigned timestamp"), ({"payload": "{url}"}, OLD, "unknown placeholder"),
+                ({"separator": "="}, OLD, "must be a space"), ({"timestamp_prefix": "t="}, OLD, "signature.separator"),
                 ({}, "# none", "no secret"), ({}, "whsec_", "line 1"), ({}, "whsec_private!", "line 1")):
             code, messages = self.check({}, signature, secret)
             self.assertEqual(code, 1, messages)

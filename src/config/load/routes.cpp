@@ -142,6 +142,7 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
                    "client_cert requires a listener with tls.client_auth set to 'required' or 'optional'");
     }
     check_scope_sources(*resolved, route, errors);
+    check_event_id(route, *resolved, errors);
     if (resolved->policy.mode != core::Mode::off) {
         if (resolved->policy.grpc) check_grpc_route(node, route, context, errors);
         route.enforced_methods = enforced_methods(route.match);

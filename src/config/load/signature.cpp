@@ -7,20 +7,30 @@
 #include "base/text/ascii.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
-#include "core/policy/presets.hpp"
+#include "core/key/key.hpp"
 
 namespace oncegate::config {
 
 namespace {
 
 using core::SignatureRule;
-using core::SignatureScheme;
+using Required = core::KeyRule::Required;
 
-const Choice<SignatureScheme> signature_schemes{{{"standard-webhooks", SignatureScheme::standard_webhooks},
-                                                 {"stripe", SignatureScheme::stripe},
-                                                 {"github", SignatureScheme::github},
-                                                 {"shopify", SignatureScheme::shopify},
-                                                 {"hmac", SignatureScheme::hmac}}};
+void load_list_settings(Section& section, SignatureRule& rule, Diagnostics& errors) {
+    section.read("separator", rule.separator, text);
+    section.read("timestamp_prefix", rule.timestamp_prefix, name);
+    if (const Node* node = section.find("separator")) {
+        if (rule.separator.size() != 1 || rule.separator.find_first_of(",;:|& ") != 0)
+            errors.add(*node, "must be a space or one of the characters , ; : | &");
+        else if ((rule.prefix + rule.timestamp_prefix).find(rule.separator) != std::string::npos)
+            errors.add(*node, "must not occur in signature.prefix or signature.timestamp_prefix");
+    }
+    if (rule.timestamp_prefix.empty()) return;
+    const Node& node = *section.find("timestamp_prefix");
+    if (rule.separator.empty()) errors.add(node, "requires signature.separator");
+    if (!rule.timestamp_header.empty()) errors.add(node, "cannot be combined with signature.timestamp_header");
+    if (rule.prefix.starts_with(rule.timestamp_prefix)) errors.add(node, "must not be the start of signature.prefix");
+}
 
 void load_hmac_settings(Section& section, SignatureRule& rule, Diagnostics& errors) {
     using Encoding = SignatureRule::Encoding;
@@ -31,19 +41,24 @@ void load_hmac_settings(Section& section, SignatureRule& rule, Diagnostics& erro
     section.read("algorithm", rule.algorithm,
                  Choice<std::string>{{{"sha1", "sha1"}, {"sha256", "sha256"}, {"sha512", "sha512"}}});
     section.read("encoding", rule.encoding, Choice<Encoding>{{{"hex", Encoding::hex}, {"base64", Encoding::base64}}});
+    section.read("secret_encoding", rule.secret_encoding,
+                 Choice<Encoding>{{{"text", Encoding::text}, {"base64", Encoding::base64}, {"hex", Encoding::hex}}});
     section.read("timestamp_header", rule.timestamp_header, field_name);
     if (base::iequals(rule.timestamp_header, rule.header))
         errors.add(*section.find("timestamp_header"), "must differ from signature.header");
-    if (!rule.timestamp_header.empty()) rule.payload = *core::parse_payload_template("{timestamp}.{body}");
+    load_list_settings(section, rule, errors);
+    const bool has_timestamp = !rule.timestamp_header.empty() || !rule.timestamp_prefix.empty();
+    if (has_timestamp) rule.payload = *core::parse_payload_template("{timestamp}.{body}");
 
     const Node* node = section.find("payload");
     if (node == nullptr) return;
     auto payload = parse_scalar(*node, errors, core::parse_payload_template);
     if (!payload) return;
     rule.payload = std::move(*payload);
-    if (rule.signs_timestamp() && rule.timestamp_header.empty())
-        errors.add(*node, "a timestamp in the payload requires signature.timestamp_header");
-    if (!rule.signs_timestamp() && !rule.timestamp_header.empty())
+    if (rule.signs_timestamp() && !has_timestamp)
+        errors.add(*node,
+                   "a timestamp in the payload requires signature.timestamp_header or signature.timestamp_prefix");
+    if (!rule.signs_timestamp() && has_timestamp)
         errors.add(*node, "must contain {}, because an unsigned timestamp can be changed", "{timestamp}");
 }
 
@@ -58,8 +73,8 @@ bool authenticates_senders(const Route& route, const core::Policy& policy) {
 /// Returns true if the signature alone identifies the caller. The `hmac` scheme can also sign the API requests of an
 /// application that has many users, so it qualifies only with a preset for events.
 bool receives_signed_webhooks(const Route& route, const core::Policy& policy) {
-    return route.signature && (route.signature->scheme != SignatureScheme::hmac || policy.preset == "webhook" ||
-                               policy.preset == "cloudevents");
+    return route.signature &&
+           (!route.signature->is_custom() || policy.preset == "webhook" || policy.preset == "cloudevents");
 }
 
 /// A sender resends an event for days, during which its tokens or the endpoint's host name can change. Neither is
@@ -77,6 +92,20 @@ void ignore_credentials_and_host(ResolvedPolicy& resolved) {
     }
 }
 
+/// A request without a key is forwarded without deduplication. That is safe only if a captured request expires soon and
+/// its key cannot be removed.
+void apply_event_id_defaults(const SignatureRule& rule, ResolvedPolicy& resolved) {
+    auto& key = resolved.policy.key;
+    if (rule.event_id && resolved.policy.preset == "webhook" && !resolved.is_explicit("key.from"))
+        key.from = {{*rule.event_id}};
+    if (!resolved.is_explicit("key.required") && !(rule.signs_timestamp() && core::signs_key(rule, key)))
+        key.required = Required::yes;
+}
+
+bool allows_missing_key(const core::KeyRule& key) {
+    return key.required != Required::yes && !core::uses_signed_content(key);
+}
+
 bool requires_certificate(const Listener& listener) {
     return listener.tls && listener.tls->client_auth == base::ClientAuth::required;
 }
@@ -85,15 +114,17 @@ bool requires_certificate(const Listener& listener) {
 
 void load_signature(const Node& node, Route& route, Diagnostics& errors) {
     Section section(node, errors, "{ scheme: standard-webhooks, secret_file: FILE }");
-    auto scheme = SignatureScheme::hmac;
-    section.read("scheme", scheme, signature_schemes);
-    auto& rule = route.signature.emplace(core::signature_rule(scheme));
+    Choice<SignatureRule> schemes;
+    for (const auto& scheme : core::signature_schemes()) schemes.values.emplace_back(scheme.scheme, scheme);
+    auto& rule = route.signature.emplace();
+    section.read("scheme", rule, schemes);
     section.read("secret_file", rule.secret_file, readable_file);
     section.read("tolerance", rule.tolerance, Duration{});
-    if (scheme == SignatureScheme::hmac) {
+    if (rule.is_custom()) {
         load_hmac_settings(section, rule, errors);
     } else {
-        for (const auto* key : {"header", "prefix", "algorithm", "encoding", "timestamp_header", "payload"}) {
+        for (const auto* key : {"header", "separator", "prefix", "algorithm", "encoding", "secret_encoding",
+                                "timestamp_header", "timestamp_prefix", "payload"}) {
             if (const Node* value = section.find(key)) errors.add(*value, "requires scheme: hmac");
         }
     }
@@ -101,17 +132,29 @@ void load_signature(const Node& node, Route& route, Diagnostics& errors) {
     section.finish();
 }
 
-std::string signature_scheme_name(SignatureScheme scheme) { return signature_schemes.format(scheme); }
-
 void apply_sender_defaults(const Route& route, ResolvedPolicy& resolved) {
     auto& policy = resolved.policy;
     if (receives_signed_webhooks(route, policy)) ignore_credentials_and_host(resolved);
+    if (route.signature) apply_event_id_defaults(*route.signature, resolved);
     // Without a fingerprint, an event whose ID was already used by a forged event would be acknowledged and dropped.
     if (policy.delivery == core::Delivery::async && policy.fingerprint.off && !resolved.is_explicit("fingerprint") &&
         !authenticates_senders(route, policy)) {
         policy.fingerprint.off = false;
         policy.fingerprint.include = {{core::FingerprintPart::Kind::body, {}, false}};
         policy.fingerprint.body = core::BodyComparison::json;
+    }
+}
+
+void check_event_id(const Route& route, const ResolvedPolicy& resolved, Diagnostics& errors) {
+    const auto& key = resolved.policy.key;
+    if (core::uses_signed_content(key) && !route.signature)
+        errors.add(resolved.node_for("key.from"), "signed_content requires a signature block in route '{}'",
+                   route.name);
+    if (route.signature && !route.signature->signs_timestamp() && allows_missing_key(key)) {
+        errors.add(resolved.node_for("key.required"),
+                   "must be true, because the signature of route '{}' has no timestamp; to accept requests without "
+                   "an ID, add signed_content to key.from",
+                   route.name);
     }
 }
 
@@ -130,13 +173,16 @@ void warn_about_senders(const Server& server, const Route& route, std::vector<st
             "the same ID; add a signature or authorize block");
     }
     if (!route.signature) return;
-    // Stripe signs each resend again, so only the key identifies an event.
-    if (route.signature->scheme == core::SignatureScheme::stripe &&
-        policy.key.from == core::preset("webhook")->key.from)
-        warn("Stripe sends no webhook-id header, so a resent event is not recognized; set key.from to json:/id");
+    const auto& rule = *route.signature;
+    if (allows_missing_key(policy.key) && !core::signs_key(rule, policy.key))
+        warn("the key is not signed, so removing it from a captured event skips deduplication; set key.required: true");
+    // For example, Stripe changes pending_webhooks and Paddle changes notification_id.
+    if (rule.event_id && rule.event_id->kind == core::KeyLocation::Kind::json && policy.key.from.size() == 1 &&
+        core::uses_signed_content(policy.key))
+        warn("a resent event can have another body, but its ID is signed; set key.from to json:" + rule.event_id->name);
     const bool rejects_expired = policy.after_ttl == core::AfterTtl::reject;
-    if (route.signature->signs_timestamp() &&
-        policy.ttl + (rejects_expired ? policy.tombstone : milliseconds(0)) < 2 * route.signature->tolerance) {
+    if (rule.signs_timestamp() &&
+        policy.ttl + (rejects_expired ? policy.tombstone : milliseconds(0)) < 2 * rule.tolerance) {
         warn("a captured event can run again after ttl; set ttl to at least twice signature.tolerance");
     }
 }

@@ -12,11 +12,11 @@ namespace oncegate::config {
 
 void load_signature(const Node& node, Route& route, Diagnostics& errors);
 
-/// Returns the value of `signature.scheme` that selects `scheme`.
-std::string signature_scheme_name(core::SignatureScheme scheme);
-
 /// Applies the policy defaults that depend on how `route` authenticates senders. Explicit settings are not changed.
 void apply_sender_defaults(const Route& route, ResolvedPolicy& resolved);
+
+/// Reports the `key` settings that the route's signature does not support.
+void check_event_id(const Route& route, const ResolvedPolicy& resolved, Diagnostics& errors);
 
 /// Appends a warning to `messages` for each setting of `route` that lets an attacker forge or repeat an event.
 void warn_about_senders(const Server& server, const Route& route, std::vector<std::string>& messages);

@@ -39,6 +39,34 @@ bool same_locations(const Locations& a, const Locations& b) {
            std::ranges::all_of(a, [&](const KeyLocation& location) { return contains_location(b, location); });
 }
 
+std::optional<KeyLocation> read_location(const Node& node, Diagnostics& errors, bool allow_signed_content) {
+    const auto value = text(node, errors);
+    if (!value) return std::nullopt;
+    const auto colon = value->find(':');
+    const auto kind = value->substr(0, colon);
+    const auto name = colon == std::string::npos ? std::string() : value->substr(colon + 1);
+    const auto reject = [&](const std::string& reason) { return errors.reject(node, "'{}' {}", *value, reason); };
+    if (kind == "header") {
+        if (!base::is_token(name)) return reject("requires a valid header name, such as header:Idempotency-Key");
+        if (const auto usable = check_identity_header(name); !usable) return reject(usable.error().message);
+        return KeyLocation{KeyLocation::Kind::header, name};
+    }
+    if (kind == "json") {
+        if (!is_json_pointer(name) || name.empty()) return reject("requires a valid JSON pointer, such as json:/id");
+        return KeyLocation{KeyLocation::Kind::json, name};
+    }
+    if (kind == "query" || kind == "form") {
+        if (name.empty()) return reject(fmt::format("requires a parameter name; use {}:NAME", kind));
+        return KeyLocation{kind == "query" ? KeyLocation::Kind::query : KeyLocation::Kind::form, name};
+    }
+    std::vector<std::string> known{"header:NAME", "query:NAME", "json:/POINTER", "form:NAME"};
+    if (allow_signed_content) {
+        if (*value == "signed_content") return KeyLocation{KeyLocation::Kind::signed_content, {}};
+        known.emplace_back("signed_content");
+    }
+    return reject("is not a valid key source" + name_hint(kind, known));
+}
+
 /// Reads an `{all: [...]}` list in `key.from`, which builds the idempotency key from several request values. A request
 /// must supply every value in the list.
 Locations read_compound_key(const Node& list, Diagnostics& errors) {
@@ -62,7 +90,7 @@ Locations read_alternative(const Node& node, Diagnostics& errors) {
         section.finish();
         return all == nullptr ? Locations{} : read_compound_key(*all, errors);
     }
-    auto single = key_location(node, errors);
+    auto single = read_location(node, errors, true);
     return single ? Locations{std::move(*single)} : Locations{};
 }
 
@@ -76,6 +104,8 @@ void read_from(const Node& node, Diagnostics& errors, Policy& policy) {
                 auto parts = read_alternative(*item, errors);
                 const auto same = [&](const Locations& other) { return same_locations(parts, other); };
                 if (std::ranges::any_of(from, same)) errors.add(*item, "is already in this list");
+                if (!from.empty() && has_kind(from.back(), KeyLocation::Kind::signed_content))
+                    errors.add(*item, "is never used, because it follows signed_content");
                 from.push_back(std::move(parts));
             }
         }
@@ -123,27 +153,7 @@ const Choice<KeySyntax> syntaxes{core::named_values<KeySyntax>()};
 }  // namespace
 
 std::optional<KeyLocation> key_location(const Node& node, Diagnostics& errors) {
-    const auto value = text(node, errors);
-    if (!value) return std::nullopt;
-    const auto colon = value->find(':');
-    const auto kind = value->substr(0, colon);
-    const auto name = colon == std::string::npos ? std::string() : value->substr(colon + 1);
-    const auto reject = [&](const std::string& reason) { return errors.reject(node, "'{}' {}", *value, reason); };
-    if (kind == "header") {
-        if (!base::is_token(name)) return reject("requires a valid header name, such as header:Idempotency-Key");
-        if (const auto usable = check_identity_header(name); !usable) return reject(usable.error().message);
-        return KeyLocation{KeyLocation::Kind::header, name};
-    }
-    if (kind == "json") {
-        if (!is_json_pointer(name) || name.empty()) return reject("requires a valid JSON pointer, such as json:/id");
-        return KeyLocation{KeyLocation::Kind::json, name};
-    }
-    if (kind == "query" || kind == "form") {
-        if (name.empty()) return reject(fmt::format("requires a parameter name; use {}:NAME", kind));
-        return KeyLocation{kind == "query" ? KeyLocation::Kind::query : KeyLocation::Kind::form, name};
-    }
-    return reject("is not a valid key source" +
-                  name_hint(kind, {"header:NAME", "query:NAME", "json:/POINTER", "form:NAME"}));
+    return read_location(node, errors, false);
 }
 
 std::vector<Setting> key_settings() {

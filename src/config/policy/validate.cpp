@@ -26,8 +26,9 @@ void check_key(const ResolvedPolicy& resolved, Diagnostics& errors) {
                    "key.min_length ({}) must not exceed key.max_length ({})", key.min_length, key.max_length);
     }
     const bool has_non_header_source = std::ranges::any_of(key.from, [](const auto& parts) {
-        return std::ranges::any_of(parts,
-                                   [](const KeyLocation& part) { return part.kind != KeyLocation::Kind::header; });
+        return std::ranges::any_of(parts, [](const KeyLocation& part) {
+            return part.kind != KeyLocation::Kind::header && part.kind != KeyLocation::Kind::signed_content;
+        });
     });
     if (has_non_header_source && key.syntax == core::KeySyntax::string) {
         errors.add(resolved.node_for("key.syntax", "key.from"),
@@ -148,7 +149,7 @@ void check_status_endpoint(const ResolvedPolicy& resolved, Diagnostics& errors) 
     const Policy& policy = resolved.policy;
     if (!policy.status_endpoint) return;
     const auto report = [&](const std::string& reason) { errors.add(resolved.node_for("status_endpoint"), reason); };
-    if (core::reads_body(policy.key))
+    if (core::reads_body(policy.key) || core::uses_signed_content(policy.key))
         report("requires a key in a header or query parameter, but key.from reads the request body");
     for (const auto& part : policy.scope) {
         const bool needs_original_request =

@@ -109,6 +109,7 @@ constexpr ValueType date{.scalar = Scalar::date};
 constexpr ValueType file_path = text("file path");
 constexpr ValueType header_names = list(text(), "list of header names");
 constexpr ValueType key_source = one_of("header:NAME query:NAME json:/POINTER form:NAME");
+constexpr ValueType key_choice = one_of("header:NAME query:NAME json:/POINTER form:NAME signed_content");
 constexpr ValueType credential_list = list(one_of("header:NAME cookie:NAME query:NAME client_cert"), "list");
 
 constexpr Default value(std::string_view yaml) { return {Default::Kind::value, yaml}; }
@@ -303,12 +304,12 @@ constexpr Definition key_alternative[] = {
 };
 
 constexpr Definition key_from[] = {
-    {"any", list(or_mapping(key_source, key_alternative), "list of sources"), none, "Alternative sources for the key."},
+    {"any", list(or_mapping(key_choice, key_alternative), "list of sources"), none, "Alternative sources for the key."},
     {"all", list(key_source, "list of sources"), none, "The sources whose values form one compound key."},
 };
 
 constexpr Definition key[] = {
-    {"from", or_mapping(key_source, key_from, "source or mapping"), value("header:Idempotency-Key"),
+    {"from", or_mapping(key_choice, key_from, "source or mapping"), value("header:Idempotency-Key"),
      "The part of the request that contains the idempotency key."},
     {"required", with_keywords(date, "true false", "boolean or date"), value("true"),
      "Whether to reject requests that have no idempotency key."},
@@ -487,19 +488,25 @@ constexpr Definition policy[] = {
 };
 
 constexpr Definition signature[] = {
-    {"scheme", one_of("standard-webhooks stripe github shopify hmac"), required, "The sender's signature format."},
+    {"scheme", one_of("standard-webhooks svix stripe paddle slack github shopify hmac"), required,
+     "The sender's signature format."},
     {"secret_file", file_path, required,
      "A file with up to 16 secrets, one per line, in the form that the sender displays, including any `whsec_` "
      "prefix."},
     {"tolerance", duration(1s, 30 * day), value("5m"),
      "The maximum difference between the signed timestamp and the current time, in either direction."},
     {"header", text("header name"), value("X-Signature"), "The header that contains the signature."},
+    {"separator", text("character"), none,
+     "The character between the fields of a header that contains a timestamp or several signatures."},
     {"prefix", text(), value(R"("")"), "The text that precedes the signature in the header, such as `sha256=`."},
     {"algorithm", one_of("sha256 sha512 sha1"), value("sha256"), "The hash function of the HMAC."},
     {"encoding", one_of("hex base64"), value("hex"), "The encoding of the signature."},
+    {"secret_encoding", one_of("text base64 hex"), value("text"), "The encoding of the secrets in the secret file."},
     {"timestamp_header", text("header name"), none,
      "The header that contains the signed timestamp, as a Unix time in seconds."},
-    {"payload", text("template"), described("the body, or `{timestamp}.{body}` with `signature.timestamp_header`"),
+    {"timestamp_prefix", text(), none,
+     "The text that precedes the timestamp if it is a field of the signature header, such as `t=`."},
+    {"payload", text("template"), described("the body, or `{timestamp}.{body}` if there is a timestamp"),
      "The content that the sender signs."},
 };
 

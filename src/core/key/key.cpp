@@ -117,6 +117,10 @@ bool reads_body(const KeyRule& rule) {
     return std::any_of(rule.from.begin(), rule.from.end(), [](const KeyParts& parts) { return is_in_body(parts); });
 }
 
+bool uses_signed_content(const KeyRule& rule) {
+    return !rule.from.empty() && rule.from.back() == KeyParts{{KeyLocation::Kind::signed_content, {}}};
+}
+
 MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_seconds now) {
     switch (rule.required) {
         case KeyRule::Required::yes: return MissingKeyAction::rejected;
@@ -160,7 +164,7 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
     }
     if (content && !*content) return undecodable_body_error(content->error());
     // If the key is optional, reporting it as missing would forward the request without protection.
-    if (unusable && rule.required != KeyRule::Required::yes)
+    if (unusable && (rule.required != KeyRule::Required::yes || uses_signed_content(rule)))
         return KeyError{KeyError::Kind::invalid, notes + "See the route's key.from setting."};
     return missing_key_error(rule, notes);
 }

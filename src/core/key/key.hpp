@@ -17,6 +17,10 @@ namespace oncegate::core {
 /// Returns true if the key may be in the request body, in which case read_key() needs the body.
 bool reads_body(const KeyRule& rule);
 
+/// Returns true if `key.from` ends with `signed_content`. The caller of read_key() must then use the hash of the signed
+/// content in place of a missing key.
+bool uses_signed_content(const KeyRule& rule);
+
 /// How a request without a key is handled.
 enum class MissingKeyAction : std::uint8_t {
     rejected,

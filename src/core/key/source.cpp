@@ -267,6 +267,7 @@ ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head,
         }
         case KeyLocation::Kind::json:
         case KeyLocation::Kind::form: return extract_from_body(location, head, body);
+        case KeyLocation::Kind::signed_content: return {};
     }
     std::abort();
 }

@@ -169,6 +169,7 @@ std::string describe(const KeyLocation& location) {
         case KeyLocation::Kind::query: return fmt::format("the query parameter {}", location.name);
         case KeyLocation::Kind::json: return fmt::format("the JSON member {}", location.name);
         case KeyLocation::Kind::form: return fmt::format("the form field {}", location.name);
+        case KeyLocation::Kind::signed_content: return "the signed content";
     }
     return location.name;
 }

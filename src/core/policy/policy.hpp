@@ -60,9 +60,9 @@ enum class Mode : std::uint8_t { enforce, shadow, off };
 enum class KeySyntax : std::uint8_t { string, bare, any };
 
 struct KeyLocation {
-    enum class Kind : std::uint8_t { header, query, json, form };
+    enum class Kind : std::uint8_t { header, query, json, form, signed_content };
     Kind kind = Kind::header;
-    std::string name;  ///< field name, parameter name or JSON pointer
+    std::string name;  ///< field name, parameter name or JSON pointer; empty for `signed_content`
 
     friend bool operator==(const KeyLocation&, const KeyLocation&) = default;
 };

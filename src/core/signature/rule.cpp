@@ -6,44 +6,93 @@
 
 #include "base/text/ascii.hpp"
 #include "base/text/base64.hpp"
+#include "base/text/hex.hpp"
 
 namespace oncegate::core {
+
+namespace {
+
+using Encoding = SignatureRule::Encoding;
+
+std::optional<std::string> decode_secret(Encoding encoding, std::string_view text) {
+    if (encoding == Encoding::text) return std::string(text);
+    constexpr std::string_view prefix = "whsec_";
+    if (text.starts_with(prefix)) text.remove_prefix(prefix.size());
+    if (encoding == Encoding::base64) {
+        auto decoded = base::decode_base64(text);
+        return decoded ? std::optional(std::move(*decoded)) : std::nullopt;
+    }
+    std::string bytes;
+    for (; base::hex_byte(text) >= 0; text.remove_prefix(2)) bytes += static_cast<char>(base::hex_byte(text));
+    if (!text.empty()) return std::nullopt;
+    return bytes;
+}
+
+bool signs_header(const SignatureRule& rule, std::string_view name) {
+    return std::ranges::any_of(rule.payload, [&](const PayloadPart& part) {
+        return part.kind == PayloadPart::Kind::header && base::iequals(part.text, name);
+    });
+}
+
+}  // namespace
 
 bool SignatureRule::signs_timestamp() const {
     return std::ranges::count(payload, PayloadPart::Kind::timestamp, &PayloadPart::kind) > 0;
 }
 
-SignatureRule signature_rule(SignatureScheme scheme) {
-    SignatureRule rule;
-    rule.scheme = scheme;
-    std::string_view payload = "{body}";
-    switch (scheme) {
-        case SignatureScheme::standard_webhooks:
-            rule.header = "webhook-signature";
-            rule.prefix = "v1,";
-            rule.separator = ' ';
-            rule.encoding = SignatureRule::Encoding::base64;
-            rule.timestamp_header = "webhook-timestamp";
-            payload = "{header:webhook-id}.{timestamp}.{body}";
-            break;
-        case SignatureScheme::stripe:
-            rule.header = "Stripe-Signature";
-            rule.prefix = "v1=";
-            rule.separator = ',';
-            payload = "{timestamp}.{body}";
-            break;
-        case SignatureScheme::github:
-            rule.header = "X-Hub-Signature-256";
-            rule.prefix = "sha256=";
-            break;
-        case SignatureScheme::shopify:
-            rule.header = "X-Shopify-Hmac-Sha256";
-            rule.encoding = SignatureRule::Encoding::base64;
-            break;
-        case SignatureScheme::hmac: break;
-    }
-    rule.payload = *parse_payload_template(payload);
-    return rule;
+const std::vector<SignatureRule>& signature_schemes() {
+    using Kind = KeyLocation::Kind;
+    const auto parse = [](std::string_view text) { return *parse_payload_template(text); };
+    static const std::vector<SignatureRule> schemes{
+        {.scheme = "standard-webhooks",
+         .header = "webhook-signature",
+         .separator = " ",
+         .prefix = "v1,",
+         .encoding = Encoding::base64,
+         .secret_encoding = Encoding::base64,
+         .timestamp_header = "webhook-timestamp",
+         .payload = parse("{header:webhook-id}.{timestamp}.{body}"),
+         .event_id = KeyLocation{Kind::header, "webhook-id"}},
+        {.scheme = "svix",
+         .header = "svix-signature",
+         .separator = " ",
+         .prefix = "v1,",
+         .encoding = Encoding::base64,
+         .secret_encoding = Encoding::base64,
+         .timestamp_header = "svix-timestamp",
+         .payload = parse("{header:svix-id}.{timestamp}.{body}"),
+         .event_id = KeyLocation{Kind::header, "svix-id"}},
+        {.scheme = "stripe",
+         .header = "Stripe-Signature",
+         .separator = ",",
+         .prefix = "v1=",
+         .timestamp_prefix = "t=",
+         .payload = parse("{timestamp}.{body}"),
+         .event_id = KeyLocation{Kind::json, "/id"}},
+        {.scheme = "paddle",
+         .header = "Paddle-Signature",
+         .separator = ";",
+         .prefix = "h1=",
+         .timestamp_prefix = "ts=",
+         .payload = parse("{timestamp}:{body}"),
+         .event_id = KeyLocation{Kind::json, "/event_id"}},
+        {.scheme = "slack",
+         .header = "X-Slack-Signature",
+         .prefix = "v0=",
+         .timestamp_header = "X-Slack-Request-Timestamp",
+         .payload = parse("v0:{timestamp}:{body}"),
+         .event_id = KeyLocation{Kind::json, "/event_id"}},
+        {.scheme = "github",
+         .header = "X-Hub-Signature-256",
+         .prefix = "sha256=",
+         .event_id = KeyLocation{Kind::header, "X-GitHub-Delivery"}},
+        // X-Shopify-Event-Id is not unique, because one action has the same value in all of its topics.
+        {.scheme = "shopify",
+         .header = "X-Shopify-Hmac-Sha256",
+         .encoding = Encoding::base64,
+         .event_id = KeyLocation{Kind::header, "X-Shopify-Webhook-Id"}},
+        {.scheme = "hmac"}};
+    return schemes;
 }
 
 Result<std::vector<PayloadPart>, Error> parse_payload_template(std::string_view text) {
@@ -82,9 +131,8 @@ std::string payload_template(const std::vector<PayloadPart>& parts) {
     return text;
 }
 
-Result<std::vector<std::string>, Error> parse_signature_secrets(SignatureScheme scheme, std::string_view content) {
+Result<std::vector<std::string>, Error> parse_signature_secrets(const SignatureRule& rule, std::string_view content) {
     constexpr std::size_t max_secrets = 16;  // The body of a forged request is hashed once per secret.
-    constexpr std::string_view prefix = "whsec_";
     constexpr std::string_view utf8_signature = "\xEF\xBB\xBF";
     if (content.starts_with(utf8_signature)) content.remove_prefix(utf8_signature.size());
     std::vector<std::string> keys;
@@ -93,12 +141,11 @@ Result<std::vector<std::string>, Error> parse_signature_secrets(SignatureScheme 
         if (line.ends_with('\r')) line.remove_suffix(1);
         line = base::trim_ows(line);
         if (line.empty() || line.starts_with('#')) continue;
-        if (scheme != SignatureScheme::standard_webhooks) {
-            keys.emplace_back(line);
-            continue;
+        auto key = decode_secret(rule.secret_encoding, line);
+        if (!key || key->empty()) {
+            return Error{fmt::format("line {} is not a {} secret, optionally with the prefix whsec_", number,
+                                     rule.secret_encoding == Encoding::hex ? "hexadecimal" : "Base64")};
         }
-        auto key = base::decode_base64(line.substr(line.starts_with(prefix) ? prefix.size() : 0));
-        if (!key || key->empty()) return Error{fmt::format("line {} is not a secret of the form whsec_BASE64", number)};
         keys.push_back(std::move(*key));
     }
     if (keys.empty()) return Error{"the file contains no secret; lines that start with '#' are comments"};
@@ -106,18 +153,21 @@ Result<std::vector<std::string>, Error> parse_signature_secrets(SignatureScheme 
     return keys;
 }
 
-bool signature_covers_identity(const SignatureRule& rule, const Policy& policy) {
-    // A form field does not qualify, because the unsigned Content-Type decides how the body is parsed. Neither does a
-    // header in a custom payload, because the template may not delimit it.
-    // An unsigned Content-Encoding can hide a JSON member, so the member qualifies only if there is no fallback.
-    const bool no_fallback = policy.key.required == KeyRule::Required::yes && policy.key.from.size() == 1;
+bool signs_key(const SignatureRule& rule, const KeyRule& key) {
+    // Content-Type and Content-Encoding are not signed, but a request in which they may hide the key is rejected.
     const auto is_signed = [&](const KeyLocation& location) {
-        return (location.kind == KeyLocation::Kind::json && no_fallback) ||
-               (rule.scheme == SignatureScheme::standard_webhooks && location.kind == KeyLocation::Kind::header &&
-                base::iequals(location.name, "webhook-id"));
+        return location.kind == KeyLocation::Kind::header ? signs_header(rule, location.name)
+                                                          : location.kind != KeyLocation::Kind::query;
     };
-    return std::ranges::all_of(policy.key.from, [&](const auto& all) { return std::ranges::all_of(all, is_signed); }) &&
-           std::ranges::all_of(policy.scope, [](const ScopePart& part) { return part.kind == ScopePart::Kind::route; });
+    return std::ranges::all_of(key.from, [&](const auto& all) { return std::ranges::all_of(all, is_signed); });
+}
+
+bool signs_scope(const SignatureRule& rule, const std::vector<ScopePart>& scope) {
+    using Kind = ScopePart::Kind;
+    return std::ranges::all_of(scope, [&](const ScopePart& part) {
+        return part.kind == Kind::route || part.kind == Kind::jwt || part.kind == Kind::auth ||
+               part.kind == Kind::client_cert || (part.kind == Kind::header && signs_header(rule, part.name));
+    });
 }
 
 }  // namespace oncegate::core

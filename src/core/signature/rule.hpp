@@ -13,8 +13,6 @@
 
 namespace oncegate::core {
 
-enum class SignatureScheme : std::uint8_t { standard_webhooks, stripe, github, shopify, hmac };
-
 /// One part of the payload, which is the byte string that the sender signs.
 struct PayloadPart {
     enum class Kind : std::uint8_t { literal, body, timestamp, header };
@@ -25,26 +23,30 @@ struct PayloadPart {
 };
 
 struct SignatureRule {
-    enum class Encoding : std::uint8_t { hex, base64 };
+    enum class Encoding : std::uint8_t { text, hex, base64 };
 
-    SignatureScheme scheme = SignatureScheme::hmac;
-    std::string secret_file;
+    std::string scheme = "hmac";
+    std::string secret_file{};
     milliseconds tolerance{300'000};
     bool tolerance_ignored = false;  ///< the operator set `tolerance`, but the scheme has no timestamp
     std::string header = "X-Signature";
-    std::string prefix;             ///< the text before each signature in `header`
-    std::optional<char> separator;  ///< set if `header` is a list that can contain several signatures
+    std::string separator{};  ///< one character if `header` is a list that can contain several signatures
+    std::string prefix{};     ///< the text before each signature in `header`
     std::string algorithm = "sha256";
-    Encoding encoding = Encoding::hex;
-    std::string timestamp_header;  ///< empty if there is no timestamp or if it is an element of `header`
-    std::vector<PayloadPart> payload;
+    Encoding encoding = Encoding::hex;  ///< never `text`
+    Encoding secret_encoding = Encoding::text;
+    std::string timestamp_header{};  ///< set if the timestamp has its own header
+    std::string timestamp_prefix{};  ///< set if the timestamp is an element of `header`
+    std::vector<PayloadPart> payload{{PayloadPart::Kind::body, {}}};
+    std::optional<KeyLocation> event_id{};  ///< where the sender of a named scheme puts the event ID
 
+    bool is_custom() const { return scheme == "hmac"; }
     bool signs_timestamp() const;
     friend bool operator==(const SignatureRule&, const SignatureRule&) = default;
 };
 
-/// Returns the settings of a named scheme, or the defaults of the `hmac` scheme.
-SignatureRule signature_rule(SignatureScheme scheme);
+/// Returns the settings of each named scheme, followed by the defaults of the `hmac` scheme.
+const std::vector<SignatureRule>& signature_schemes();
 
 /// Parses a payload template, which consists of literal text and the placeholders {body}, {timestamp} and
 /// {header:NAME}. The template must contain {body}.
@@ -54,10 +56,13 @@ std::string payload_template(const std::vector<PayloadPart>& parts);
 
 /// Returns the HMAC keys in the contents of a secret file, which has one secret per line. Blank lines and lines that
 /// start with '#' are ignored. The result is not empty, and error messages never contain a secret.
-Result<std::vector<std::string>, Error> parse_signature_secrets(SignatureScheme scheme, std::string_view content);
+Result<std::vector<std::string>, Error> parse_signature_secrets(const SignatureRule& rule, std::string_view content);
 
-/// Returns true if the payload determines the idempotency key and its scope. Otherwise an attacker can change the
-/// record ID of a captured message without invalidating its signature.
-bool signature_covers_identity(const SignatureRule& rule, const Policy& policy);
+/// Returns true if all sources of the key are signed. Otherwise an attacker can change or remove the key of a captured
+/// message without invalidating its signature.
+bool signs_key(const SignatureRule& rule, const KeyRule& key);
+
+/// Returns true if each part of `scope` is signed, verified or the route.
+bool signs_scope(const SignatureRule& rule, const std::vector<ScopePart>& scope);
 
 }  // namespace oncegate::core

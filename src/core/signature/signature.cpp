@@ -16,15 +16,13 @@ namespace {
 
 using SignedPayload = std::vector<std::string_view>;
 
-constexpr std::string_view stripe_timestamp_prefix = "t=";
-
 /// Returns the elements of the signature header that start with `prefix`, without the prefix.
 std::vector<std::string_view> signature_elements(const SignatureRule& rule, const http::Fields& fields,
                                                  std::string_view prefix) {
     std::vector<std::string_view> elements;
     for (auto rest = fields.find(rule.header).value_or(""); !rest.empty();) {
         // A header value cannot contain a newline, so a header that is not a list has one element.
-        const auto element = base::take_until(rest, rule.separator.value_or('\n'));
+        const auto element = base::trim_ows(base::take_until(rest, rule.separator.empty() ? '\n' : rule.separator[0]));
         if (element.starts_with(prefix)) elements.push_back(element.substr(prefix.size()));
     }
     return elements;
@@ -33,7 +31,7 @@ std::vector<std::string_view> signature_elements(const SignatureRule& rule, cons
 /// Returns the timestamp as it was sent, or an empty string if it is missing or repeated.
 std::string_view signed_timestamp(const SignatureRule& rule, const http::Fields& fields) {
     if (!rule.timestamp_header.empty()) return fields.find(rule.timestamp_header).value_or("");
-    const auto elements = signature_elements(rule, fields, stripe_timestamp_prefix);
+    const auto elements = signature_elements(rule, fields, rule.timestamp_prefix);
     return elements.size() == 1 ? elements.front() : std::string_view();
 }
 
@@ -60,7 +58,7 @@ std::string compute_signature(const SignatureRule& rule, std::string_view secret
 /// Returns the first secret with which one of the request's signatures was made, or null.
 const std::string* find_signing_secret(const SignatureRule& rule, const std::vector<std::string>& secrets,
                                        const http::Fields& fields, const SignedPayload& payload) {
-    const bool ignore_case = rule.scheme == SignatureScheme::hmac && rule.encoding == SignatureRule::Encoding::hex;
+    const bool ignore_case = rule.is_custom() && rule.encoding == SignatureRule::Encoding::hex;
     const auto signatures = signature_elements(rule, fields, rule.prefix);
     for (const auto& secret : secrets) {
         const auto expected = compute_signature(rule, secret, payload);
@@ -109,7 +107,7 @@ Result<base::Digest, Error> verify_signature(const SignatureRule& rule, const st
     if (find_signing_secret(rule, secrets, fields, payload) == nullptr)
         return Error{fmt::format("The signature in the {} header does not match the request.", rule.header)};
     base::Sha256 hash;
-    for (const auto part : payload) hash.update(part);
+    for (const auto part : signed_payload(rule, fields, "", body)) hash.update(part);
     return hash.finish();
 }
 
@@ -117,19 +115,17 @@ void renew_signature(const SignatureRule& rule, const std::vector<std::string>& 
                      std::string_view body, std::chrono::sys_seconds now) {
     const auto timestamp = std::to_string(now.time_since_epoch().count());
     const auto payload = signed_payload(rule, fields, timestamp, body);
-    std::string value;
-    if (rule.separator) {
-        if (rule.scheme == SignatureScheme::stripe) value.append(stripe_timestamp_prefix).append(timestamp);
-        for (const auto& secret : secrets) {
-            if (!value.empty()) value += *rule.separator;
-            value.append(rule.prefix).append(compute_signature(rule, secret, payload));
-        }
-    } else {
-        const auto original = signed_payload(rule, fields, signed_timestamp(rule, fields), body);
-        const auto* secret = find_signing_secret(rule, secrets, fields, original);
-        if (secret != nullptr && !rule.signs_timestamp()) return;
-        value = rule.prefix + compute_signature(rule, secret != nullptr ? *secret : secrets.front(), payload);
+    const auto original = signed_payload(rule, fields, signed_timestamp(rule, fields), body);
+    const auto* preferred = find_signing_secret(rule, secrets, fields, original);
+    if (preferred != nullptr && rule.separator.empty() && !rule.signs_timestamp()) return;
+    if (preferred == nullptr) preferred = &secrets.front();
+    auto value = rule.timestamp_prefix.empty() ? std::string() : rule.timestamp_prefix + timestamp + rule.separator;
+    for (const auto& secret : secrets) {
+        if (&secret != preferred && !rule.separator.empty())
+            value += rule.prefix + compute_signature(rule, secret, payload) + rule.separator;
     }
+    // Paddle's library checks only the last signature.
+    value += rule.prefix + compute_signature(rule, *preferred, payload);
     fields.set(rule.header, value);
     if (!rule.timestamp_header.empty()) fields.set(rule.timestamp_header, timestamp);
 }

@@ -18,7 +18,7 @@ Result<void, Error> check_signature_headers(const SignatureRule& rule, const htt
                                             std::chrono::sys_seconds now);
 
 /// Checks the headers and verifies in constant time that a signature was made with one of `secrets`. Returns the
-/// SHA-256 hash of the payload, which identifies the message regardless of the secret and of any unsigned headers.
+/// SHA-256 hash of the payload without its timestamp, which is therefore the same for each redelivery of a message.
 Result<base::Digest, Error> verify_signature(const SignatureRule& rule, const std::vector<std::string>& secrets,
                                              const http::Fields& fields, std::string_view body,
                                              std::chrono::sys_seconds now);
@@ -26,8 +26,8 @@ Result<base::Digest, Error> verify_signature(const SignatureRule& rule, const st
 /// Replaces the timestamp and signature of a message that the caller knows to be authentic. `secrets` must not be
 /// empty.
 ///
-/// If the scheme allows several signatures, each secret contributes one. Otherwise the sender's secret is used, or the
-/// first secret if the sender's is no longer listed.
+/// The sender's secret is used, or the first secret if the sender's is no longer listed. If the scheme allows several
+/// signatures, those of the other secrets precede it.
 void renew_signature(const SignatureRule& rule, const std::vector<std::string>& secrets, http::Fields& fields,
                      std::string_view body, std::chrono::sys_seconds now);
 

@@ -29,7 +29,7 @@ json::value or_null(const std::string& text) { return text.empty() ? json::value
 
 json::object key_json(const core::KeyRule& rule) {
     const auto name = [](const core::KeyLocation& location) {
-        return fmt::format("{}:{}", to_string(location.kind), location.name);
+        return fmt::format("{}{}{}", to_string(location.kind), location.name.empty() ? "" : ":", location.name);
     };
     const bool has_date = rule.required == core::KeyRule::Required::from_date;
     return {{"from", to_json_array(rule.from, [&](const auto& locations) { return to_json_array(locations, name); })},

@@ -2,6 +2,8 @@
 
 #include "core/signature/signature.hpp"
 
+#include <algorithm>
+
 #include "core/policy/presets.hpp"
 #include "support/catch.hpp"
 
@@ -13,9 +15,13 @@ using oncegate::http::Fields;
 
 constexpr std::chrono::sys_seconds sent_at{1614265330s};
 
+SignatureRule signature_rule(std::string_view scheme) {
+    return *std::ranges::find(signature_schemes(), scheme, &SignatureRule::scheme);
+}
+
 TEST_CASE("the Standard Webhooks test vector is valid up to the tolerance in both directions") {
-    const auto rule = signature_rule(SignatureScheme::standard_webhooks);
-    const auto secrets = parse_signature_secrets(rule.scheme, "AAAA\nwhsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n");
+    const auto rule = signature_rule("standard-webhooks");
+    const auto secrets = parse_signature_secrets(rule, "AAAA\nwhsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n");
     REQUIRE(secrets.has_value());
     const Fields fields{{"webhook-id", "msg_p5jXN8AQM9LWM0D4loKWxJek"},
                         {"webhook-timestamp", "1614265330"},
@@ -27,7 +33,7 @@ TEST_CASE("the Standard Webhooks test vector is valid up to the tolerance in bot
 }
 
 TEST_CASE("the hmac scheme accepts test case 2 of RFC 2202 in upper case") {
-    auto rule = signature_rule(SignatureScheme::hmac);
+    auto rule = signature_rule("hmac");
     rule.algorithm = "sha1";
     rule.payload = *parse_payload_template("what {header:X-Verb} ya {header:X-Absent}{body}");
     CHECK(payload_template(rule.payload) == "what {header:X-Verb} ya {header:X-Absent}{body}");
@@ -38,7 +44,7 @@ TEST_CASE("the hmac scheme accepts test case 2 of RFC 2202 in upper case") {
 }
 
 TEST_CASE("a Stripe signature needs exactly one timestamp and the v1 scheme") {
-    const auto rule = signature_rule(SignatureScheme::stripe);
+    const auto rule = signature_rule("stripe");
     for (const auto* value : {"v1=00", "t=,v1=00", "t=1614265330,v0=00", "t=1614265330,t=1614265330,v1=00"}) {
         CAPTURE(value);
         CHECK(check_signature_headers(rule, Fields{{"Stripe-Signature", value}}, sent_at).has_error());
@@ -46,9 +52,8 @@ TEST_CASE("a Stripe signature needs exactly one timestamp and the v1 scheme") {
 }
 
 TEST_CASE("a renewed signature is valid for its body and secret only") {
-    for (const auto scheme : {SignatureScheme::standard_webhooks, SignatureScheme::stripe, SignatureScheme::github,
-                              SignatureScheme::shopify}) {
-        const auto rule = signature_rule(scheme);
+    for (const auto& rule : signature_schemes()) {
+        CAPTURE(rule.scheme);
         Fields fields{{"webhook-id", "m1"}};
         renew_signature(rule, {"a", "b"}, fields, "body", sent_at);
         CHECK(verify_signature(rule, {"a"}, fields, "body", sent_at).has_value());
@@ -57,17 +62,39 @@ TEST_CASE("a renewed signature is valid for its body and secret only") {
     }
 }
 
-TEST_CASE("a signature covers the identity only if the key and the whole scope are signed") {
+TEST_CASE("the hash of the signed content depends on the signed ID and the body, but not on the time") {
+    const auto rule = signature_rule("svix");
+    const auto hash = [&](const char* id, const char* body, std::chrono::sys_seconds now) {
+        Fields fields{{"svix-id", id}};
+        renew_signature(rule, {"a"}, fields, body, now);
+        return verify_signature(rule, {"a"}, fields, body, now).value();
+    };
+    CHECK(hash("m1", "body", sent_at) == hash("m1", "body", sent_at + 1h));
+    CHECK(hash("m1", "body", sent_at) != hash("m2", "body", sent_at));
+    CHECK(hash("m1", "body", sent_at) != hash("m1", "other", sent_at));
+}
+
+TEST_CASE("a secret is decoded as configured") {
+    SignatureRule rule;
+    CHECK(parse_signature_secrets(rule, "whsec_4A65").value().front() == "whsec_4A65");
+    rule.secret_encoding = SignatureRule::Encoding::hex;
+    CHECK(parse_signature_secrets(rule, "4A656665").value().front() == "Jefe");
+    CHECK(parse_signature_secrets(rule, "4A6").has_error());
+}
+
+TEST_CASE("a key or scope is signed only if all of its parts are") {
     auto policy = *preset("webhook");
-    const auto stripe = signature_rule(SignatureScheme::stripe);
-    CHECK(signature_covers_identity(signature_rule(SignatureScheme::standard_webhooks), policy));
-    CHECK_FALSE(signature_covers_identity(stripe, policy));
-    policy.key.from.front().front() = {KeyLocation::Kind::json, "/id"};
-    CHECK_FALSE(signature_covers_identity(stripe, policy));
-    policy.key.required = KeyRule::Required::yes;
-    CHECK(signature_covers_identity(stripe, policy));
+    const auto stripe = signature_rule("stripe");
+    CHECK(signs_key(signature_rule("standard-webhooks"), policy.key));
+    CHECK_FALSE(signs_key(stripe, policy.key));
+    policy.key.from = {{{KeyLocation::Kind::json, "/id"}}};
+    CHECK(signs_key(stripe, policy.key));
+    policy.key.from.push_back({{KeyLocation::Kind::query, "id"}});
+    CHECK_FALSE(signs_key(stripe, policy.key));
+    policy.scope = {{ScopePart::Kind::route, "", false}};
+    CHECK(signs_scope(stripe, policy.scope));
     policy.scope.push_back({ScopePart::Kind::path, "", false});
-    CHECK_FALSE(signature_covers_identity(stripe, policy));
+    CHECK_FALSE(signs_scope(stripe, policy.scope));
 }
 
 }  // namespace signature_test

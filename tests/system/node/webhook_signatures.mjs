@@ -1,14 +1,20 @@
 // Signs and verifies webhooks with the vendors' libraries. POST /sign returns the headers of a message, and
 // POST /verify returns whether the library accepts a message. Both take their arguments as JSON.
 
+import { createHmac } from "node:crypto";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import * as github from "@octokit/webhooks-methods";
+import { Paddle, WebhooksValidator } from "@paddle/paddle-node-sdk";
 import "@shopify/shopify-api/adapters/node";
 import { ApiVersion, shopifyApi } from "@shopify/shopify-api";
 import { createSHA256HMAC } from "@shopify/shopify-api/runtime";
 import { Webhook } from "standardwebhooks";
 import Stripe from "stripe";
+import { Webhook as Svix } from "svix";
+
+// The default of 5 seconds would make the tests depend on the speed of the machine.
+WebhooksValidator.MAX_VALID_TIME_DIFFERENCE = 300;
 
 const shopify = (apiSecretKey) =>
   shopifyApi({ apiKey: "key", apiSecretKey, hostName: "localhost", apiVersion: ApiVersion.January25,
@@ -23,6 +29,23 @@ const schemes = {
     }),
     verify: ({ secret, headers, body }) => Boolean(new Webhook(secret).verify(body, headers)),
   },
+  svix: {
+    sign: ({ secret, id, timestamp, body }) => ({
+      "svix-id": id,
+      "svix-timestamp": String(timestamp),
+      "svix-signature": new Svix(secret).sign(id, new Date(timestamp * 1000), body),
+    }),
+    verify: ({ secret, headers, body }) => Boolean(new Svix(secret).verify(body, headers)),
+  },
+  paddle: {
+    // Paddle's library cannot sign.
+    sign: ({ secret, timestamp, body }) => ({
+      "paddle-signature":
+        `ts=${timestamp};h1=${createHmac("sha256", secret).update(`${timestamp}:${body}`).digest("hex")}`,
+    }),
+    verify: ({ secret, headers, body }) =>
+      new Paddle("key").webhooks.isSignatureValid(body, secret, headers["paddle-signature"]),
+  },
   stripe: {
     sign: ({ secret, timestamp, body }) => ({
       "stripe-signature": Stripe.webhooks.generateTestHeaderString({ payload: body, secret, timestamp }),
@@ -31,7 +54,10 @@ const schemes = {
       Boolean(Stripe.webhooks.constructEvent(body, headers["stripe-signature"], secret)),
   },
   github: {
-    sign: async ({ secret, body }) => ({ "x-hub-signature-256": await github.sign(secret, body) }),
+    sign: async ({ secret, id, body }) => ({
+      "x-github-delivery": id,
+      "x-hub-signature-256": await github.sign(secret, body),
+    }),
     verify: ({ secret, headers, body }) => github.verify(secret, body, headers["x-hub-signature-256"]),
   },
   shopify: {
