@@ -44,8 +44,10 @@ LABEL org.opencontainers.image.title="Oncegate" \
       org.opencontainers.image.revision="${REVISION}"
 
 # Clients connect from outside the container, so the proxy listens on all interfaces. Large request bodies are spooled
-# to the data directory, so no other path has to be writable.
-ENV ONCEGATE_LISTEN=0.0.0.0:8080 TMPDIR=/var/lib/oncegate
+# to the data directory, so no other path has to be writable. The SQLite store is there too: oncegate.db, or NAME.db if
+# ONCEGATE_NAME is set.
+ENV ONCEGATE_LISTEN=0.0.0.0:8080 TMPDIR=/var/lib/oncegate ONCEGATE_DB=/var/lib/oncegate/oncegate.db \
+    XDG_STATE_HOME=/var/lib
 # A numeric ID lets an orchestrator verify that the user is not root.
 USER 10001:10001
 WORKDIR /var/lib/oncegate

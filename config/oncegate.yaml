@@ -93,6 +93,7 @@ routes:                                        # required; the first matching ro
       exact: false                             # false | host | path | true (both)
     upstream: payments                         # required
     host: preserve                             # Host header for the upstream: preserve | upstream | a host name
+    forwarding_headers: true                   # false adds no Via, Forwarded, X-Forwarded-* or traceparent
     # rewrite: { prefix: /v1, to: /api }       # forwards /v1/payments as /api/payments
     # timeouts: { response: 2m, body_idle: 1h }  # override the upstream's and the server's timeouts
     # limits: { request_body: 1MiB }           # overrides server.limits.request_body

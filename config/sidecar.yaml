@@ -24,8 +24,15 @@ routes:
     match: { methods: [POST, PUT, PATCH, DELETE], path: /** }
     upstream: app
     idempotency:
-      # Accept both bare keys, which SDKs send, and quoted keys, which the IETF draft specifies.
-      key: { syntax: any, required: false }
+      key:
+        # Accept both bare keys, which SDKs send, and quoted keys, which the IETF draft specifies.
+        syntax: any
+        required: false
+        # The headers that common SDKs use. The first one that is present supplies the key.
+        from:
+          any: [header:Idempotency-Key, header:X-Idempotency-Key, header:Idempotence-Key,
+                header:Chargebee-Idempotency-Key, header:Cko-Idempotency-Key, header:PayPal-Request-Id,
+                header:X-Amzn-Client-Token, header:Repeatability-Request-ID, header:X-Trigger-Request-Idempotency-Key]
       # Each API key or JWT subject in Authorization has a separate set of keys. A retry with a refreshed JWT, another
       # cookie or another API key header gets 422. A refreshed token that is not a JWT counts as a new caller, so the
       # retry executes again. If clients refresh such tokens, use [route] instead.

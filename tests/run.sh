@@ -67,8 +67,9 @@ apt_offers() { [ -n "$(apt-cache search --names-only "^$1\$")" ]; }
 
 # Installs the npm packages of each test folder whose lock file has changed.
 install_node_modules() {
-    local lock folder
-    for lock in tests/*/node/package-lock.json; do
+    local lock folder locks=(tests/*/node/package-lock.json)
+    if [ "$tier" = full ]; then locks+=(tests/system/sdks/package-lock.json); fi
+    for lock in "${locks[@]}"; do
         folder=$(dirname "$lock")
         if cmp -s "$folder/node_modules/.from-lock" "$lock"; then continue; fi
         say "Installing the npm packages of $folder"

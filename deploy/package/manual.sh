@@ -97,6 +97,10 @@ Example configurations. The file oncegate.yaml lists every setting with its defa
 .TP
 .I /var/lib/oncegate
 Data directory, which contains the SQLite store.
+.TP
+.I ~/.local/state/oncegate
+Default SQLite stores of
+.BR "oncegate proxy" .
 .SH EXAMPLES
 .nf
 oncegate proxy \-\-to http://127.0.0.1:3000

@@ -1,18 +1,24 @@
 #include "cli/proxy_command.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <boost/algorithm/string/replace.hpp>
 #include <cstdlib>
-#include <map>
+#include <iostream>
 #include <set>
 
 #include "base/text/ascii.hpp"
 #include "cli/admin_client.hpp"
+#include "cli/exit_code.hpp"
+#include "cli/proxy_store.hpp"
 #include "cli/serve.hpp"
 #include "config/addresses.hpp"
 #include "config/load/load.hpp"
+#include "config/yaml/document.hpp"
+#include "core/key/syntax.hpp"
 
 namespace oncegate::cli {
 
@@ -21,12 +27,14 @@ namespace {
 struct ProxyOptions {
     std::string to;
     std::string listen = "127.0.0.1:8080";
-    std::string store = config::Store().url;
     std::string admin = config::Admin().bind;
-    std::string token_file;
-    bool wants_token = false;         ///< The option or its variable is present, even if it is empty.
-    std::vector<std::string> labels;  ///< each in the form NAME=SOURCE
-    std::vector<std::string> abandon_keys;
+    std::optional<std::string> name;
+    std::optional<std::string> store;
+    std::optional<std::string> token_file;
+    std::vector<std::string> labels;    ///< each in the form NAME=SOURCE
+    std::vector<std::string> settings;  ///< each in the form PATH=VALUE
+    bool outgoing = false;
+    bool print_config = false;
 };
 
 /// An option, its environment variable, and the path of the setting that receives its value.
@@ -40,37 +48,26 @@ struct ProxyFlag {
 
 constexpr ProxyFlag to_flag{"--to", "ONCEGATE_TO", "upstreams.app.servers[0]"};
 constexpr ProxyFlag listen_flag{"--listen", "ONCEGATE_LISTEN", "server.listeners[0].bind"};
+constexpr ProxyFlag name_flag{"--name", "ONCEGATE_NAME", "store.schema"};
 constexpr ProxyFlag store_flag{"--store", "ONCEGATE_STORE", "store.url"};
 constexpr ProxyFlag admin_flag{"--admin", admin_variable, "admin.bind"};
 constexpr ProxyFlag token_flag{"--token-file", token_file_variable, "admin.token_file"};
 constexpr ProxyFlag label_flag{"--label", "ONCEGATE_LABEL", "routes[0].idempotency.record.labels"};
-constexpr ProxyFlag abandon_flag{"--abandon-keys", "ONCEGATE_ABANDON_KEYS", "store.abandon_keys"};
 
 /// The route `api` has the name and the policy of config/sidecar.yaml, so that its records remain valid when an
-/// operator changes to that file. The limits are higher, because the operator cannot adjust them here: each WebSocket
+/// operator changes to that file. The limits are higher, so that the command works without tuning: each WebSocket
 /// and event stream holds an upstream connection, and the service has its own limit for uploads. `body_idle`
 /// also bounds a stalled upload and the time for which a stalled response keeps its key in flight, so it is lower on
 /// the route `api`.
-///
-/// The loader expands variables after it has parsed the document, and only once. An option's value therefore cannot add
-/// settings or read the process environment. `:-` lets the loader treat an empty option as a blank setting.
-constexpr std::string_view proxy_document = R"(
+constexpr std::string_view proxy_defaults = R"(
 server:
-  listeners:
-    - bind: ${LISTEN:-}
+  listeners: []
   limits: { request_body: 1GiB }
-admin:
-  bind: ${ADMIN:-}
-  token_file: ${TOKEN_FILE:-}
 store:
-  url: ${STORE}
   required: true
-  abandon_keys: [@ABANDON_KEYS@]
-log:
-  format: ${LOG_FORMAT}
 upstreams:
   app:
-    servers: ["${TO}"]
+    servers: []
     timeouts: { response: 60s }
     pool: { max_connections: 10000 }
 routes:
@@ -82,37 +79,16 @@ routes:
       key: { syntax: any, required: false }
       scope: [route, "caller?"]
       in_flight: { action: wait, wait: 5s }
-      record: { labels: { @LABELS@ } }
   - name: everything-else
     match: { path: /** }
     upstream: app
-    upgrade: true
     timeouts: { body_idle: 1h }
 )";
-
-using ProxyVariables = std::map<std::string, std::string>;
-
-/// Returns the entries of `record.labels` and adds their sources to `variables`. A name becomes part of the document,
-/// so its characters are checked here. The loader applies the remaining rules.
-Result<std::string, Error> label_entries(const std::vector<std::string>& labels, ProxyVariables& variables) {
-    std::string entries;
-    for (const auto& label : labels) {
-        std::string_view source = label;
-        const auto name =
-            base::take_while(source, [](char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_'; });
-        if (name.empty() || !base::consume(source, '='))
-            return Error{"expected NAME=SOURCE, such as order=json:/order_id; NAME consists of a-z, 0-9 and _"};
-        if (!variables.emplace(fmt::format("LABEL_{}", name), source).second)
-            return Error{fmt::format("the name '{}' is used twice", name)};
-        entries += fmt::format(R"({0}"{1}": "${{LABEL_{1}:-}}")", entries.empty() ? "" : ", ", name);
-    }
-    return {boost::system::in_place_value, entries};
-}
 
 /// Replaces the paths of settings in a message of the loader with the options that set them.
 std::string with_flag_names(std::string message) {
     boost::replace_all(message, std::string(label_flag.setting) + '.', label_flag.text() + ": ");
-    for (const auto& flag : {to_flag, listen_flag, store_flag, admin_flag, token_flag, label_flag, abandon_flag})
+    for (const auto& flag : {to_flag, listen_flag, store_flag, admin_flag, token_flag, label_flag})
         boost::replace_all(message, flag.setting, flag.text());
     return message;
 }
@@ -125,38 +101,178 @@ std::string admin_bind(std::string_view value) {
     return boost::replace_first_copy(std::string(value), "localhost:", "127.0.0.1:");
 }
 
-std::optional<config::Config> load_proxy_config(const ProxyOptions& options, bool on_terminal,
-                                                std::vector<std::string>& errors) {
-    const auto fail = [&errors](const std::string& message) {
-        errors.push_back("oncegate: " + message);
-        return std::nullopt;
-    };
-    if (options.to.empty()) return fail(to_flag.text() + " is required, as in --to http://127.0.0.1:3000");
+/// Rejects the options whose errors the loader would miss, or would report with a line number. Returns the server.
+Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
+    if (options.to.empty()) return Error{to_flag.text() + " is required, as in --to http://127.0.0.1:3000"};
     // If a secret is missing, replicas must not fall back to separate SQLite stores.
-    if (options.store.empty()) return fail(store_flag.text() + " is empty; set a URL, or unset it to use SQLite");
-    if (options.wants_token && options.token_file.empty())
-        return fail(token_flag.text() + " is empty; set a file, or unset it to run without a token");
-    const auto admin = admin_bind(options.admin);
-    // The loader would report this conflict with a line number.
-    if (config::binds_overlap(options.listen, admin))
-        return fail(fmt::format("{} and {} must have different ports", listen_flag.text(), admin_flag.text()));
-    ProxyVariables variables{
-        {"TO", options.to}, {"LISTEN", options.listen},         {"STORE", options.store},
-        {"ADMIN", admin},   {"TOKEN_FILE", options.token_file}, {"LOG_FORMAT", on_terminal ? "text" : "json"}};
-    const auto labels = label_entries(options.labels, variables);
-    if (!labels) return fail(fmt::format("{}: {}", label_flag.text(), labels.error().message));
-    auto document = boost::replace_first_copy(std::string(proxy_document), "@LABELS@", *labels);
-    std::string abandon_keys;
-    for (const auto& entry : options.abandon_keys) {
-        const auto variable = fmt::format("ABANDON_{}", variables.size());
-        variables.emplace(variable, entry);
-        abandon_keys += fmt::format(R"("${{{}:-}}", )", variable);
-    }
-    boost::replace_first(document, "@ABANDON_KEYS@", abandon_keys);
-    auto loaded = config::load_text(document, "", [&](const std::string& name) { return variables.at(name); });
-    for (const auto& error : loaded.errors) fail(with_flag_names(error.message));
-    return std::move(loaded.config);
+    if (options.store == "") return Error{store_flag.text() + " is empty; set a URL, or unset it to use SQLite"};
+    if (options.token_file == "")
+        return Error{token_flag.text() + " is empty; set a file, or unset it to run without a token"};
+    if (options.name && !schema_of_name(*options.name))
+        return Error{name_flag.text() + " must consist of 1 to 54 lower-case letters, digits and hyphens"};
+    if (config::binds_overlap(options.listen, admin_bind(options.admin)))
+        return Error{fmt::format("{} and {} must have different ports", listen_flag.text(), admin_flag.text())};
+    const auto server = config::parse_server(options.to);
+    if (!server) return base::Endpoint();  // The loader reports the error.
+    // Without Via, the loop would not be detected at run time.
+    const auto listener = config::parse_server(
+        "http://" + (options.listen.starts_with(':') ? "localhost" + options.listen : options.listen));
+    if (options.outgoing && listener && default_name(*listener) == default_name(*server))
+        return Error{fmt::format("{} must not be the address of {}", to_flag.text(), listen_flag.text())};
+    return server;
 }
+
+/// The configuration that the options describe.
+class ProxyDocument {
+ public:
+    /// Builds and validates the configuration.
+    Result<void, Error> build(const ProxyOptions& options) {
+        const auto server = check_options(options);
+        if (!server) return server.error();
+        add_options(options);
+        if (auto added = add_labels(options.labels); !added) return added;
+        for (const auto& setting : options.settings) {
+            if (auto added = add_setting(setting); !added) return added;
+        }
+        return add_store_defaults(options, *server);
+    }
+
+    /// Loads the same text that print() writes. Each error names the option that caused it.
+    std::optional<config::Config> load(std::vector<std::string>& errors) const {
+        const auto text = document_.text();
+        auto loaded = config::load_text(text.yaml, "", [](const std::string&) { return std::optional<std::string>(); });
+        for (const auto& error : loaded.errors) {
+            const auto origin = error.line - 1 < text.origins.size() ? text.origins[error.line - 1] : 0;
+            auto message = origin > 0 ? fmt::format("--set {}: {}", set_paths_[origin - 1], error.message)
+                                      : with_flag_names(error.message);
+            if (message == error.message && !set_paths_.empty()) message.insert(0, "--set: ");
+            errors.push_back(std::move(message));
+        }
+        return std::move(loaded.config);
+    }
+
+    /// Creates the directory of the default SQLite file. If that fails, opening the store reports the error.
+    void create_state_directory() const {
+        std::filesystem::path prefix;
+        for (const auto& part : state_directory_) ::mkdir((prefix /= part).c_str(), 0700);
+    }
+
+    /// Writes a configuration file that selects the same store from any directory and contains no database password.
+    void print(std::ostream& out) {
+        out << "# Created by `oncegate proxy --print-config`. Run it with `oncegate serve -c FILE`.\n";
+        const auto* node = store_setting("url");
+        auto url = node == nullptr ? "" : boost::replace_all_copy(node->text, "$${", "${");
+        std::error_code ignored;
+        if (url.starts_with("sqlite:")) {
+            set_text(store_flag.setting, "sqlite:" + std::filesystem::absolute(url.substr(7), ignored).string());
+        } else if (const auto shown = without_secrets(url); shown != url) {
+            if (shown && config::process_environment()(store_flag.variable) != url) {
+                out << "# The database password was omitted. Supply it in PGPASSWORD, ~/.pgpass or store.url_file.\n";
+                set_text(store_flag.setting, *shown);
+            } else {
+                auto& entries =
+                    std::ranges::find(document_.root().entries, "store", &config::Node::Entry::key)->value.entries;
+                std::ranges::find(entries, "url", &config::Node::Entry::key)->value.text = "${ONCEGATE_STORE}";
+            }
+        }
+        out << document_.text().yaml << std::flush;
+    }
+
+ private:
+    // These two functions ignore errors. They fail only if --set has replaced a section with an invalid value, which
+    // the loader reports.
+    void set_text(std::string_view path, std::string_view text) {
+        (void)document_.set(path, config::string_value(text));
+    }
+    void set_yaml(std::string_view path, std::string_view yaml) {
+        (void)document_.set(path, *config::parse_value(yaml));
+    }
+
+    const config::Node* store_setting(std::string_view key) {
+        const auto* store = document_.root().find("store");
+        return store == nullptr ? nullptr : store->find(key);
+    }
+
+    void add_options(const ProxyOptions& options) {
+        const auto defaults = config::parse_value(proxy_defaults);
+        for (const auto& entry : defaults->entries) (void)document_.set(entry.key, entry.value);
+        set_text(to_flag.setting, options.to);
+        set_text(listen_flag.setting, options.listen);
+        set_text(admin_flag.setting, admin_bind(options.admin));
+        if (options.token_file) set_text(token_flag.setting, *options.token_file);
+        if (options.store) set_text(store_flag.setting, *options.store);
+        set_yaml("log.format", ::isatty(STDOUT_FILENO) == 1 && ::isatty(STDERR_FILENO) == 1 ? "text" : "json");
+        for (std::size_t i = 0; i < core::key_headers.size(); ++i)
+            set_yaml(fmt::format("routes[0].idempotency.key.from.any[{}]", i),
+                     fmt::format("header:{}", core::key_headers[i]));
+        if (!config::is_h2c(options.to)) set_yaml("routes[1].upgrade", "true");
+        if (!options.outgoing) return;
+        for (const std::string route : {"routes[0]", "routes[1]"}) {
+            set_yaml(route + ".host", "upstream");
+            set_yaml(route + ".forwarding_headers", "false");
+        }
+    }
+
+    Result<void, Error> add_labels(const std::vector<std::string>& labels) {
+        std::set<std::string_view> names;
+        for (std::string_view source : labels) {
+            const auto name =
+                base::take_while(source, [](char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_'; });
+            if (name.empty() || !base::consume(source, '='))
+                return Error{label_flag.text() +
+                             ": expected NAME=SOURCE, such as order=json:/order_id; NAME consists of a-z, 0-9 and _"};
+            if (!names.insert(name).second)
+                return Error{fmt::format("{}: the name '{}' is used twice", label_flag.text(), name)};
+            set_text(fmt::format("{}.{}", label_flag.setting, name), source);
+        }
+        return {};
+    }
+
+    /// The errors repeat only the path, because the value can contain a password.
+    Result<void, Error> add_setting(std::string_view setting) {
+        const auto path = base::take_while(setting, [](char c) {
+            return base::is_alpha(c) || base::is_digit(c) ||
+                   std::string_view("_-.[]").find(c) != std::string_view::npos;
+        });
+        if (path.empty() || !base::consume(setting, '='))
+            return Error{"--set: expected PATH=VALUE, such as 'routes[0].idempotency.ttl=72h'"};
+        set_paths_.emplace_back(path);
+        auto value = config::parse_value(setting);
+        const auto result = value ? document_.set(path, std::move(*value), set_paths_.size()) : value.error();
+        if (!result) return Error{fmt::format("--set {}: {}", path, result.error().message)};
+        return {};
+    }
+
+    /// Adds the SQLite file or the PostgreSQL schema of the name, unless the operator has chosen one.
+    Result<void, Error> add_store_defaults(const ProxyOptions& options, const base::Endpoint& server) {
+        if (store_setting("url") == nullptr && store_setting("url_file") == nullptr) {
+            // The container image sets this variable, so that its store does not depend on --to.
+            std::filesystem::path file = config::process_environment()("ONCEGATE_DB").value_or("");
+            if (file.empty() || options.name) {
+                state_directory_ = state_directory();
+                if (state_directory_.empty())
+                    return Error{"neither XDG_STATE_HOME nor HOME is an absolute path; set " + store_flag.text()};
+                file = state_directory_ / (options.name.value_or(default_name(server)) + ".db");
+            }
+            set_text(store_flag.setting, "sqlite:" + file.string());
+        }
+        std::vector<std::string> errors;
+        const auto loaded = load(errors);
+        if (!loaded) return Error{fmt::format("{}", fmt::join(errors, "\noncegate: "))};
+        if (loaded->store.url.starts_with("sqlite:") || store_setting("schema") != nullptr) return {};
+        if (!options.name) {
+            return Error{name_flag.text() +
+                         " is required with PostgreSQL, as in --name orders; give each service its own name, and all "
+                         "replicas of a service the same name"};
+        }
+        set_text(name_flag.setting, *schema_of_name(*options.name));
+        return {};
+    }
+
+    config::Document document_;
+    std::vector<std::string> set_paths_;     ///< The paths of --set. The origin of a value is its index plus one.
+    std::filesystem::path state_directory_;  ///< Empty unless it holds the store.
+};
 
 std::string describe_proxy_failure(const server::StartupError& error) {
     using Subject = server::StartupError::Subject;
@@ -173,14 +289,40 @@ std::string describe_proxy_failure(const server::StartupError& error) {
     return message;
 }
 
+int run_proxy(const ProxyOptions& options) {
+    ProxyDocument document;
+    if (const auto built = document.build(options); !built) {
+        std::cerr << "oncegate: " << built.error().message << '\n';
+        return exit_bad_input;
+    }
+    document.create_state_directory();
+    if (!options.print_config)
+        return run_server(
+            {"oncegate", [&](auto& messages) { return document.load(messages); }, describe_proxy_failure});
+    document.print(std::cout);
+    if (!std::cout) std::cerr << "oncegate: cannot write to standard output\n";
+    return std::cout ? exit_ok : exit_runtime_error;
+}
+
+/// Adds the settings in ONCEGATE_SET before those of --set. Lines separate them, because YAML values contain commas.
+void add_environment_settings(ProxyOptions& options) {
+    const auto variable = config::process_environment()("ONCEGATE_SET").value_or("");
+    auto position = options.settings.begin();
+    for (std::string_view lines = variable; !lines.empty();) {
+        const auto line = base::trim_ows(base::take_until(lines, '\n'));
+        if (!line.empty()) position = options.settings.emplace(position, line) + 1;
+    }
+}
+
 constexpr const char* proxy_footer = R"(Examples:
   oncegate proxy --to http://127.0.0.1:3000
-  oncegate proxy --to http://127.0.0.1:3000 --label order=json:/order_id
-  oncegate proxy --to http://app:3000 --listen 0.0.0.0:8080 --store postgresql://oncegate@db/oncegate
+  oncegate proxy --to http://127.0.0.1:3000 --label order=json:/order_id --set 'routes[0].idempotency.ttl=72h'
+  oncegate proxy --to http://app:3000 --listen 0.0.0.0:8080 --name orders --store postgresql://oncegate@db/oncegate
+  oncegate proxy --to https://api.vendor.example --outgoing
   ONCEGATE_TO=http://127.0.0.1:3000 oncegate proxy
 
-POST, PUT, PATCH and DELETE requests with an Idempotency-Key header are forwarded at most once.
-All other requests pass through. For other policies, write a file with `oncegate init`.)";
+POST, PUT, PATCH and DELETE requests with an idempotency key header are forwarded at most once.
+All other requests pass through. To continue with a configuration file, add --print-config.)";
 
 }  // namespace
 
@@ -191,31 +333,37 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
     const auto add = [command](const ProxyFlag& flag, auto& value, const char* type, const char* help) {
         return command->add_option(flag.name, value, help)->envname(flag.variable)->type_name(type);
     };
-    add(to_flag, options->to, "URL",
-        "Service to protect: http://HOST:PORT, https://HOST:PORT or unix:/PATH (required)");
+    add(to_flag, options->to, "URL", "Service to protect: an http://, https://, h2c:// or unix: URL (required)");
     add(listen_flag, options->listen, "ADDR", "Address for clients")->capture_default_str();
-    add(store_flag, options->store, "URL", "Store for the records: sqlite:PATH or postgresql://USER@HOST/DATABASE")
-        ->capture_default_str();
+    command->add_flag("--outgoing", options->outgoing, "Send the Host of --to, and add no forwarding headers")
+        ->envname("ONCEGATE_OUTGOING");
+    add(name_flag, options->name, "NAME",
+        "Name of the service, which selects its SQLite file or PostgreSQL schema; required with PostgreSQL");
+    add(store_flag, options->store, "URL",
+        "Store for the records: sqlite:PATH or postgresql://USER@HOST/DATABASE; by default, a file in "
+        "~/.local/state/oncegate");
     add(label_flag, options->labels, "NAME=SOURCE", "Value to store with each record (repeatable or comma-separated)")
         ->delimiter(',')
         ->allow_extra_args(false);
     add(admin_flag, options->admin, "ADDR", "Address of the admin API and the console")->capture_default_str();
     add(token_flag, options->token_file, "FILE",
         "File with the admin token; required unless --admin is a loopback address");
-    add(abandon_flag, options->abandon_keys, "ROUTE@CODE",
-        "Acknowledge a refused change of the routes in the store (repeatable or comma-separated)")
-        ->delimiter(',')
+    command
+        ->add_option("--set", options->settings,
+                     "Change any setting to a YAML value (repeatable, or one per line in ONCEGATE_SET)")
+        ->type_name("PATH=VALUE")
         ->allow_extra_args(false);
+    command->add_flag("--print-config", options->print_config, "Print the equivalent configuration file and exit");
     command->footer(proxy_footer);
     command->callback([command, options, &exit_code] {
-        // CLI11 ignores a variable that is set but empty.
-        if (command->count(store_flag.name) == 0 && std::getenv(store_flag.variable) != nullptr) options->store.clear();
-        options->wants_token = command->count(token_flag.name) > 0 || std::getenv(token_flag.variable) != nullptr;
-        const bool on_terminal = ::isatty(STDOUT_FILENO) == 1 && ::isatty(STDERR_FILENO) == 1;
-        const auto load = [&](std::vector<std::string>& errors) {
-            return load_proxy_config(*options, on_terminal, errors);
-        };
-        exit_code = run_server({"oncegate", load, describe_proxy_failure});
+        // CLI11 treats an empty option or variable as absent.
+        for (const auto& [flag, value] : {std::pair{name_flag, &options->name},
+                                          {store_flag, &options->store},
+                                          {token_flag, &options->token_file}}) {
+            if (!*value && (command->count(flag.name) > 0 || std::getenv(flag.variable) != nullptr)) value->emplace();
+        }
+        add_environment_settings(*options);
+        exit_code = run_proxy(*options);
     });
 }
 

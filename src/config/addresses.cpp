@@ -126,7 +126,8 @@ bool has_invalid_port(std::string_view address) {
 Result<base::Endpoint, Error> parse_server(std::string_view url) {
     if (url.starts_with("unix:")) return parse_unix_server(url);
     const auto invalid = [&](std::string_view reason) { return Error{fmt::format("'{}'{}", redact_url(url), reason)}; };
-    if (!has_http_scheme(url)) return invalid(" must start with http://, https:// or unix:");
+    if (!has_http_scheme(base::to_lower(url)) && !is_h2c(url))
+        return invalid(" must start with http://, https://, h2c:// or unix:");
     auto authority = url.substr(url.find("//") + 2);
     if (authority.ends_with('/')) authority.remove_suffix(1);
     if (authority.starts_with("unix:")) return invalid(" is not a valid unix socket address; use unix:/PATH");
@@ -140,7 +141,7 @@ Result<base::Endpoint, Error> parse_server(std::string_view url) {
     if (has_invalid_port(authority)) return invalid(" has an invalid port; use a port between 1 and 65535");
     const auto parts = split_host(authority);
     if (!parts || !is_host(parts->host)) return invalid(" has an invalid host or port");
-    const bool https = url.starts_with("https:");
+    const bool https = base::iequals(url.substr(0, 6), "https:");
     return base::Endpoint{std::string(parts->host), parts->port.value_or(https ? 443 : 80), std::string(authority),
                           https ? base::Endpoint::Scheme::https : base::Endpoint::Scheme::http, ""};
 }
@@ -169,6 +170,8 @@ Result<ServiceUrl, Error> parse_key_url(std::string_view url) {
     if (const auto address = parse_bind(host + ":80"); address && address->is_loopback()) return parsed;
     return Error{fmt::format("'{}' must use https; keys are fetched over http only from a loopback address", url)};
 }
+
+bool is_h2c(std::string_view url) { return base::iequals(url.substr(0, 6), "h2c://"); }
 
 bool has_http_scheme(std::string_view url) { return url.starts_with("http://") || url.starts_with("https://"); }
 

@@ -65,6 +65,8 @@ bool is_host_pattern(std::string_view text);
 bool is_request_target(std::string_view text);
 
 bool has_http_scheme(std::string_view url);
+/// Returns true for an `h2c://` URL, which parse_server() reads as `http://`. It also selects HTTP/2.
+bool is_h2c(std::string_view url);
 bool is_http_url(std::string_view text);
 bool is_json_pointer(std::string_view text);
 

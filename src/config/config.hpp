@@ -230,6 +230,7 @@ struct Route {
     http::RouteMatch match;
     std::size_t upstream = 0;  ///< Index into Config::upstreams.
     HostRule host;
+    bool forwarding_headers = true;  ///< See http::ForwardingRule.
     /// Changes the path that is sent to the upstream. Keys, scopes and fingerprints use the client's path.
     http::PrefixRewrite rewrite;
     std::optional<milliseconds> response_timeout;     ///< Overrides the upstream's `timeouts.response`.

@@ -181,7 +181,7 @@ class BypassCheck {
         const auto sent = sent_host(route);
         if (!is_other_host) return sent.empty() || sent_host(selected_).empty() || route.host == selected_.host;
         if (hosts_.empty()) {
-            hosts_ = http::host_readings(head_, details_.is_trusted_peer);
+            hosts_ = http::host_readings(head_, details_.is_trusted_peer || !selected_.forwarding_headers);
             hosts_.emplace_back(sent_host(selected_));
         }
         const auto [cached, is_new] = receives_host_.try_emplace(&route);
@@ -363,7 +363,8 @@ bool leaves_scope(const Config& config, const http::RouteTable& table, const Rou
 }
 
 bool has_key_header(const http::RequestHead& head) {
-    return head.fields.contains("Idempotency-Key") || head.fields.contains("X-Idempotency-Key");
+    return std::any_of(head.fields.begin(), head.fields.end(),
+                       [](auto field) { return core::is_key_header(field.name); });
 }
 
 bool expects_deduplication(const Config& config, const http::RequestHead& head) {

@@ -71,7 +71,7 @@ bool expects_deduplication(const Config& config, const http::RequestHead& head);
 std::optional<std::vector<core::ScopeValue>> canonical_scope(const Route& route, const http::RequestHead& head,
                                                              const std::vector<core::ScopeValue>& scope);
 
-/// Returns whether the request has an Idempotency-Key header, or the common variant X-Idempotency-Key.
+/// Returns whether the request has a header that satisfies core::is_key_header().
 bool has_key_header(const http::RequestHead& head);
 
 }  // namespace oncegate::config

@@ -152,6 +152,7 @@ std::string forwarding_text(const Config& config, const Route& route, const http
             rows.emplace_back("outcome probe",
                               route.rewrite.apply(route.policy->ask.get).value_or(route.policy->ask.get));
     }
+    if (!route.forwarding_headers) rows.emplace_back("forwarding_headers", "false");
     if (route.cors) rows.emplace_back("cors", cors_text(*route.cors));
     return table("forwarding:", rows);
 }

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "core/key/syntax.hpp"
 #include "http/routing/header_edits.hpp"
 #include "http/routing/rewrite.hpp"
 
@@ -49,9 +50,13 @@ Task<void> RequestContext::reject(Rejection rejection) const {
 
 void RequestContext::report_unprotected() const {
     ++metrics().unprotected;
+    std::string header;
+    for (const auto field : head().fields) {
+        if (core::is_key_header(field.name)) header = fmt::format("; see key.from and the header {:.64}", field.name);
+    }
     warn("unprotected request on route",
-         fmt::format("no policy covers the idempotency key of a {:.32} request, so a retry executes again",
-                     head().method));
+         fmt::format("no policy covers the idempotency key of a {:.32} request, so a retry executes again{}",
+                     head().method, header));
 }
 
 void RequestContext::warn(std::string_view subject, std::string_view message) const {
@@ -61,6 +66,7 @@ void RequestContext::warn(std::string_view subject, std::string_view message) co
 http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Origin origin) const {
     http::ForwardingRule rule;
     rule.upgrade = upgrade;
+    rule.forwarding_headers = route.forwarding_headers;
     switch (route.host.kind) {
         case config::HostRule::Kind::preserve: break;
         case config::HostRule::Kind::upstream: rule.host = std::string_view(); break;
@@ -69,7 +75,8 @@ http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Origin or
     auto out = http::for_upstream(head(), client.peer(), process.pseudonym, rule);
     rewrite_target(out.target);
     if (route.policy) restore_key_fields(out.fields, head().fields, route.policy->key);
-    inject_trace(info.tracing, child_number(telemetry::Dependency::upstream, info.upstream.count()), out.fields);
+    if (route.forwarding_headers)
+        inject_trace(info.tracing, child_number(telemetry::Dependency::upstream, info.upstream.count()), out.fields);
     strip_managed_headers(route, out.fields);
     if (origin == Origin::subrequest) {
         for (const auto& other : config().routes) strip_auth_headers(other, out.fields);

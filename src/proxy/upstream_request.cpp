@@ -20,6 +20,13 @@ constexpr codec::Timeout watch_client_after{500};
 constexpr codec::Timeout handoff_wait{500};
 constexpr int max_resends = 2;
 
+std::string grpc_protocol_hint(const base::Endpoint& server) {
+    const auto remedy = server.is_https() || !server.unix_path.empty()
+                            ? "set protocol: http2 (for oncegate proxy: --set upstreams.app.protocol=http2)"
+                            : "change the server's URL to h2c://" + server.authority;
+    return "gRPC requires HTTP/2, but the upstream connection uses HTTP/1.1; " + remedy;
+}
+
 }  // namespace
 
 core::ProblemKind problem_kind(const core::Failure& failure) {
@@ -67,9 +74,12 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
         const auto* reason = was_refused_ ? "refused the stream" : "closed the connection before the request was sent";
         const bool is_graceful = std::exchange(was_refused_, false);
         if (!connection_->reused() && !is_graceful) connection_->report_failure();
+        // An HTTP/2 server sends its SETTINGS first, which also ends a handoff.
+        const bool may_be_http2 = !connection_->reused() && !connection_->is_http2();
+        const auto* hint = may_be_http2 ? "; if it accepts only HTTP/2, use an h2c:// URL or set protocol: http2" : "";
         connection_.reset();
         const bool retry = co_await back_off();
-        if (!retry) co_return fail_unsent(fmt::format("{}: the server {}", server, reason));
+        if (!retry) co_return fail_unsent(fmt::format("{}: the server {}{}", server, reason, hint));
         reuse = upstream::Reuse::none;  // The other idle connections probably lead to the same process.
     }
     connection_ = pool.try_acquire(reuse, purpose_);
@@ -87,6 +97,8 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
     const auto& server = connection_->server();
     request_.info.upstream.current().server = &server;
     if (!has_host_) head_.fields.set("Host", server.authority);
+    if (request_.head().version == http::HttpVersion::http2 && !connection_->is_http2() && http::is_grpc(head_.fields))
+        request_.warn("gRPC call on route", grpc_protocol_hint(server));
     stream().start_request(head_, length_);
     if (handoff_ == http::Handoff::reuse || connection_->is_http2()) co_return Result<void, core::Failure>();
 

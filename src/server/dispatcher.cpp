@@ -57,7 +57,7 @@ class ActiveRequest {
             context_.emplace(proxy::RequestContext{process_, *worker_config_, client_, info_, *index});
         info_.route = request.route.name;
         client_.use_settings_of(request.route);
-        report_untrusted_peer();
+        if (request.route.forwarding_headers) report_untrusted_peer();
         in_flight_ = async::CounterGuard(&request.metrics().in_flight);
         proxy::log_request_start(process_, head_, info_);
         if (preflight) return proxy::respond_to_preflight(client_, request.route);

@@ -45,10 +45,9 @@ std::string acknowledgment(const store::StoredRoute& row, const config::Identity
 std::string refusal_message(const std::set<std::string>& conflicts, const std::set<std::string>& entries) {
     if (conflicts.empty()) return {};
     return fmt::format(
-        "{}; retries would execute again; to accept that with store.abandon_keys, add 'abandon_keys: {}' to the store "
-        "section (for oncegate proxy: --abandon-keys {})",
-        fmt::join(conflicts, "; "), config::yaml_text(std::vector(entries.begin(), entries.end())),
-        fmt::join(entries, ","));
+        "{0}; retries would execute again; to accept that with store.abandon_keys, add 'abandon_keys: {1}' to the "
+        "store section (for oncegate proxy: --set 'store.abandon_keys={1}')",
+        fmt::join(conflicts, "; "), config::yaml_text(std::vector(entries.begin(), entries.end())));
 }
 
 void merge_row(std::map<std::string, store::StoredRoute>& rows, const store::StoredRoute& row) {

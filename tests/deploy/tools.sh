@@ -2,7 +2,7 @@
 # Source this file after deploy/debian.sh, with the repository root as the working directory.
 # shellcheck shell=bash
 
-deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd actionlint traefik)
+deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd etcdctl actionlint traefik)
 deploy_tool_packages=(kubernetes-helm=4 kubernetes-client=1.34 kubernetes-server=1.34 etcd=3 actionlint=1 traefik=3)
 
 # Prints the tools that are not on PATH, each after a space.
@@ -19,7 +19,7 @@ install_deploy_tools() {
     missing=$(missing_deploy_tools)
     if [ -z "$missing" ]; then return 0; fi
 
-    if [ "$(cat "$root/installed" 2>/dev/null)" != "${deploy_tool_packages[*]}" ]; then
+    if [ "$(cat "$root/installed" 2>/dev/null)" != "${deploy_tools[*]} ${deploy_tool_packages[*]}" ]; then
         command -v micromamba >/dev/null || fail "the full test suite needs these programs on PATH:$missing." \
             "Install them, or install micromamba so that this script can download them from conda-forge."
         say "Installing ${deploy_tools[*]} into build/tools"
@@ -32,7 +32,7 @@ install_deploy_tools() {
             [ -x "$root/env/bin/$tool" ] || fail "the conda-forge packages do not contain $tool."
             ln -s "../env/bin/$tool" "$root/bin/$tool"
         done
-        echo "${deploy_tool_packages[*]}" >"$root/installed"
+        echo "${deploy_tools[*]} ${deploy_tool_packages[*]}" >"$root/installed"
     fi
     export PATH=$root/bin:$PATH
 }

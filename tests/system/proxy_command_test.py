@@ -5,37 +5,16 @@ import json
 import os
 import socket
 import struct
-import subprocess
 import unittest
 
-from harness.cases import SystemCase
 from harness.ports import free_port
 from harness.programs import NodeServer, node, run
-from harness.proxy import Oncegate, binary, run_command
+from harness.proxy import Oncegate
+from harness.proxy_command import ProxyCommand, ProxyCommandCase
 from harness.waiting import DEFAULT_TIMEOUT
 
 SIDECAR = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "config", "sidecar.yaml")
 TO = ("--to", "http://127.0.0.1:9")
-
-
-class ProxyCommand(Oncegate):
-    """An `oncegate proxy` process that receives its addresses through the environment."""
-
-    def __init__(self, directory, arguments, environment):
-        super().__init__(directory, None, "command", environment)
-        self._arguments = arguments
-
-    def _prepare_command(self):
-        self._environment |= {"ONCEGATE_LISTEN": f"127.0.0.1:{self.port}",
-                              "ONCEGATE_ADMIN": f"127.0.0.1:{self.admin_port}"}
-        return ["proxy", *self._arguments]
-
-    def run(self, *arguments):
-        """Runs another command in the same environment, as `docker exec` does."""
-        return run_command(*arguments, env=self._environment)
-
-    def order(self, key, fields=(), order_id="A-1"):
-        return self.post(key, json.dumps({"order_id": order_id}).encode(), "/orders", fields)
 
 
 def has_ipv6_loopback():
@@ -46,22 +25,11 @@ def has_ipv6_loopback():
         return False
 
 
-class ProxyCase(SystemCase):
+class ProxyCase(ProxyCommandCase):
     def shop(self, host="127.0.0.1", port=0):
         server = NodeServer("express_shop.mjs", host, str(port))
         self.addCleanup(server.stop)
         return server
-
-    def start(self, *arguments, **environment):
-        self._proxies.append(ProxyCommand(self.directory, arguments, environment))
-        return self._proxies[-1].start()
-
-    def fail_to_start(self, *arguments, **environment):
-        """Runs the command in the test's directory on free ports. Returns the exit code and standard error."""
-        addresses = {name: f"127.0.0.1:{free_port()}" for name in ("ONCEGATE_LISTEN", "ONCEGATE_ADMIN")}
-        result = subprocess.run([binary(), "proxy", *arguments], cwd=self.directory, text=True, capture_output=True,
-                                env={**os.environ, **addresses, **environment}, timeout=DEFAULT_TIMEOUT, check=False)
-        return result.returncode, result.stderr
 
 
 class Express(ProxyCase):
@@ -73,10 +41,10 @@ class Express(ProxyCase):
         arguments = ("--to", f"http://127.0.0.1:{shop.port}", "--store", self.store_url())
         self._proxies.append(refused := ProxyCommand(self.directory, arguments, {}))
         (entry,) = refused.start("alive").requested_acknowledgment()
-        self.assertIn(f"--abandon-keys {entry}", refused.stderr_text())
+        self.assertIn(f"--set 'store.abandon_keys=[{entry}]'", refused.stderr_text())
         self.assert_problem(refused.order("k"), "store-unavailable")
         refused.stop()
-        self.assertEqual(self.start(*arguments, ONCEGATE_ABANDON_KEYS=f"old@0,{entry}").order("k").status, 201)
+        self.assertEqual(self.start(*arguments, "--set", f"store.abandon_keys=[{entry}]").order("k").status, 201)
 
     def test_retries_are_replayed_after_a_reload_and_a_crash(self):
         proxy = self.start("--to", f"http://127.0.0.1:{self.shop().port}")
@@ -156,6 +124,83 @@ class Forwarding(ProxyCase):
         address = f"127.0.0.1:{free_port()}"
         self.start("--listen", address, "--to", f"http://{address}")
         self.assertIn(b"Forwarding loop", run("curl", "-s", "-d", "a", "-H", "Idempotency-Key: k", address))
+        _, errors = self.fail_to_start("--listen", ":9", *TO, "--outgoing")
+        self.assertIn("must not be the address of --listen", errors)
+
+    def test_outgoing_requests_get_the_host_of_the_service_and_no_other_header(self):
+        upstream = self.upstream()
+        proxy = self.start("--to", f"http://localhost:{upstream.port}", "--outgoing")
+        own = [("X-Forwarded-For", "192.0.2.1"), ("X-Forwarded-Proto", "other"), ("Forwarded", "for=a")]
+        for number, (method, fields) in enumerate((("GET", []), ("GET", own), ("POST", [("Idempotency-Key", "k")]))):
+            proxy.request(method, "/", fields)
+            lines = upstream.wait_for(number + 1).raw.decode().split("\r\n")[1:]
+            self.assertCountEqual([line for line in lines if line and not line.startswith(("Content-L", "Connection"))],
+                                  [f"Host: localhost:{upstream.port}", *map(": ".join, fields)])
+
+    def test_h2c_selects_http2(self):
+        self.upstream_protocol = "http2"
+        upstream = self.upstream()
+        proxy = self.start("--to", f"h2c://127.0.0.1:{upstream.port}")
+        self.assert_replay_of(proxy.order("k"), proxy.order("k"))
+        self.assertEqual(proxy.request("GET", "/").status, 201)
+
+    def test_log_suggests_h2c_for_a_service_that_has_only_http2(self):
+        server = NodeServer("http2_server.mjs")
+        self.addCleanup(server.stop)
+        for name, fields in (("keyless", []), ("keyed", [("Idempotency-Key", "k")])):
+            proxy = self.start("--to", f"http://127.0.0.1:{server.port}", "--name", name,
+                               "--set", "upstreams.app.timeouts.connect=500ms")
+            self.assertEqual(proxy.request("POST", "/", fields, b"{}").status, 502)
+            self.assertIn("h2c://", proxy.stderr_text())
+
+    def test_log_suggests_h2c_for_a_grpc_call(self):
+        port = self.upstream().port
+        proxy = self.start("--to", f"http://127.0.0.1:{port}")
+        run("curl", "-s", "--http2-prior-knowledge", "-H", "Content-Type: application/grpc", "-d", "",
+            f"http://127.0.0.1:{proxy.port}/a.B/C")
+        self.assertIn(f"h2c://127.0.0.1:{port}", proxy.stderr_text())
+
+
+class KeyHeaders(ProxyCase):
+    def setUp(self):
+        super().setUp()
+        self.service = self.upstream()
+        self.instance = self.start("--to", f"http://127.0.0.1:{self.service.port}")
+
+    def replayed(self, *fields):
+        response = self.instance.request("POST", "/", fields, b"{}")
+        self.assertEqual(response.status, 201, fields)
+        return response.replayed
+
+    def test_headers_of_sdks_are_keys(self):
+        for name in ("X-Idempotency-Key", "chargebee-idempotency-key", "Cko-Idempotency-Key", "PayPal-Request-Id",
+                     "Idempotence-Key", "x-trigger-request-idempotency-key", "x-amzn-client-token",
+                     "Repeatability-Request-ID"):
+            self.assertEqual([self.replayed((name, name)) for _ in range(2)], [False, True], name)
+
+    def test_key_of_the_application_precedes_the_key_of_an_sdk(self):
+        for name in ("Idempotency-Key", "X-Idempotency-Key"):
+            calls = [self.replayed(("x-trigger-request-idempotency-key", call), (name, name)) for call in "ab"]
+            self.assertEqual(calls, [False, True])
+        both = ("X-Idempotency-Key", "k"), ("Idempotency-Key", "k")
+        self.assertEqual([self.replayed(*both), self.replayed(*both)], [False, True])
+
+    def test_values_that_the_draft_forbids_are_keys_in_other_headers(self):
+        for value in ("a,b", 'a"b', '"a', "a\\b", "a\tb", "\xe9", "\xe8"):
+            self.assertEqual([self.replayed(("X-Idempotency-Key", value)) for _ in range(2)], [False, True], value)
+        self.assertFalse(self.replayed(("PayPal-Request-Id", "c"), ("PayPal-Request-Id", "d")))
+        self.assertTrue(self.replayed(("PayPal-Request-Id", "c, d")))
+        self.assert_problem(self.instance.order("a,b"), "key-invalid")
+
+    def test_empty_header_is_not_a_key(self):
+        empty = ("X-Idempotency-Key", "")
+        self.assertEqual([self.replayed(empty, ("Idempotence-Key", "k")) for _ in range(2)], [False, True])
+        self.assertEqual([self.replayed(empty) for _ in range(2)], [False, False])
+        self.assertIn("the header X-Idempotency-Key", self.instance.stderr_text())
+
+    def test_unknown_key_header_is_reported(self):
+        self.assertFalse(self.replayed(("Acme-Idempotency-Token", "k")))
+        self.assertIn("see key.from and the header Acme-Idempotency-Token", self.instance.stderr_text())
 
 
 class Startup(ProxyCase):
@@ -182,7 +227,7 @@ class Startup(ProxyCase):
     def test_log_names_the_listener_the_routes_the_store_and_the_console(self):
         proxy = self.start(*TO, ONCEGATE_TO="http://127.0.0.1:10")
         for text in (f"listening on 127.0.0.1:{proxy.port}", "protecting POST, PUT, PATCH, DELETE /** on 127.0.0.1:9 ",
-                     f"storing records in {os.path.realpath(self.directory)}/oncegate.db",
+                     f"storing records in {self.directory}/.local/state/oncegate/localhost-9-",
                      f"console at http://127.0.0.1:{proxy.admin_port}/console"):
             self.assertIn(text, proxy.stderr_text())
 
@@ -240,7 +285,7 @@ class Startup(ProxyCase):
         first = self.start(*TO)
         other_store = ("--store", "sqlite:other.db")
         for arguments, expected in (
-                ((), rf"oncegate\.db is in use by process {first.process.pid} .*\n.*--store or ONCEGATE_STORE"),
+                ((), rf"localhost-9-\w+\.db is in use by process {first.process.pid} .*\n.*--store or ONCEGATE_STORE"),
                 (("--store", "sqlite:/proc/oncegate.db"), r"cannot create /proc/oncegate\.db.*\n.*--store"),
                 ((*other_store, "--listen", f"127.0.0.1:{first.port}"), r"already in use\n.*--listen"),
                 ((*other_store, "--admin", f"127.0.0.1:{first.admin_port}"), r"already in use\n.*--admin")):

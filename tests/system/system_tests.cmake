@@ -10,7 +10,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
         credentials signature summary
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
-        jwks scope_limit body_rate threads gateway proxy_command
+        jwks scope_limit body_rate threads gateway proxy_command proxy_settings
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
         http2_peers http2_hostile http2_conformance http2_upstream
         browser front_proxies
@@ -60,6 +60,8 @@ if(NOT ONCEGATE_SANITIZE)
   oncegate_python_test("system: all routers" system system/routers_test.py --long FULL)
   oncegate_python_test("system: all route_identity cases" system system/route_identity_test.py --long FULL)
   oncegate_python_test("system: all front proxies" system system/front_proxies_test.py --long FULL)
+  oncegate_python_test("system: etcd" system system/etcd_test.py FULL)
+  oncegate_python_test("system: sdks" system system/sdks_test.py FULL)
   oncegate_python_test("system: patroni" system system/patroni_test.py FULL)
   oncegate_python_test("system: 100 upstream restarts" system system/upstream_restart_test.py --long UpstreamRestarts
       FULL)

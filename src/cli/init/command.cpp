@@ -88,6 +88,7 @@ int run_init(const Options& options, bool has_document) {
         std::cout << "Created " << output << ". Review it, then run: oncegate serve -c " << output << '\n';
     }
     if (has_document) std::cerr << "Warning: " << record_id_warning << '\n';
+    if (!has_document) std::cerr << "To keep the records of `oncegate proxy`, use its option --print-config instead.\n";
     if (!generated->not_derived.empty()) std::cerr << "Not derived from " << input.openapi_file << ":\n";
     for (const auto& message : generated->not_derived) std::cerr << "  - " << message << '\n';
     return exit_ok;

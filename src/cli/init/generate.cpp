@@ -6,6 +6,7 @@
 #include "cli/init/document.hpp"
 #include "cli/init/routes.hpp"
 #include "config/format.hpp"
+#include "core/key/syntax.hpp"
 
 namespace oncegate::cli::init {
 namespace {
@@ -64,7 +65,7 @@ std::string heading(const Input& input, const Api& api) {
     text +=
         "# Created by `oncegate init`. Validate it with `oncegate check -c FILE` and run it with `oncegate serve "
         "-c FILE`.\n";
-    if (input.openapi) text += fmt::format("# {}\n", record_id_warning);
+    text += fmt::format("# {}\n", record_id_warning);
     if (!api.not_derived.empty()) text += "#\n# Not derived from the OpenAPI document:\n";
     for (const auto& message : api.not_derived) text += fmt::format("# - {}\n", message);
     return text;
@@ -145,7 +146,10 @@ Result<Generated, std::vector<config::ConfigError>> generate(const Input& input)
         if (input.upstream.empty())
             api.not_derived.insert("upstream: a document does not name the internal address; set ONCEGATE_TO");
     }
-    const auto routes = plan_routes(api);
+    auto routes = plan_routes(api);
+    if (!input.openapi) {
+        for (const auto header : core::key_headers) routes.back().key.add(fmt::format("header:{}", header));
+    }
     return Generated{render(input, api, routes), api.not_derived};
 }
 

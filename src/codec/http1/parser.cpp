@@ -92,7 +92,8 @@ Result<std::size_t, StreamError> Parser<is_request>::parse_head(std::string_view
         const char first = input[checked_];
         const bool plausible = is_request ? first == '\r' || base::is_tchar(first) : first == 'H';
         // An HTTP/2 server starts with a short SETTINGS frame, whose first byte is zero.
-        if (!is_request && first == '\0') return malformed("The server seems to use HTTP/2. Set protocol: http2.");
+        if (!is_request && first == '\0')
+            return malformed("The server seems to use HTTP/2. Use an h2c:// URL or set protocol: http2.");
         if (!plausible) return malformed("The message is not a valid HTTP/1.x message.");
     }
     if (input.size() < head_limit_) return std::size_t{0};

@@ -298,6 +298,7 @@ void load_cors(const Node& node, Route& route, Diagnostics& errors) {
 
 void load_forwarding(Section& section, const Limits& server_limits, Route& route, Diagnostics& errors) {
     if (const Node* host = section.find("host")) load_host(*host, route.host, errors);
+    section.read("forwarding_headers", route.forwarding_headers, flag);
     if (const Node* headers = section.find("headers")) load_headers(*headers, route, errors);
     if (const Node* rewrite = section.find("rewrite")) load_rewrite(*rewrite, route, errors);
     if (const Node* timeouts = section.find("timeouts")) load_route_timeouts(*timeouts, route, errors);

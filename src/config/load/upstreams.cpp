@@ -1,5 +1,7 @@
 #include "config/load/upstreams.hpp"
 
+#include <algorithm>
+
 #include "config/addresses.hpp"
 #include "config/yaml/readers.hpp"
 #include "config/yaml/section.hpp"
@@ -17,6 +19,8 @@ void load_servers(const Node& node, Upstream& upstream, Diagnostics& errors) {
             if (auto server = parse_scalar(*item, errors, parse_server)) upstream.servers.push_back(std::move(*server));
         }
     }
+    if (!node.items.empty() && std::ranges::all_of(node.items, is_h2c, &Node::text))
+        upstream.protocol = base::Protocol::http2;
 }
 
 const Choice<base::Balance> balance_methods{
@@ -91,9 +95,13 @@ void load_upstream_tls(const Node& node, Upstream& upstream, bool servers_valid,
 void load_upstream(const Node& node, Upstream& upstream, Diagnostics& errors) {
     Section section(node, errors);
     const auto errors_before = errors.count();
-    if (const Node* servers = section.find("servers")) load_servers(*servers, upstream, errors);
+    const Node* servers = section.find("servers");
+    if (servers != nullptr) load_servers(*servers, upstream, errors);
     const auto servers_valid = errors.count() == errors_before;
     section.read("protocol", upstream.protocol, upstream_protocols);
+    if (servers != nullptr && upstream.protocol != base::Protocol::http2 &&
+        std::ranges::any_of(servers->items, is_h2c, &Node::text))
+        errors.add(*servers, "h2c:// requires HTTP/2 for all servers of the upstream; set protocol: http2");
     section.read("max_keyed_streams", upstream.max_keyed_streams, Integer{});
     section.read("balance", upstream.balance, balance_methods);
     section.read("handoff", upstream.handoff, handoff_modes);

@@ -243,7 +243,7 @@ constexpr Definition upstream_tls[] = {
 
 constexpr Definition upstream[] = {
     {"servers", list(text(), "list of URLs"), required,
-     "The servers, each as `http://HOST[:PORT]`, `https://HOST[:PORT]` or `unix:/PATH`."},
+     "The servers, each as `http://HOST[:PORT]`, `https://HOST[:PORT]`, `h2c://HOST[:PORT]` or `unix:/PATH`."},
     {"protocol", one_of("http1 http2 auto"), value("http1"),
      "The HTTP version for requests and health checks, whichever version the client uses."},
     // The maximum is `max_client_streams` in codec/http2/client_connection.hpp.
@@ -571,6 +571,8 @@ constexpr Definition route[] = {
      "policy's `mode`."},
     {"host", with_keywords(text(), "preserve upstream", "`preserve`, `upstream` or `HOST[:PORT]`"), value("preserve"),
      "The `Host` header to send to the upstream."},
+    {"forwarding_headers", boolean, value("true"),
+     "Whether Oncegate sets `Via`, `Forwarded`, `traceparent` and the `X-Forwarded-*` headers."},
     {"headers", mapping(headers), none, "Changes to request and response headers."},
     {"rewrite", mapping(rewrite), none, "Replaces the leading segments of the path that is sent to the upstream."},
     {"timeouts", mapping(route_timeouts), none, "Overrides timeouts for this route."},

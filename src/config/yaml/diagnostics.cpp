@@ -75,7 +75,7 @@ std::string name_hint(std::string_view input, const std::vector<std::string>& kn
         }
     }
     if (nearest != nullptr) return fmt::format("; did you mean '{}'?", *nearest);
-    constexpr std::size_t max_listed = 16;
+    constexpr std::size_t max_listed = 17;
     if (known.empty() || known.size() > max_listed) return "";
     return fmt::format("; expected {}{}", known.size() == 1 ? "" : "one of ", fmt::join(known, ", "));
 }

@@ -143,8 +143,15 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
         if (content && !*content && !is_in_body(parts)) break;
         // The usual case, a single header field, is parsed without intermediate copies.
         const auto& first = parts.front();
-        if (parts.size() == 1 && first.kind == KeyLocation::Kind::header && head.fields.count(first.name) == 1) {
-            return parse_key_text(rule, first, head.fields.find(first.name).value_or(""));
+        if (parts.size() == 1 && first.kind == KeyLocation::Kind::header && head.fields.contains(first.name)) {
+            if (accepts_any_value(rule, first)) {
+                // An intermediary can join repeated lines, so both forms must give the same key.
+                const auto value = head.fields.combined(first.name).value_or("");
+                if (value.find_first_not_of(", \t\"") == std::string::npos) continue;
+                return parse_key_text(rule, first, value);
+            }
+            if (head.fields.count(first.name) == 1)
+                return parse_key_text(rule, first, head.fields.find(first.name).value_or(""));
         }
         if (!content && is_in_body(parts)) {
             content.emplace(http::readable_content(head.fields, body, decoded));

@@ -37,7 +37,7 @@ MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_second
 ///
 /// The first alternative in key.from whose locations are all present determines the result, even if its value is
 /// malformed, repeated or unreadable. The syntax, length limits and pattern apply to each part of a compound key. For a
-/// CloudEvent in binary mode, locations in the body are skipped.
+/// CloudEvent in binary mode, locations in the body are skipped. So is an empty header that accepts_any_value().
 Result<std::string, KeyError> read_key(const KeyRule& rule, const http::RequestHead& head, std::string_view body = {});
 
 /// Splits a compound key, which combines values from several request locations, into those values. Any other key is

@@ -12,6 +12,7 @@
 #include "core/key/pii.hpp"
 #include "http/field_parameters.hpp"
 #include "http/form/urlencoded.hpp"
+#include "http/known_fields.hpp"
 #include "http/structured_field.hpp"
 
 namespace oncegate::core {
@@ -123,7 +124,14 @@ KeyResult parse_by_location(const KeyRule& rule, const KeyLocation& location, st
     if (rule.syntax == KeySyntax::string) return parse_string(rule, location, text);
     if (is_event_attribute(location)) return parse_event_attribute(rule, location, text);
     const bool quoted = rule.syntax == KeySyntax::any && trim_spaces(text).starts_with('"');
-    return quoted ? parse_string(rule, location, text) : parse_bare(rule, location, text);
+    auto key = quoted ? parse_string(rule, location, text) : parse_bare(rule, location, text);
+    if (key || !accepts_any_value(rule, location)) return key;
+    std::string encoded;
+    for (const char c : base::trim_ows(text)) {
+        const auto byte = static_cast<unsigned char>(c);
+        encoded += byte < 0x20 || byte > 0x7E ? fmt::format("%{:02X}", byte) : std::string(1, c);
+    }
+    return encoded;
 }
 
 /// Counts the code points in valid UTF-8.
@@ -162,6 +170,18 @@ bool is_uuid(std::string_view text) {
 }
 
 }  // namespace
+
+bool is_key_header(std::string_view name) {
+    if (std::ranges::any_of(key_headers, [&](auto header) { return base::iequals(header, name); })) return true;
+    constexpr std::string_view stem = "idempoten";
+    return !std::ranges::search(name, stem, {}, base::lower).empty() &&
+           http::known_field(name).id == http::FieldId::other;
+}
+
+bool accepts_any_value(const KeyRule& rule, const KeyLocation& location) {
+    return rule.syntax == KeySyntax::any && location.kind == KeyLocation::Kind::header &&
+           !base::iequals(location.name, key_headers.front()) && is_key_header(location.name);
+}
 
 std::string describe(const KeyLocation& location) {
     switch (location.kind) {

@@ -1,6 +1,7 @@
 #pragma once
 // Validates a key against key.syntax, the length limits, the pattern and the personal data check.
 
+#include <array>
 #include <string>
 #include <string_view>
 
@@ -8,6 +9,19 @@
 #include "core/policy/policy.hpp"
 
 namespace oncegate::core {
+
+/// The headers in which API clients send a key. Those that an SDK fills anew for every call come last, so that a key
+/// from the application takes precedence. Only append to this list, because the order determines record IDs.
+inline constexpr auto key_headers = std::to_array<std::string_view>(
+    {"Idempotency-Key", "X-Idempotency-Key", "Idempotence-Key", "Chargebee-Idempotency-Key", "Cko-Idempotency-Key",
+     "PayPal-Request-Id", "X-Amzn-Client-Token", "Repeatability-Request-ID", "X-Trigger-Request-Idempotency-Key"});
+
+/// Returns true if `name` is in `key_headers`, or is another header whose name suggests an idempotency key.
+bool is_key_header(std::string_view name);
+
+/// Returns true if every value at `location` that is not empty is a key. This applies to the key headers of vendors
+/// under `syntax: any`. No standard restricts their values, so the upstream may accept what the draft forbids.
+bool accepts_any_value(const KeyRule& rule, const KeyLocation& location);
 
 struct KeyError {
     enum class Kind : std::uint8_t { missing, invalid };

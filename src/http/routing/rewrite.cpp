@@ -151,6 +151,7 @@ class UpstreamFields {
 
     void add_proxy_fields(std::string_view pseudonym) {
         if (!host_written_ && !host_.empty()) out_.add("Host", host_);
+        if (!rule_.forwarding_headers) return add_upgrade();
         std::string text;
         text.reserve(added_bytes / 2);
         text.append(version_number(received_.version)).append(" ").append(pseudonym);
@@ -194,6 +195,7 @@ class UpstreamFields {
     void copy(FieldId id, std::size_t index, const FieldView& field) {
         if (id == FieldId::host) return copy_host(field);
         if (id == FieldId::expect) return;  // The proxy handles 100-continue itself.
+        if (!rule_.forwarding_headers && id != FieldId::max_forwards) return out_.add(field.name, field.value);
         if (id == FieldId::x_forwarded_for) return forwarded_for_.add_line(index);
         if (id == FieldId::forwarded) return forwarded_.add_line(index);
         if (id == FieldId::max_forwards && (received_.method == "OPTIONS" || received_.method == "TRACE")) {

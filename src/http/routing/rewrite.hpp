@@ -23,6 +23,8 @@ struct ForwardingRule {
     std::optional<std::string_view> host;
     /// Upgrade::keep forwards `Connection: upgrade` and the requested protocols if wants_upgrade() is true.
     Upgrade upgrade = Upgrade::drop;
+    /// If false, Via, Forwarded and X-Forwarded-* are neither added nor changed.
+    bool forwarding_headers = true;
 };
 
 /// Returns the request head to send upstream.
