@@ -104,7 +104,7 @@ class SocketStream final : public Stream {
         const auto [error, bytes] = co_await socket_.async_read_some(buffer, as_result);
         result.error = translate_error(error, expirations);
         result.bytes = bytes;
-        more_expected_ = bytes == buffer.size();
+        more_expected_ = bytes == buffer.size() || (error && error != asio::error::operation_aborted);
         co_return result;
     }
 
@@ -229,7 +229,7 @@ class SocketStream final : public Stream {
         } else {
             result.bytes = static_cast<std::size_t>(received);
         }
-        more_expected_ = result.bytes == buffer.size();
+        more_expected_ = result.bytes == buffer.size() || (result.error && !would_block(result.error));
         return result;
     }
 
@@ -266,7 +266,9 @@ class SocketStream final : public Stream {
     std::optional<std::unique_ptr<PeerSocket>> peer_socket_;  ///< Unset until the first lookup.
     Deadline deadline_;
     std::uint64_t written_ = 0;
-    bool more_expected_ = false;  ///< The last read filled its buffer.
+    /// The next read does not wait for an event, because the last one filled its buffer or found the connection closed.
+    /// In the second case, no further event would arrive.
+    bool more_expected_ = false;
     int reads_since_yield_ = 0;
     int blocked_writers_ = 0;
     int unsent_ = 0;  ///< The size of the send queue at the last check.
