@@ -143,8 +143,11 @@ class ProxyDocument {
         auto loaded = config::load_text(text.yaml, "", [](const std::string&) { return std::optional<std::string>(); });
         for (const auto& error : loaded.errors) {
             const auto origin = error.line - 1 < text.origins.size() ? text.origins[error.line - 1] : 0;
-            auto message = origin > 0 ? fmt::format("--set {}: {}", set_paths_[origin - 1], error.message)
-                                      : with_flag_names(error.message);
+            auto message = with_flag_names(error.message);
+            if (origin > 0) {
+                const auto path = set_paths_[origin - 1] + ": ";
+                message = "--set " + (error.message.starts_with(path) ? "" : path) + error.message;
+            }
             if (message == error.message && !set_paths_.empty()) message.insert(0, "--set: ");
             errors.push_back(std::move(message));
         }
