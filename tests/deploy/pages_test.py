@@ -15,6 +15,7 @@ from harness.postgres import shared_postgres
 from harness.processes import spawn
 from harness.programs import NodeServer
 from harness.proxy import binary
+from harness.proxy_command import private_home
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 # Headers to ignore when comparing output. Date depends on the time, and Content-Length depends on the number of digits
@@ -51,7 +52,8 @@ class WalkthroughCase(SystemCase):
             os.fchmod(file.fileno(), 0o755)
             file.write(f'#!/bin/sh\ncase "$1 $*" in *--admin*|*" -c "*) ;; health*|keys*) set -- "$@" --admin '
                        f'http://{self.addresses["127.0.0.1:9901"]} ;; esac\nexec {binary()} "$@"\n')
-        return {**os.environ, "PATH": f"{path}:{os.environ['PATH']}", "no_proxy": "127.0.0.1"}
+        return {**os.environ, **private_home(self.directory), "PATH": f"{path}:{os.environ['PATH']}",
+                "no_proxy": "127.0.0.1"}
 
     def start(self, command):
         """Starts a server in the background, after stopping any earlier run of the same subcommand."""

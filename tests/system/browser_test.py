@@ -11,7 +11,7 @@ from harness.certificates import CertificateAuthority
 from harness.ports import free_port
 from harness.programs import Gunicorn, Nginx
 from harness.waiting import wait_until
-from proxy_command_test import ProxyCommand
+from harness.proxy_command import ProxyCommand
 
 # nginx sends its default Host, so Django depends on both forwarding headers. Other names serve an empty page.
 NGINX = """

@@ -18,7 +18,7 @@ from harness.http import SocketReader, request_bytes, response_bytes
 from harness.programs import Caddy, Haproxy, Nginx, NodeServer, Traefik, node
 from harness.upstream import CLOSE, Gate
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
-from proxy_command_test import ProxyCommand
+from harness.proxy_command import ProxyCommand
 
 LONG = "--long" in sys.argv
 DEPLOY = pathlib.Path(__file__).resolve().parents[2] / "deploy"

@@ -15,7 +15,7 @@ from harness.http import response_bytes
 from harness.programs import Gunicorn
 from harness.upstream import CLOSE, Gate
 from harness.waiting import DEFAULT_TIMEOUT
-from proxy_command_test import ProxyCommand
+from harness.proxy_command import ProxyCommand
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SHIPPED = ("config/edge.yaml", "config/quickstart.yaml", "config/sidecar.yaml", "deploy/compose/oncegate.yaml",

@@ -85,11 +85,10 @@ class Formats:
         self.assertRegex(proxy.stderr_text(), NEW_STORE)
 
     def test_the_proxy_command_exits(self):
-        if "schema" in self.store_config():
-            self.skipTest("the command has no option for the schema")
         self.create(OLDER)
         before = self.contents()
         result = run_command("proxy", "--to", f"http://127.0.0.1:{self.app.port}", "--store", self.store_url(),
+                             "--set", f"store.schema={self.store_config().get('schema', 'oncegate')}",
                              "--listen", f"127.0.0.1:{free_port()}", "--admin", f"127.0.0.1:{free_port()}")
         self.assertEqual(result.returncode, EXIT_STARTUP_FAILED)
         self.assertIn("set --store (ONCEGATE_STORE) to a new", result.stderr)
