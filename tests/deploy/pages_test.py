@@ -60,7 +60,7 @@ class WalkthroughCase(SystemCase):
         name = command.split()[1]
         self.stop(name)
         with open(f"{self.directory}/{name}.log", "ab") as log:
-            self.processes[name] = spawn([binary(), *command.split()[1:]], cwd=self.directory,
+            self.processes[name] = spawn([binary(), *command.split()[1:]], cwd=self.directory, env=self.environment(),
                                          stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         port, path = ("127.0.0.1:9000", "/healthz") if name == "demo-upstream" else ("127.0.0.1:9901", "/readyz")
         wait_until(lambda: self.is_ready(int(self.addresses[port].rpartition(":")[2]), path), f"{command} is ready")
