@@ -142,7 +142,8 @@ routes:                                        # required; the first matching ro
       # Required. Requests with the same key count as duplicates only if these values also match. You can also list a
       # cookie (cookie:NAME), a verified JWT claim (jwt:CLAIM) or a header from the `authorize` service (auth:NAME).
       scope: [route, caller]
-      # Unless the scope has a verified identity, a retry must carry the same cookies, tokens and API keys.
+      # Unless the scope has a verified identity, a retry must carry the same tokens, API keys and session cookies.
+      # If its key is not random, such as a UUID, its other headers and cookies must also be the same.
       credentials:
         include: []                            # adds to the built-in list, such as [header:X-Pin, query:sig]
         ignore: []                             # removes from it, such as [cookie:theme, "cookie:ab_*"]

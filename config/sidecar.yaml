@@ -33,9 +33,8 @@ routes:
           any: [header:Idempotency-Key, header:X-Idempotency-Key, header:Idempotence-Key,
                 header:Chargebee-Idempotency-Key, header:Cko-Idempotency-Key, header:PayPal-Request-Id,
                 header:X-Amzn-Client-Token, header:Repeatability-Request-ID, header:X-Trigger-Request-Idempotency-Key]
-      # Each API key or JWT subject in Authorization has a separate set of keys. A retry with a refreshed JWT, another
-      # cookie or another API key header gets 422. A refreshed token that is not a JWT counts as a new caller, so the
-      # retry executes again. If clients refresh such tokens, use [route] instead.
+      # A retry with other credentials gets 409. A random key, such as a UUID, executes at most once. Other keys are
+      # separate for each API key, JWT subject or opaque token in Authorization.
       scope: [route, "caller?"]
       # A concurrent duplicate waits up to 5 seconds for the original response before it gets 409.
       # Waiting helps because most HTTP clients treat 409 as a permanent error.

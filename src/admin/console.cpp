@@ -52,6 +52,7 @@ Task<Response> show_events(const Request& request) {
                                       {"status", event.status},
                                       {"attempt", event.attempt},
                                       {"replayed", event.replayed}});
+        if (!event.differing_credential.empty()) events.back().as_object()["credential"] = event.differing_credential;
     }
     co_return json_response(json::object{{"events", std::move(events)}});
 }

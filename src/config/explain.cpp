@@ -12,10 +12,10 @@
 #include "config/load/signature.hpp"
 #include "config/preflight.hpp"
 #include "config/units.hpp"
+#include "core/credentials/selection.hpp"
 #include "core/key/canonical.hpp"
 #include "core/key/fingerprint.hpp"
 #include "core/key/key.hpp"
-#include "core/record/credentials.hpp"
 #include "core/record/scope.hpp"
 #include "http/routing/route_table.hpp"
 #include "http/target.hpp"
@@ -225,15 +225,25 @@ std::string key_text(const Route& route, const http::RequestHead& head) {
     return fmt::format("{}{}\n", text, missing_key_text(policy.key, "rejected (400 key-missing): " + error.detail));
 }
 
-std::string credentials_text(const Route& route, const std::vector<core::ScopeValue>& scope,
+std::string credentials_text(const core::Policy& policy, const std::vector<core::ScopeValue>& scope,
                              const http::RequestHead& head) {
-    const auto credentials = core::read_credentials(*route.policy, scope, {route.name, head});
-    if (!credentials) return "credentials: not compared, because the scope includes a verified identity\n";
-    if (credentials->empty()) return "credentials: none; a retry with credentials is rejected\n";
-    const auto label = [](const core::Credential& item) {
-        return part_name(core::CredentialPart{item.kind, item.name});
+    const auto key = core::read_key(policy.key, head);
+    const auto key_class = key ? core::classify_key(policy.key, *key, head, "") : core::KeyClass::guessable;
+    const auto set = core::credential_set(policy, scope, key_class);
+    const auto label = [](const auto& item) {
+        return part_name(core::CredentialPart{item.first.first, item.first.second});
     };
-    return fmt::format("credentials: a retry must have the same {}\n", comma_separated(*credentials, label));
+    const auto values = core::read_credentials({policy, head}, {policy, set});
+    const auto* compared = set == core::CredentialSet::all
+                               ? "every header and cookie that is not known to vary, because the key can be guessed"
+                           : set == core::CredentialSet::recognized
+                               ? "recognized credentials"
+                               : "tenant headers only, because the caller is verified";
+    auto text = fmt::format("credentials: compares {}\n", compared);
+    if (!values.empty()) text += fmt::format("  a retry must have the same {}\n", comma_separated(values, label));
+    if (key_class == core::KeyClass::random && core::shared_scope(policy, scope))
+        text += "  caller does not select the record, because the key is random\n";
+    return text;
 }
 
 std::string scope_text(const Route& route, const http::RequestHead& head) {
@@ -259,7 +269,7 @@ std::string scope_text(const Route& route, const http::RequestHead& head) {
             kind == Kind::client_ip || kind == Kind::client_cert || kind == Kind::jwt || kind == Kind::auth;
         rows.emplace_back(part, !value ? "absent" : placeholder ? *value : yaml_text(*value));
     }
-    return table("scope:", rows) + credentials_text(route, *scope, head);
+    return table("scope:", rows) + credentials_text(*route.policy, *scope, head);
 }
 
 /// Lists the `fingerprint.ignore` pointers that are nested under `pointer`. Returns an empty string if there are none.

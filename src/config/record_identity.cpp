@@ -70,6 +70,9 @@ RouteIdentity policy_identity(const Route& route, const Server& server) {
         if (std::ranges::any_of(parts, core::is_event_attribute))
             settings["key.syntax"] = policy.key.syntax == core::KeySyntax::string ? "string" : "bare or any";
     }
+    if (has_kind(policy.scope, ScopeKind::caller))
+        settings["the scope of random keys"] =
+            policy.credentials.shares_random_keys() ? "without caller" : "with caller";
     if (route.jwt) settings["jwt.header"] = base::to_lower(route.jwt->header);
     if (has_kind(policy.scope, ScopeKind::client_ip)) add_client_address_settings(server, settings);
     if (identity.scope_has_route || policy.stores_requests()) settings["id"] = identity.id;

@@ -1,8 +1,40 @@
 #include "http/cookie.hpp"
 
+#include <algorithm>
+#include <ctime>
+#include <optional>
+#include <string>
+
 #include "base/text/ascii.hpp"
 
 namespace oncegate::http {
+
+namespace {
+
+/// Parses the date of an Expires attribute. Servers also write hyphens, two-digit years and the format of asctime().
+std::optional<std::int64_t> parse_cookie_date(std::string_view attribute) {
+    std::string text(attribute);
+    std::ranges::replace(text, '-', ' ');
+    for (const auto* format : {"%a, %d %b %y %T", "%a, %d %b %Y %T", "%a %b %d %T %Y"}) {
+        std::tm time{};
+        if (::strptime(text.c_str(), format, &time) != nullptr) return ::timegm(&time);
+    }
+    return std::nullopt;
+}
+
+bool has_expired(std::string_view attributes, std::int64_t now_seconds) {
+    std::optional<std::int64_t> max_age;
+    std::optional<std::int64_t> expires;
+    while (!attributes.empty()) {
+        auto value = base::take_until(attributes, ';');
+        const auto name = base::trim_ows(base::take_until(value, '='));
+        if (base::iequals(name, "Max-Age")) max_age = base::parse_integer<std::int64_t>(base::trim_ows(value));
+        if (base::iequals(name, "Expires")) expires = parse_cookie_date(base::trim_ows(value));
+    }
+    return max_age ? *max_age <= 0 : expires && *expires <= now_seconds;
+}
+
+}  // namespace
 
 std::vector<Cookie> read_cookies(const Fields& fields) {
     std::vector<Cookie> cookies;
@@ -15,6 +47,20 @@ std::vector<Cookie> read_cookies(const Fields& fields) {
             const auto name = has_name ? base::take_until(pair, '=') : std::string_view();
             cookies.push_back({base::trim_ows(name), base::trim_ows(pair)});
         }
+    }
+    return cookies;
+}
+
+std::vector<SetCookie> read_set_cookies(const Fields& fields, std::int64_t now_seconds) {
+    std::vector<SetCookie> cookies;
+    for (const auto field : fields) {
+        if (!base::iequals(field.name, "Set-Cookie")) continue;
+        auto attributes = field.value;
+        auto pair = base::take_until(attributes, ';');
+        if (pair.find('=') == std::string_view::npos) continue;
+        const auto name = base::trim_ows(base::take_until(pair, '='));
+        const auto value = base::trim_ows(pair);
+        cookies.push_back({name, value, is_empty_cookie_value(value) || has_expired(attributes, now_seconds)});
     }
     return cookies;
 }

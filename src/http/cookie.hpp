@@ -1,6 +1,7 @@
 #pragma once
-// Parses the Cookie request header (RFC 6265, section 4.2).
+// Parses the Cookie and Set-Cookie headers (RFC 6265).
 
+#include <cstdint>
 #include <string_view>
 #include <vector>
 
@@ -15,5 +16,18 @@ struct Cookie {
 
 /// Returns the cookies of all Cookie headers in the order received. The result points into `fields`.
 std::vector<Cookie> read_cookies(const Fields& fields);
+
+struct SetCookie {
+    std::string_view name;
+    std::string_view value;
+    bool deletes = false;  ///< The cookie has expired, or its value is empty.
+};
+
+/// Returns the cookies that a response sets (RFC 6265, section 5.2). `Expires` is compared with the Unix time
+/// `now_seconds`, and `Max-Age` only with zero. The result points into `fields`.
+std::vector<SetCookie> read_set_cookies(const Fields& fields, std::int64_t now_seconds);
+
+/// Returns true if a cookie value is empty, with or without quotes.
+inline bool is_empty_cookie_value(std::string_view value) { return value.empty() || value == R"("")"; }
 
 }  // namespace oncegate::http

@@ -3,10 +3,8 @@
 #include <fmt/format.h>
 
 #include "base/assert.hpp"
-#include "config/coverage.hpp"
 #include "config/units.hpp"
 #include "core/policy/grpc.hpp"
-#include "core/record/credentials.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/scope_limit.hpp"
 #include "http/grpc.hpp"
@@ -66,15 +64,14 @@ class Handler {
         auto fingerprint = body_.fingerprint(policy_.fingerprint);
         if (!fingerprint) co_return reject(std::move(fingerprint).error());
         fingerprint_ = std::move(*fingerprint);
-        fingerprint_.credentials = identity_.credentials;
         request_.info.fingerprint = request_.process.log_ids.hash_fingerprint(fingerprint_.digest);
         if (policy_.in_flight.action == core::InFlightRule::Action::wait)
             wait_until_ = steady_clock::now() + policy_.in_flight.wait;
         // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
         if (!request_.gate().enter()) co_return reject(proxy::closed_route_rejection());
-        if (auto scope = config::canonical_scope(request_.route, request_.head(), identity_.scope)) {
-            if (auto used = co_await use_canonical_scope(*scope); !used) co_return std::move(used).error();
-        }
+        auto credentials = co_await select_record(engine_.store, request_, body_, identity_);
+        if (!credentials) co_return store_failed(credentials.error());
+        fingerprint_.credentials = std::move(*credentials);
 
         for (int round = 0; round < max_rounds; ++round) {
             if (std::exchange(waited_, false)) {
@@ -117,21 +114,6 @@ class Handler {
     }
 
  private:
-    /// Switches to the record that all variants of the request share. A record under the request's own spelling takes
-    /// precedence, because routes with `match.exact` write such records.
-    Task<Result<void, Next>> use_canonical_scope(const std::vector<core::ScopeValue>& scope) {
-        const auto found = co_await lookup(request_, engine_.store, identity_.id);
-        if (!found) co_return store_failed(found.error());
-        const bool is_free =
-            !*found || ((*found)->state == core::State::tombstone && policy_.after_ttl == core::AfterTtl::execute);
-        if (is_free) {
-            identity_.scope = scope;
-            identity_.id = core::make_record_id(scope, identity_.key);
-            request_.info.key_hash = request_.process.log_ids.encode_record(identity_.id);
-        }
-        co_return Result<void, Next>();
-    }
-
     /// Claims the key, unless another request in this process is already handling it. In that case, this request
     /// becomes a single-flight follower and does not query the store.
     Task<Result<void, Next>> claim_or_follow() {
@@ -163,7 +145,9 @@ class Handler {
         base::require(leader_.has_value(), "only the leader may claim a key");
         async::KeyedLimiter::Permit permit;
         const auto& target = request_.upstream();
-        if (const auto limit = core::scope_limit(policy_, identity_.scope, target.name, target.max_connections)) {
+        const auto limit =
+            core::scope_limit(identity_.credentials(request_), identity_.scope, target.name, target.max_connections);
+        if (limit) {
             permit = engine_.shared.in_flight_per_scope.try_acquire(limit->group, limit->requests);
             if (!permit) co_return co_await lookup_at_scope_limit();
         }
@@ -247,10 +231,13 @@ class Handler {
     Result<core::DecisionInput, proxy::Rejection> decision_input() {
         core::DecisionInput input;
         if (!existing_) return input;
-        input.credentials_match = core::credentials_match(*existing_, identity_.credentials);
+        const auto& stored = existing_->fingerprint;
+        request_.info.differing_credential.clear();
+        input.credentials_match = existing_->state == core::State::tombstone ||
+                                  stored.credentials == fingerprint_.credentials ||
+                                  check_credentials(request_, identity_, *existing_);
         // Fingerprint this request with the settings saved in the record, so that a retry still matches after the
         // route's `fingerprint` settings change.
-        const auto& stored = existing_->fingerprint;
         if (comparable_fingerprint().spec != stored.spec) {
             if (const auto rule = core::parse_fingerprint_spec(stored.spec)) {
                 auto recomputed = body_.fingerprint(*rule);

@@ -5,10 +5,11 @@
 #include "base/text/ascii.hpp"
 #include "config/coverage.hpp"
 #include "config/units.hpp"
+#include "core/credentials/binding.hpp"
 #include "core/key/key.hpp"
-#include "core/record/credentials.hpp"
 #include "core/record/summary.hpp"
 #include "http/content_coding.hpp"
+#include "idempotency/store_call.hpp"
 #include "proxy/filters/jwt_auth.hpp"
 
 namespace oncegate::idempotency {
@@ -67,19 +68,36 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
             fmt::format("The request is missing {}, which is required to identify the owner of the idempotency key.",
                         missing));
     }
-    const auto id = core::make_record_id(*scope, key);
-    request.info.key_hash = request.process.log_ids.encode_record(id);
     if (request.config().log.keys == config::Log::Keys::plain) request.info.key = key;
-    std::optional<base::Digest> digest;
-    if (auto credentials = core::read_credentials(*request.route.policy, *scope, source)) {
-        // A webhook signature changes between retries, even if it is sent in a header such as Authorization.
-        std::erase_if(*credentials, [&](const core::Credential& item) {
-            return request.route.signature && item.kind == core::CredentialPart::Kind::header &&
-                   base::iequals(item.name, request.route.signature->header);
-        });
-        digest = core::credential_digest(*credentials, key);
-    }
-    return RequestIdentity{id, std::move(key), std::move(*scope), digest, std::move(claims)};
+    return RequestIdentity{{}, std::move(key), std::move(*scope), std::move(subject), std::move(claims)};
+}
+
+core::KeyClass classify_request_key(const proxy::RequestContext& request, std::string_view key,
+                                    const proxy::BufferedBody& body) {
+    if (!core::has_random_part(key)) return core::KeyClass::guessable;  // This avoids mapping a spooled body.
+    net::MappedBytes mapping;
+    const auto bytes = body.bytes(mapping);
+    return core::classify_key(request.route.policy->key, key, request.head(),
+                              bytes ? std::optional(*bytes) : std::nullopt);
+}
+
+/// One of the IDs that the record of a request can have.
+struct RecordPlace {
+    core::RecordId id{};
+    std::optional<core::ScopePrefix> owner;  ///< set if the ID is in core::shared_scope()
+};
+
+/// Lists the IDs under which an earlier request with this key may be recorded. A new record gets the last one.
+std::vector<RecordPlace> record_places(const core::Policy& policy, const std::vector<core::ScopeValue>& scope,
+                                       std::string_view key, core::KeyClass key_class) {
+    const auto shared = key_class == core::KeyClass::guessable ? std::nullopt : core::shared_scope(policy, scope);
+    const auto own_place = [&] { return RecordPlace{core::make_record_id(scope, key), std::nullopt}; };
+    if (!shared) return {own_place()};
+    const RecordPlace shared_place{core::make_record_id(*shared, key), core::scope_prefix(scope)};
+    // The class of a key depends on the request, so a retry that was changed can have another class.
+    if (key_class == core::KeyClass::exposed) return {shared_place, own_place()};
+    if (!core::compares_whole_request(policy.fingerprint)) return {own_place(), shared_place};
+    return {shared_place};
 }
 
 }  // namespace
@@ -102,6 +120,47 @@ Task<IdentityResult> identify(Engine& engine, proxy::RequestContext& request, pr
         key = base::to_hex(request.signed_payload.value());
     if (!key) co_return handle_key_error(request, key.error());
     co_return make_identity(request, std::move(*key), std::move(*claims));
+}
+
+Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::RequestContext& request,
+                                                    const proxy::BufferedBody& body, RequestIdentity& identity) {
+    const auto& policy = *request.route.policy;
+    const auto key_class = classify_request_key(request, identity.key, body);
+    auto places = record_places(policy, identity.scope, identity.key, key_class);
+    // All variants of a request share a record. A record under the request's own spelling takes precedence, because
+    // routes with `match.exact` write such records.
+    auto canonical = config::canonical_scope(request.route, request.head(), identity.scope);
+    const auto own_spellings = places.size();
+    if (canonical)
+        std::ranges::copy(record_places(policy, *canonical, identity.key, key_class), std::back_inserter(places));
+
+    std::size_t index = 0;
+    for (; index + 1 < places.size(); ++index) {
+        const auto found = co_await lookup(request, store, places[index].id);
+        if (!found) co_return found.error();
+        if (!*found || ((*found)->state == core::State::tombstone && policy.after_ttl == core::AfterTtl::execute))
+            continue;
+        // Other callers can use an exposed key too, and their records must not block this one.
+        const auto& owner = places[index].owner;
+        if (key_class != core::KeyClass::exposed || !owner || *owner == core::record_owner(**found)) break;
+    }
+    if (index >= own_spellings) identity.scope = std::move(*canonical);
+    identity.id = places[index].id;
+    request.info.key_hash = request.process.log_ids.encode_record(identity.id);
+    co_return core::bind_credentials(identity.credentials(request),
+                                     core::credential_set(policy, identity.scope, key_class), places[index].owner);
+}
+
+bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record) {
+    const auto now = std::chrono::system_clock::now().time_since_epoch() / std::chrono::seconds(1);
+    request.info.differing_credential =
+        core::differing_credential(identity.credentials(request), record, now).value_or(std::string());
+    if (request.info.differing_credential.empty()) return true;
+    request.warn("credentials on route",
+                 fmt::format("a request differs from the first request with its key in {}; if that value identifies no "
+                             "caller, add it to credentials.ignore; key_hash {}",
+                             request.info.differing_credential, request.info.key_hash));
+    return false;
 }
 
 std::string summarize(const proxy::RequestContext& request, const RequestIdentity& identity,

@@ -19,9 +19,7 @@ constexpr std::uint8_t trailers_flag = 4;
 /// A request head is this version, the verified signature scheme, the method, the target and the headers.
 constexpr char request_head_version = 2;
 
-constexpr char fingerprint_version = 1;
-/// The format of a fingerprint with a credential digest, which follows the fields of format 1.
-constexpr char bound_fingerprint_version = 2;
+constexpr char fingerprint_version = 3;
 
 void append_text(std::string& out, std::string_view text) {
     append_big_endian(out, static_cast<std::uint32_t>(text.size()));
@@ -171,20 +169,19 @@ std::optional<StoredRequestHead> decode_request_head(std::string_view bytes) {
 
 std::string encode_fingerprint(const core::Fingerprint& fingerprint) {
     std::string out;
-    out.reserve(1 + 4 + fingerprint.spec.size() + 2 * fingerprint.digest.size() + 4 + 8 * fingerprint.parts.size());
-    out.push_back(fingerprint.credentials ? bound_fingerprint_version : fingerprint_version);
+    out.reserve(1 + 4 + fingerprint.spec.size() + fingerprint.digest.size() + 4 + 8 * fingerprint.parts.size() + 4 +
+                fingerprint.credentials.size());
+    out.push_back(fingerprint_version);
     append_text(out, fingerprint.spec);
     out.append(reinterpret_cast<const char*>(fingerprint.digest.data()), fingerprint.digest.size());
     append_big_endian(out, static_cast<std::uint32_t>(fingerprint.parts.size()));
     for (const auto part : fingerprint.parts) append_big_endian(out, part);
-    if (const auto& digest = fingerprint.credentials)
-        out.append(reinterpret_cast<const char*>(digest->data()), digest->size());
+    append_text(out, fingerprint.credentials);
     return out;
 }
 
 std::optional<core::Fingerprint> decode_fingerprint(std::string_view bytes) {
-    const bool bound = bytes.starts_with(bound_fingerprint_version);
-    if (!bound && !bytes.starts_with(fingerprint_version)) return std::nullopt;
+    if (!bytes.starts_with(fingerprint_version)) return std::nullopt;
     Reader reader(bytes.substr(1));
     core::Fingerprint fingerprint;
     fingerprint.spec = reader.read_text();
@@ -192,7 +189,7 @@ std::optional<core::Fingerprint> decode_fingerprint(std::string_view bytes) {
     const auto parts = reader.read_count(8);
     fingerprint.parts.reserve(parts);
     for (std::size_t index = 0; index < parts; ++index) fingerprint.parts.push_back(reader.read<std::uint64_t>());
-    if (bound) fingerprint.credentials = reader.read_digest();
+    fingerprint.credentials = reader.read_text();
     if (!reader.is_complete()) return std::nullopt;
     return fingerprint;
 }

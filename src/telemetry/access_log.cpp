@@ -81,6 +81,7 @@ void append_json_line(LineBuffer& out, const RequestInfo& info, std::int64_t uni
     append(out, R"(,"fingerprint":")", info.fingerprint, R"(","attempt":)", info.attempt, R"(,"replayed":)",
            info.replayed ? "true" : "false");
     if (info.grpc_status) append(out, R"(,"grpc_status":)", std::uint64_t{*info.grpc_status});
+    if (!info.differing_credential.empty()) append(out, R"(,"credential":)", Quoted{info.differing_credential});
     if (info.would_be) append(out, R"(,"shadow":)", Quoted{name_of(*info.would_be)});
     if (!info.delivery.empty()) append(out, R"(,"delivery":)", Quoted{info.delivery});
     append(out, R"(,"bytes_in":)", info.bytes_in, R"(,"bytes_out":)", info.bytes_out, R"(,"duration_ms":)", info.total,
@@ -92,6 +93,7 @@ void append_text_line(LineBuffer& out, const RequestInfo& info, std::int64_t uni
     append(out, timestamp(unix_ms), " ", or_dash(info.client), " ", info.method, " ", Quoted{info.path}, " ",
            static_cast<std::uint64_t>(info.status), " ", name_of(info.outcome));
     if (info.grpc_status) append(out, " grpc_status=", std::uint64_t{*info.grpc_status});
+    if (!info.differing_credential.empty()) append(out, " credential=", Quoted{info.differing_credential});
     if (!info.delivery.empty()) append(out, " delivery=", info.delivery);
     append(out, " route=", or_dash(info.route), " key_hash=", or_dash(info.key_hash));
     if (!info.key.empty()) append(out, " key=", Quoted{info.key});

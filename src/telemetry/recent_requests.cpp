@@ -10,7 +10,8 @@ void RecentRequests::add(const RequestInfo& info) {
     const auto now = std::chrono::system_clock::now();
     auto& shard = shards_[hash % shards_.size()];
     const std::lock_guard lock(shard.mutex);
-    shard.ring.push_back({hash, {now, info.outcome, info.status, info.attempt, info.replayed}});
+    shard.ring.push_back(
+        {hash, {now, info.outcome, info.status, info.attempt, info.replayed, info.differing_credential}});
 }
 
 std::vector<RecentRequest> RecentRequests::find(std::string_view key_hash) const {

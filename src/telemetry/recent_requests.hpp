@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <mutex>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -21,12 +22,13 @@ struct RecentRequest {
     int status = 0;
     std::uint32_t attempt = 0;
     bool replayed = false;
+    std::string differing_credential;
 };
 
 /// A fixed-size request history, shared by all workers. Overwrites the oldest entries when it is full. Thread-safe.
 class RecentRequests {
  public:
-    /// Adds a finished request if it had a key. Does not allocate.
+    /// Adds a finished request if it had a key.
     void add(const RequestInfo& info);
     /// Returns the requests with this RequestInfo::key_hash, oldest first.
     std::vector<RecentRequest> find(std::string_view key_hash) const;

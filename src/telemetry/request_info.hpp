@@ -70,7 +70,8 @@ struct RequestInfo {
     Timings authorization;
     Tracing tracing;
     std::string client;
-    std::string rejection;  ///< The problem detail sent to the client, if the request was rejected.
+    std::string differing_credential;  ///< The name that caused a credentials mismatch, such as "cookie:session".
+    std::string rejection;             ///< The problem detail sent to the client, if the request was rejected.
 };
 
 }  // namespace oncegate::telemetry

@@ -159,7 +159,7 @@ TEST_CASE("the record decoder rejects an element count larger than its input bef
     const std::string reason("\x05\x00\x00\xC8\xFF\xFF\xFF\xFF", 8);
     CHECK_FALSE(decode_head(reason));
     const auto good = encode_fingerprint(sample_fingerprint());
-    auto parts = good.substr(0, good.size() - 3 * 8 - 4) + std::string("\xFF\xFF\xFF\xFF", 4);
+    auto parts = good.substr(0, good.size() - 4 - 3 * 8 - 4) + std::string("\xFF\xFF\xFF\xFF", 4);
     CHECK_FALSE(decode_fingerprint(parts));
 }
 
@@ -184,12 +184,12 @@ TEST_CASE("a fingerprint round-trips", "[R51]") {
     CHECK(decode_fingerprint(encode_fingerprint(core::Fingerprint())) == core::Fingerprint());
 }
 
-TEST_CASE("a credential digest round-trips and cannot be cut off") {
+TEST_CASE("bound credentials round-trip and cannot be cut off") {
     auto fingerprint = sample_fingerprint();
-    fingerprint.credentials = base::Digest{1, 2, 3};
+    fingerprint.credentials = "abc";
     const auto bytes = encode_fingerprint(fingerprint);
     CHECK(decode_fingerprint(bytes) == fingerprint);
-    CHECK_FALSE(decode_fingerprint(bytes.substr(0, bytes.size() - sizeof(base::Digest))));
+    CHECK_FALSE(decode_fingerprint(bytes.substr(0, bytes.size() - 3)));
 }
 
 TEST_CASE("fingerprints that differ in any part have different encodings", "[R41][R51]") {

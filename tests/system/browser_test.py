@@ -140,5 +140,23 @@ class Origins(ShopCase):
         self.assert_error(self.post(str(uuid.uuid4())), 502, "upstream-unreachable")
 
 
+class Sessions(ShopCase):
+    def test_retry_with_the_cookies_of_the_first_response(self):
+        """The response changes the session cookie and adds the `messages` cookie."""
+        self.open_page(self.api)
+        for key, is_random in ((str(uuid.uuid4()), True), ("order-1", False)):
+            self.browser.fetch(self.api + "/login?user=alice")
+            first = self.post(key, path="/orders?message")
+            self.assert_replays(first, self.post(key, path="/orders?message"))
+            self.browser.evaluate(f"document.cookie = 'theme={is_random}'")
+            if is_random:
+                self.assert_replays(first, self.post(key, path="/orders?message"))
+            else:
+                self.assert_error(self.post(key, path="/orders?message"), 409, "credentials-mismatch")
+            self.browser.fetch(self.api + "/login?user=bob")
+            self.assert_error(self.post(key, path="/orders?message"), 409, "credentials-mismatch")
+        self.assertEqual(self.executions(), 2)
+
+
 if __name__ == "__main__":
     unittest.main(verbosity=2)

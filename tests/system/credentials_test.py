@@ -1,15 +1,17 @@
 """Tests that a record is bound to the credentials of its request, and the `caller` and `cookie` scope parts."""
 
-import contextlib
-import sqlite3
+import json
 import unittest
+import uuid
 
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
+from harness.programs import node
 from harness.proxy import run_command
 from harness.tokens import HmacSigner, bearer
 from harness.upstream import CLOSE, Gate
+from harness.waiting import wait_until
 
 ALICE, BOB = [("Cookie", "session=alice")], [("Cookie", "session=bob")]
 PRIVATE = response_bytes(201, b"private", [("Location", "/pay/7")])
@@ -59,6 +61,118 @@ class Binding(SystemCase):
                 self.assert_rejects_others(proxy)
 
 
+def random_key():
+    return str(uuid.uuid4())
+
+
+BY_CALLER = {"scope": ["route", "caller?"], "status_endpoint": True}
+
+
+class KeyClasses(SystemCase):
+    def test_guessable_key_is_not_replayed_to_a_caller_in_any_header(self):
+        upstream, proxy = self.setup_pair(policy=BY_CALLER)
+        for name in ("X-WSSE", "X-Tenant-Id", "Sudo", "Ssl-Client-Subject-Dn", "X-Never-Seen-Before"):
+            first = proxy.post(name, fields=[(name, "alice"), ("X-Request-Id", "1")])
+            for other in ([(name, "bob")], []):
+                rejected = proxy.post(name, fields=other)
+                self.assert_problem(rejected, "credentials-mismatch", 409)
+                self.assertIsNone(rejected.get("Retry-After"))
+            self.assert_replay_of(first, proxy.post(name, fields=[(name, "alice"), ("X-Request-Id", "2")]))
+        self.assertEqual(upstream.hits(), 5)
+
+    def test_new_credentials_do_not_execute_again(self):
+        upstream, proxy = self.setup_pair(policy=BY_CALLER)
+        for key, old, new in ((random_key(), "Bearer old", "Bearer new"), (random_key(), "Bearer old", ""),
+                              (f"stripe-node-retry-{random_key()}", "Bearer old", "Bearer new"),
+                              ("order-1", "SharedKey account:c2lnMQ==", "SharedKey account:c2lnMg==")):
+            first = proxy.post(key, fields=[("Authorization", old)])
+            self.assert_problem(proxy.post(key, fields=[("Authorization", new)]), "credentials-mismatch")
+            self.assert_replay_of(first, proxy.post(key, fields=[("Authorization", old)]))
+        self.assertEqual(upstream.hits(), 4)
+
+    def test_random_key_tolerates_unrelated_values(self):
+        _, proxy = self.setup_pair(policy=BY_CALLER)
+        key = random_key()
+        first = proxy.post(key, fields=[("Cookie", "session=a; theme=light"), ("X-Screen", "1")])
+        self.assert_replay_of(first, proxy.post(key, fields=[("Cookie", "session=a; theme=dark")]))
+        for other in ([("Cookie", "session=b")], [("Cookie", "session=a"), ("X-Tenant-Id", "2")]):
+            self.assert_problem(proxy.post(key, fields=other), "credentials-mismatch")
+
+    def test_uuid_of_a_resource_is_a_guessable_key(self):
+        upstream, proxy = self.setup_pair(policy=BY_CALLER)
+        key = random_key()
+        body = json.dumps({"order": key}).encode()
+        proxy.post(key, fields=bearer("mallory"))
+        responses = [proxy.post(key, body, fields=bearer(caller)) for caller in ("alice", "bob")]
+        self.assert_problem(proxy.post(key, body, fields=[*bearer("bob"), ("X-Who", "eve")]), "credentials-mismatch")
+        self.assert_replay_of(responses[1], proxy.post(key, body, fields=bearer("bob")))
+        self.assertEqual(upstream.hits(), 3)
+
+    def test_retry_that_adds_or_removes_its_key_does_not_execute_again(self):
+        upstream, proxy = self.setup_pair(policy=BY_CALLER)
+        key = random_key()
+        proxy.post(key, b"{}", fields=bearer("a"))
+        self.assert_problem(proxy.post(key, json.dumps({"retry_of": key}).encode(), fields=bearer("a")), "key-reused")
+        self.assertEqual(upstream.hits(), 1)
+        _, proxy = self.setup_pair(policy={**BY_CALLER, "fingerprint": "off"})
+        key = random_key()
+        first = proxy.post(key, json.dumps({"trace": key}).encode(), fields=bearer("a"))
+        self.assert_replay_of(first, proxy.post(key, b"{}", fields=bearer("a")))
+
+    def test_cookies_of_the_recorded_response_match(self):
+        _, proxy = self.setup_pair(response_bytes(201, b"paid", [
+            ("Set-Cookie", "session=rolled"), ("Set-Cookie", "messages=paid"), ("Set-Cookie", "cart=; Max-Age=0")]))
+        first = proxy.post("k", fields=[("Cookie", "session=a; cart=7")])
+        self.assert_replay_of(first, proxy.post("k", fields=[("Cookie", "session=rolled; messages=paid")]))
+        self.assert_problem(proxy.post("k", fields=[("Cookie", "messages=paid")]), "credentials-mismatch")
+
+    def test_operator_sees_the_name_but_not_the_value(self):
+        _, proxy = self.setup_pair()
+        proxy.post("k", fields=[("Cookie", "theme=first-value")])
+        rejected = proxy.post("k", fields=[("Cookie", "theme=second-value")])
+        self.assertNotIn(b"theme", rejected.body)
+        self.assertEqual([entry.get("credential") for entry in proxy.access_log(2)], [None, "cookie:theme"])
+        wait_until(lambda: "cookie:theme" in proxy.stderr_text(), "the warning")
+        events = proxy.admin_request("GET", f"/v1/records/{rejected.json()['reference']}/events").json()["events"]
+        self.assertEqual([event.get("credential") for event in events], [None, "cookie:theme"])
+        self.assertNotIn("-value", proxy.stdout_text() + proxy.stderr_text())
+
+    def test_aws_sdk_gets_the_replay_of_its_own_retry(self):
+        """The first response is lost on its way to the SDK, which signs its retry again."""
+        upstream, proxy = self.setup_pair(
+            response_bytes(200, b"<RunInstancesResponse><reservationId>r-1</reservationId></RunInstancesResponse>"),
+            policy={"preset": "aws-client-token", "scope": ["route", "caller"]})
+        result = json.loads(node("aws_client.mjs", proxy.port))
+        self.assertEqual(result, {"reservation": "r-1", "attempts": 2, "signatures": 2, "other_account": 409})
+        self.assertEqual(upstream.hits(), 1)
+
+
+@on_both_stores
+class RandomKeysOfCallers(SystemCase):
+    def test_status_lookup_and_erasure_find_the_records_of_one_caller(self):
+        _, proxy = self.setup_pair(policy=BY_CALLER)
+        callers = {"Bearer a": bearer("a"), "Bearer b": bearer("b"), "": []}
+        keys = {name: [random_key(), random_key(), "order-1"] for name in callers}
+        for name, fields in callers.items():
+            for key in keys[name]:
+                proxy.post(key, fields=fields)
+        for _ in range(110):  # The erasure needs more than one page.
+            proxy.post(random_key(), fields=bearer("b"))
+
+        def found(name):
+            status = "/.well-known/idempotency/status?route=pay"
+            return [proxy.request("GET", status, keyed(key, callers[name])).json()["status"] for key in keys[name]]
+
+        shown = proxy.keys("show", "--route", "pay", "--scope", "caller=Bearer a", "--key", keys["Bearer a"][0])
+        self.assertIn("completed", shown.stdout)
+        for name in ("", "Bearer a"):
+            self.assertEqual(found(name), ["finished"] * 3)
+            erased = proxy.admin_request("POST", "/v1/records/erase", {
+                "route": "pay", "scope": {"caller": name}, "reason": "account closed"})
+            self.assertEqual((erased.json()["erased"], found(name)), (3, ["none"] * 3))
+        self.assertEqual(found("Bearer b"), ["finished"] * 3)
+
+
 class Scopes(SystemCase):
     def test_refreshed_token_may_use_a_key_that_the_upstream_rejected(self):
         signer = HmacSigner(self.directory)
@@ -71,7 +185,7 @@ class Scopes(SystemCase):
         upstream, proxy = self.setup_pair(policy={"scope": ["route", "cookie:session"]})
         first = proxy.post("k", fields=ALICE)
         self.assertFalse(proxy.post("k", fields=BOB).replayed)
-        self.assert_replay_of(first, proxy.post("k", fields=[("Cookie", "theme=dark; session=alice")]))
+        self.assert_replay_of(first, proxy.post("k", fields=[("Cookie", "_ga=1; session=alice")]))
         self.assert_problem(proxy.post("k"), "principal-missing")
         self.assertEqual(upstream.hits(), 2)
 
@@ -123,16 +237,6 @@ class Scopes(SystemCase):
         proxy.reload_abandoning_keys(self.config(upstream, {"scope": ["route", "caller?"]}))
         self.assertEqual(run_command("check", "-c", proxy.config_path).stderr, "")
         self.assert_replay_of(first, proxy.post("k", fields=bearer("sk_1")))
-
-    def test_record_in_the_earlier_format_is_replayed(self):
-        upstream, proxy = self.setup_pair()
-        first = proxy.post("k", fields=ALICE)
-        proxy.kill()
-        with contextlib.closing(sqlite3.connect(self.store_url().removeprefix("sqlite:"))) as database, database:
-            (stored,) = database.execute("SELECT fingerprint FROM records").fetchone()
-            database.execute("UPDATE records SET fingerprint = ?", (b"\x01" + stored[1:-32],))
-        self.assert_replay_of(first, proxy.restart().post("k", fields=ALICE))
-        self.assertEqual(upstream.hits(), 1)
 
 
 if __name__ == "__main__":

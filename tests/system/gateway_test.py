@@ -127,7 +127,8 @@ class HeaderMatching(GatewayCase):
     def test_retry_with_another_header(self):
         """A reload cannot split a route's records by header. With one ID, a retry on either route is replayed."""
         stable, canary = self.upstream(), self.upstream()
-        config = self.config(stable, upstreams={"canary": {"servers": [f"http://127.0.0.1:{canary.port}"]}})
+        config = self.config(stable, {"credentials": {"ignore": ["header:X-Canary"]}},
+                             upstreams={"canary": {"servers": [f"http://127.0.0.1:{canary.port}"]}})
         proxy = self.proxy(config)
         first = proxy.post("old")
         pay = config["routes"][0]

@@ -90,9 +90,10 @@ class Keys(SystemCase):
     def test_signature_and_trace_headers_do_not_affect_fingerprint(self):
         """[R45] These headers can change on every retry."""
         upstream, proxy = self.setup_pair(policy={"credentials": {"ignore": ["header:Authorization"]}})
+        key = '"8e03978e-40d5-43e8-bc93-6894a57f9324"'  # With a guessable key, a signature may identify the caller.
         names = ("Date", "traceparent", "tracestate", "Authorization", "User-Agent", "webhook-timestamp",
                  "webhook-signature", "Signature", "Signature-Input", "Content-Digest", "X-Request-Id")
-        first, second = (proxy.post('"k"', BODY, fields=[(name, f"try-{number}") for name in names])
+        first, second = (proxy.post(key, BODY, fields=[(name, f"try-{number}") for name in names])
                          for number in (1, 2))
         self.assert_replay_of(first, second)
         self.assertEqual(upstream.hits(), 1)

@@ -5,6 +5,7 @@ import unittest
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
+from harness.tokens import HmacSigner, bearer
 from harness.upstream import CLOSE, Gate
 
 ALICE, BOB = [("X-Tenant", "alice")], [("X-Tenant", "bob")]
@@ -42,6 +43,16 @@ class ScopeLimit(SystemCase):
         # A record of the rejected request would cause a 422 for this different body.
         self.assertEqual(proxy.post("c", b"{}", fields=ALICE).status, 201)
         self.assertEqual(self.app.hits(), 5)
+
+    def test_unverified_claim_does_not_use_the_limit_of_another_caller(self):
+        token = HmacSigner(self.directory).token(sub="victim")
+        forged = token.rpartition(".")[0] + "."
+        for scope, attacker, victim in ((["route", "caller"], bearer(forged), bearer(token)),
+                                        (["route", "header:X-Tenant"], ALICE + bearer("x"), ALICE + bearer("y"))):
+            proxy = self.start(max_in_flight_per_scope=1, scope=scope)
+            self.hold(proxy, "a", attacker)
+            self.assert_problem(proxy.post("b", fields=attacker), "overloaded", 429)
+            self.assertEqual(proxy.post("c", fields=victim).status, 201)
 
     def test_failed_attempt_ends_but_its_takeover_is_limited(self):
         proxy = self.start(max_in_flight_per_scope=1, unknown_outcome="retry")

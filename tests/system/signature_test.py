@@ -335,8 +335,7 @@ class Resends(SignatureCase):
 
     def test_credentials_are_compared_on_request_and_for_signed_api_calls(self):
         self.start()
-        for scheme, policy in (("hmac", IETF), ("stripe", {"credentials": {"include": ["header:X-Api-Key"]}}),
-                               ("github", {"credentials": {"ignore": ["cookie:*"]}})):
+        for scheme, policy in (("hmac", IETF), ("stripe", {"credentials": {"include": ["header:X-Api-Key"]}})):
             self.gate.reload(self.configure(policy))
             self.assert_executed(self.send_as(scheme, "alice"))
             self.assert_problem(self.send_as(scheme, "bob"), "credentials-mismatch")

@@ -14,6 +14,7 @@ import subprocess
 import sys
 import threading
 import unittest
+import uuid
 
 import yaml
 from harness.cases import SystemCase
@@ -189,13 +190,14 @@ class UpstreamRestarts(RestartCase):
         for name in (*SERVERS, "Node.js") if LONG else ("gunicorn threaded", "Express", "Node.js"):
             with (self.subTest(name), self.sidecar(name) as (application, proxy),
                   concurrent.futures.ThreadPoolExecutor() as executor):
-                first = executor.submit(pay, proxy, "key-1", 60_000)
+                key = str(uuid.uuid4())  # With a random key, the retry may have another X-Delay.
+                first = executor.submit(pay, proxy, key, 60_000)
                 wait_until(application.executions, "the handler runs")
                 application.kill()
                 application.start()
                 self.assert_problem(first.result(), "upstream-failed")
-                self.assert_problem(pay(proxy, "key-1", 0), "outcome-unknown")
-                self.assertEqual(application.executions(), {"key-1": 1})
+                self.assert_problem(pay(proxy, key, 0), "outcome-unknown")
+                self.assertEqual(application.executions(), {key: 1})
 
 
 if __name__ == "__main__":

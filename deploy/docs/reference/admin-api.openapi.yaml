@@ -528,6 +528,7 @@ components:
         status: {type: integer}
         attempt: {type: integer}
         replayed: {type: boolean}
+        credential: {type: string}
     Record:
       type: object
       description: Lists omit headers, trailers and body.

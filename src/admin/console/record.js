@@ -41,8 +41,9 @@ function store_events(record) {
 
 /** Merges the store's timestamps with this instance's requests, and combines consecutive entries that are equal. */
 function build_timeline(record, requests) {
-  const describe = ({ outcome, status }) =>
-    `A request ended with ${status ? `status ${status}` : 'no response'} (${words(outcome)}).`;
+  const describe = ({ outcome, status, credential }) =>
+    `A request ended with ${status ? `status ${status}` : 'no response'} (${words(outcome)}).` +
+    (credential ? ` It differed in ${credential}.` : '');
   const events = [
     ...store_events(record).map(([time, text]) => ({ time, text, source: 'Store' })),
     ...requests.map((request) => ({ time: request.time, text: describe(request), source: 'This instance' })),

@@ -11,6 +11,8 @@
 #include "admin/api/audit.hpp"
 #include "admin/records/lookup.hpp"
 #include "async/task_set.hpp"
+#include "base/text/ascii.hpp"
+#include "core/credentials/binding.hpp"
 
 namespace oncegate::admin {
 
@@ -23,6 +25,16 @@ constexpr std::size_t erase_page_size = 100;
 
 /// After this time, the endpoint returns a cursor and the client continues with another request.
 constexpr std::chrono::milliseconds erase_time_limit{5'000};
+
+/// The records of random keys are stored in a scope that all callers share (see core::shared_scope()). An erasure scans
+/// that scope after the caller's own, and its cursor then starts with this character.
+constexpr char shared_scope_mark = '+';
+
+struct EraseTarget {
+    std::string route;                        ///< set to erase all scopes
+    std::optional<core::ScopePrefix> owner;   ///< set to erase one scope
+    std::optional<core::ScopePrefix> shared;  ///< the shared scope, if it differs from `owner`
+};
 
 struct EraseProgress {
     std::size_t erased = 0;
@@ -43,15 +55,37 @@ Task<void> erase_record(store::Store& store, core::RecordId id, const std::strin
     }
 }
 
-/// Erases the records that match `query`. If the time limit is reached, `query.cursor` is the position to resume from.
-Task<EraseProgress> erase_matching(store::Store& store, store::ListRecords& query, const std::string& reason) {
+/// Returns the records of `target` in the page at `cursor`. The cursor of the result is empty at the end.
+Task<store::StoreResult<store::ListRecords::Page>> read_erase_page(store::Store& store, const EraseTarget& target,
+                                                                   std::string_view cursor) {
+    const bool in_shared = target.shared && base::consume(cursor, shared_scope_mark);
+    store::ListRecords query;
+    query.route = target.route;
+    if (const auto& prefix = in_shared ? target.shared : target.owner)
+        query.id_prefix.assign(prefix->begin(), prefix->end());
+    query.cursor = cursor;
+    query.limit = erase_page_size;
+    query.with_response_heads = false;
+    query.with_expired = true;  // An expired record still holds its response until it is deleted.
+    auto page = co_await store.execute(query);
+    if (page.has_error() || !target.owner) co_return page;
+    std::erase_if(page->records,
+                  [&](const core::Record& record) { return core::record_owner(record) != target.owner; });
+    const bool continues_in_shared = in_shared ? !page->next.empty() : target.shared && page->next.empty();
+    if (continues_in_shared) page->next.insert(0, 1, shared_scope_mark);
+    co_return page;
+}
+
+/// Erases the records of `target`. If the time limit is reached, `cursor` is the position to resume from.
+Task<EraseProgress> erase_matching(store::Store& store, const EraseTarget& target, std::string& cursor,
+                                   const std::string& reason) {
     const auto deadline = std::chrono::steady_clock::now() + erase_time_limit;
-    const bool resumed = !query.cursor.empty();
+    const bool resumed = !cursor.empty();
     EraseProgress progress;
     for (std::size_t before = 0;; before = progress.erased) {
         progress.in_flight = 0;
         do {
-            auto page = co_await store.execute(query);
+            auto page = co_await read_erase_page(store, target, cursor);
             if (page.has_error()) {
                 progress.error = page.error();
                 co_return progress;
@@ -63,11 +97,11 @@ Task<EraseProgress> erase_matching(store::Store& store, store::ListRecords& quer
             co_await tasks.wait_empty();
             if (failure) std::rethrow_exception(failure);  // The response must not report a complete erasure.
             if (progress.error) co_return progress;
-            query.cursor = std::move(page->next);
-        } while (!query.cursor.empty() && std::chrono::steady_clock::now() < deadline);
+            cursor = std::move(page->next);
+        } while (!cursor.empty() && std::chrono::steady_clock::now() < deadline);
         // A scan can miss records that are updated concurrently, so it is repeated until it erases nothing. If a scan
         // spans several API requests, the client must repeat it instead.
-        if (!query.cursor.empty() || resumed || progress.erased == before) co_return progress;
+        if (!cursor.empty() || resumed || progress.erased == before) co_return progress;
     }
 }
 
@@ -85,36 +119,35 @@ AuditResult erase_result(const EraseProgress& progress, const std::string& next)
 
 Task<Response> erase_scope(const Request& request) {
     constexpr std::size_t name_bytes_max = 1024;
-    store::ListRecords query;
     JsonBody body(request.body);
     auto event = read_audit_event("erase", body);
     event.route = body.required_text("route", name_bytes_max);
     const auto* scope = body.take("scope");
     const bool all = body.flag("all");
-    query.cursor = body.text("cursor", name_bytes_max);
+    auto cursor = body.text("cursor", name_bytes_max);
     if (all && scope != nullptr) body.add_error("\"all\" and \"scope\" are mutually exclusive.");
     if (const auto valid = body.validate(); !valid) co_return valid.error();
 
     const auto config = request.services.status.config();
     const auto* route = find_keyed_route(*config, event.route);
     if (route == nullptr) co_return problem(404, "The route does not exist or has no idempotency policy.");
+    EraseTarget target;
     if (all) {
-        query.route = route->id();
+        target.route = route->id();
     } else {
         const auto values = read_scope(*route, scope, MissingPart::rejected);
         if (values.has_error())
             co_return problem(
                 400, values.error().message + " To erase the route's records in every scope, set \"all\": true.");
-        const auto prefix = core::scope_prefix(*values);
-        query.id_prefix.assign(prefix.begin(), prefix.end());
-        event.record = fmt::format("{:02x}", fmt::join(prefix, ""));
+        target.owner = core::scope_prefix(*values);
+        if (const auto shared = core::shared_scope(*route->policy, *values))
+            target.shared = core::scope_prefix(*shared);
+        event.record = fmt::format("{:02x}", fmt::join(*target.owner, ""));
     }
     event.record.append("*");
 
-    query.limit = erase_page_size;
-    query.with_expired = true;  // An expired record still holds its response until it is deleted.
-    const auto progress = co_await erase_matching(request.services.store, query, event.reason);
-    co_return write_audit(request, event, erase_result(progress, query.cursor));
+    const auto progress = co_await erase_matching(request.services.store, target, cursor, event.reason);
+    co_return write_audit(request, event, erase_result(progress, cursor));
 }
 
 }  // namespace oncegate::admin

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <boost/json/serialize.hpp>
 #include <chrono>
+#include <span>
 #include <utility>
 
 #include <fmt/format.h>
@@ -13,6 +14,7 @@
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 #include "base/text/ascii.hpp"
+#include "core/credentials/selection.hpp"
 
 namespace oncegate::admin {
 
@@ -125,15 +127,19 @@ Task<Result<std::vector<std::string>, Response>> read_matches(const Services& se
     co_return matches;
 }
 
-Task<Response> show(const Request& request, core::RecordId id, std::string_view not_found_detail) {
+/// Shows the first record in `ids` that exists.
+Task<Response> show(const Request& request, std::span<const core::RecordId> ids, std::string_view not_found_detail) {
     auto& store = request.services.store;
-    const store::Lookup lookup{id};
-    const auto record = co_await store.lookup(lookup);
-    if (record.has_error()) co_return problem(record.error());
-    if (!*record) co_return problem(404, not_found_detail);
-    const auto details = co_await load_details(store, **record, Detail::full);
-    if (details.has_error()) co_return problem(details.error());
-    co_return json_text_response(record_json(**record, *details, request.services.log_ids, Detail::full));
+    for (const auto& id : ids) {
+        const store::Lookup lookup{id};
+        const auto record = co_await store.lookup(lookup);
+        if (record.has_error()) co_return problem(record.error());
+        if (!*record) continue;
+        const auto details = co_await load_details(store, **record, Detail::full);
+        if (details.has_error()) co_return problem(details.error());
+        co_return json_text_response(record_json(**record, *details, request.services.log_ids, Detail::full));
+    }
+    co_return problem(404, not_found_detail);
 }
 
 }  // namespace
@@ -165,7 +171,8 @@ Task<Response> list_records(const Request& request) {
 Task<Response> show_record(const Request& request) {
     const auto id = co_await resolve_record_id(request);
     if (id.has_error()) co_return id.error();
-    co_return co_await show(request, *id, "The record does not exist.");
+    const std::span ids(&*id, 1);
+    co_return co_await show(request, ids, "The record does not exist.");
 }
 
 Task<Response> look_up_record(const Request& request) {
@@ -184,7 +191,8 @@ Task<Response> look_up_record(const Request& request) {
     if (values.has_error()) co_return problem(400, values.error().message);
     const auto text = read_key(route->policy->key, *key);
     if (!text) co_return problem(400, "\"key\" must be a string, or an array of strings for a compound key.");
-    co_return co_await show(request, core::make_record_id(*values, *text),
+    const auto ids = core::possible_record_ids(*route->policy, *values, *text);
+    co_return co_await show(request, ids,
                             "No record exists for this key in this scope. Check the key and the scope values.");
 }
 

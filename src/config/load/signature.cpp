@@ -80,12 +80,8 @@ bool receives_signed_webhooks(const Route& route, const core::Policy& policy) {
 /// A sender resends an event for days, during which its tokens or the endpoint's host name can change. Neither is
 /// signed, so comparing them would also let an altered copy of an event block the genuine one.
 void ignore_credentials_and_host(ResolvedPolicy& resolved) {
-    using Kind = core::CredentialPart::Kind;
     auto& policy = resolved.policy;
-    if (!resolved.is_explicit("credentials.ignore")) {
-        policy.credentials.ignore = {
-            {Kind::header, "*"}, {Kind::cookie, "*"}, {Kind::query, "*"}, {Kind::client_cert, ""}};
-    }
+    policy.credentials.largest_set = core::CredentialSet::tenant;
     if (!resolved.is_explicit("fingerprint.include")) {
         std::erase_if(policy.fingerprint.include,
                       [](const core::FingerprintPart& part) { return part.kind == core::FingerprintPart::Kind::host; });
@@ -134,6 +130,11 @@ void load_signature(const Node& node, Route& route, Diagnostics& errors) {
 
 void apply_sender_defaults(const Route& route, ResolvedPolicy& resolved) {
     auto& policy = resolved.policy;
+    if (route.signature) {
+        // The timestamp and other headers of a signed request change with each retry.
+        policy.credentials.largest_set = core::CredentialSet::recognized;
+        policy.credentials.signature_header = route.signature->header;
+    }
     if (receives_signed_webhooks(route, policy)) ignore_credentials_and_host(resolved);
     if (route.signature) apply_event_id_defaults(*route.signature, resolved);
     // Without a fingerprint, an event whose ID was already used by a forged event would be acknowledged and dropped.

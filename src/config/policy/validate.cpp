@@ -4,9 +4,11 @@
 
 #include <algorithm>
 
+#include "config/format.hpp"
 #include "config/units.hpp"
+#include "core/credentials/names.hpp"
+#include "core/credentials/selection.hpp"
 #include "core/key/key.hpp"
-#include "core/record/credentials.hpp"
 #include "core/record/scope.hpp"
 
 namespace oncegate::config {
@@ -43,6 +45,17 @@ void check_labels(const ResolvedPolicy& resolved, Diagnostics& errors) {
         errors.add(resolved.node_for("record.labels"),
                    "the label '{}' cannot use {}, because it may contain a credential", label.name,
                    yaml_text(label.location));
+    }
+}
+
+void check_ignored_credentials(const ResolvedPolicy& resolved, Diagnostics& errors) {
+    if (!resolved.is_explicit("credentials.ignore")) return;
+    const auto& policy = resolved.policy;
+    for (std::size_t index = 0; index < policy.credentials.ignore.size(); ++index) {
+        if (const auto reason = core::why_ignore_has_no_effect(policy, index)) {
+            errors.add(resolved.node_for("credentials.ignore"), "'{}' has no effect because {}",
+                       part_name(policy.credentials.ignore[index]), *reason);
+        }
     }
 }
 
@@ -254,6 +267,7 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
     check_key(resolved, errors);
     check_labels(resolved, errors);
+    check_ignored_credentials(resolved, errors);
     check_in_flight(resolved, errors);
     check_statuses(resolved, errors);
     check_times(resolved, errors);

@@ -89,4 +89,9 @@ std::string operation_headers(const http::Fields& fields) {
     return lines;
 }
 
+bool is_operation_header(std::string_view name) {
+    return std::ranges::any_of(operation_header_names,
+                               [&](std::string_view listed) { return base::cgi_name_equals(name, listed); });
+}
+
 }  // namespace oncegate::core

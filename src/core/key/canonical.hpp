@@ -30,4 +30,7 @@ std::string canonical_content_type(std::string_view content_type);
 /// "Name: value" lines in a fixed order. The result is empty if the request has none.
 std::string operation_headers(const http::Fields& fields);
 
+/// Returns true if operation_headers() includes the header.
+bool is_operation_header(std::string_view name);
+
 }  // namespace oncegate::core

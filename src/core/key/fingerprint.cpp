@@ -122,6 +122,12 @@ bool compares_content(const FingerprintRule& rule) {
     return parses_body || reads_json(rule);
 }
 
+bool compares_whole_request(const FingerprintRule& rule) {
+    using Kind = FingerprintPart::Kind;
+    const auto includes = [&](Kind kind) { return std::ranges::count(rule.include, kind, &FingerprintPart::kind) > 0; };
+    return !rule.off && rule.ignore.empty() && includes(Kind::path) && includes(Kind::query) && includes(Kind::body);
+}
+
 bool reads_body(const FingerprintRule& rule, const http::Fields& fields) {
     return compares_content(rule) && (reads_json(rule) || has_encoded_content(fields));
 }

@@ -25,9 +25,9 @@ struct Fingerprint {
     /// let an error message name the part in which a retry differs from the original request. The path is
     /// hashed in a form that all its spellings share; see differs_in_spelling().
     std::vector<std::uint64_t> parts;
-    /// The result of credential_digest(), or nullopt if the record is not bound to credentials. It is independent of
-    /// `spec` and `digest`. It is stored here so that the store also compares it before a takeover.
-    std::optional<base::Digest> credentials = std::nullopt;
+    /// The result of bind_credentials(). It is independent of `spec` and `digest`. It is stored here so that the store
+    /// also compares it before a takeover.
+    std::string credentials = {};
 
     friend bool operator==(const Fingerprint&, const Fingerprint&) = default;
 };
@@ -40,6 +40,9 @@ std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec);
 
 /// Returns true if fingerprint() may call content_digest().
 bool compares_content(const FingerprintRule& rule);
+
+/// Returns true if the fingerprint covers all of the path, the query and the body.
+bool compares_whole_request(const FingerprintRule& rule);
 
 /// Returns true if fingerprint() needs BodyView::bytes, in addition to the digest, for a request with `fields`.
 bool reads_body(const FingerprintRule& rule, const http::Fields& fields);

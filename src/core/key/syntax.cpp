@@ -162,14 +162,13 @@ Result<void, KeyError> check_limits(const KeyRule& rule, const KeyLocation& loca
                                          describe(personal)));
 }
 
-/// Matches a UUID of any version: 8-4-4-4-12 hexadecimal digits (RFC 9562 §4).
+}  // namespace
+
 bool is_uuid(std::string_view text) {
     constexpr std::string_view form = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
     const auto matches = [](char c, char expected) { return expected == '-' ? c == '-' : base::hex_value(c) >= 0; };
     return text.size() == form.size() && std::equal(text.begin(), text.end(), form.begin(), matches);
 }
-
-}  // namespace
 
 bool is_key_header(std::string_view name) {
     if (std::ranges::any_of(key_headers, [&](auto header) { return base::iequals(header, name); })) return true;

@@ -43,6 +43,9 @@ KeyError malformed(const KeyRule& rule, const KeyLocation& location, std::string
 /// The resulting key is valid UTF-8 without control characters.
 Result<std::string, KeyError> parse_key_text(const KeyRule& rule, const KeyLocation& location, std::string_view text);
 
+/// Returns true for a UUID of any version: 8-4-4-4-12 hexadecimal digits (RFC 9562, section 4).
+bool is_uuid(std::string_view text);
+
 /// Returns true if the location is a CloudEvents attribute header (`ce-*`).
 bool is_event_attribute(const KeyLocation& location);
 

@@ -61,8 +61,8 @@ GrpcCode grpc_code(const Problem& problem) {
         case ProblemKind::key_missing:
         case ProblemKind::key_invalid:
         case ProblemKind::principal_missing:
-        case ProblemKind::key_reused:
-        case ProblemKind::credentials_mismatch: return GrpcCode::invalid_argument;
+        case ProblemKind::key_reused: return GrpcCode::invalid_argument;
+        case ProblemKind::credentials_mismatch:
         case ProblemKind::outcome_unknown:
         case ProblemKind::not_replayable:
         case ProblemKind::key_expired: return GrpcCode::failed_precondition;

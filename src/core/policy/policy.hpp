@@ -109,18 +109,36 @@ struct ScopePart {
     friend bool operator==(const ScopePart&, const ScopePart&) = default;
 };
 
+/// Records store the numeric values.
+enum class CredentialKind : std::uint8_t { header, cookie, query, client_cert };
+
 /// An entry of `credentials.include` or `credentials.ignore`.
 struct CredentialPart {
-    /// Stored digests depend on the numeric values.
-    enum class Kind : std::uint8_t { header, cookie, query, client_cert };
+    using Kind = CredentialKind;
     Kind kind = Kind::header;
     std::string name;  ///< may start or end with the wildcard `*`; empty for Kind::client_cert
 };
 
-/// Changes to the built-in list of credentials (see core/record/credentials). `include` takes precedence.
+/// The values that a retry must share with the original request. Each set contains the previous one. Records store the
+/// numeric values.
+enum class CredentialSet : std::uint8_t {
+    tenant,      ///< tenant headers, `credentials.include`, and Authorization if the scope has `caller`
+    recognized,  ///< also the values whose names suggest a credential
+    all,         ///< every header and cookie that is not known to vary
+};
+
+/// Adjusts the rules in core/credentials/selection. Only presets and `signature` set the members after the two lists.
 struct CredentialRule {
-    std::vector<CredentialPart> include;
+    std::vector<CredentialPart> include;  ///< takes precedence over `ignore`
     std::vector<CredentialPart> ignore;
+    CredentialSet largest_set = CredentialSet::all;
+    bool for_events = false;            ///< Tenant headers are not compared.
+    bool trusts_access_key_id = false;  ///< With a random key, an AWS signature may differ.
+    std::string signature_header;       ///< never compared, because it changes between retries
+
+    /// Returns true if callers share the records of random keys. Senders of events do not, because several of them can
+    /// deliver the same event ID.
+    bool shares_random_keys() const { return largest_set == CredentialSet::all; }
 };
 
 struct FingerprintPart {

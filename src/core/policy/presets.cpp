@@ -52,6 +52,7 @@ void aws_client_token(Policy& policy) {
     policy.key.from = {{{KeyLocation::Kind::query, "ClientToken"}}, {{KeyLocation::Kind::form, "ClientToken"}}};
     policy.key.syntax = KeySyntax::bare;
     policy.key.max_length = 64;
+    policy.credentials.trusts_access_key_id = true;
     record_success_only(policy);
     policy.fingerprint.mismatch_status = 400;
     policy.in_flight.action = InFlightRule::Action::wait;
@@ -60,10 +61,12 @@ void aws_client_token(Policy& policy) {
     policy.replay.date = ReplayRule::Date::now;
 }
 
-/// Event brokers such as Pub/Sub issue a new token for a redelivery. Rejecting it would lose the event if the outcome
-/// of the first delivery is unknown.
+/// Event brokers such as Pub/Sub issue a new token and other headers for a redelivery. Rejecting it would lose the
+/// event if the outcome of the first delivery is unknown.
 void allow_new_sender_token(Policy& policy) {
     policy.credentials.ignore = {{CredentialPart::Kind::header, "Authorization"}};
+    policy.credentials.largest_set = CredentialSet::recognized;
+    policy.credentials.for_events = true;
 }
 
 void webhook(Policy& policy) {

@@ -33,10 +33,10 @@ constexpr auto problem_table = std::to_array<Entry>({
      "A value that identifies the owner of the idempotency key is missing. The request was not processed."},
     {ProblemKind::key_reused, 422, "key-reused", idempotency, "Idempotency key reused",
      "This idempotency key was already used for a different request. Use a new key for each new operation."},
-    {ProblemKind::credentials_mismatch, 422, "credentials-mismatch", idempotency, "Credentials do not match",
-     "This idempotency key was first used with different credentials, such as another token, API key or cookie. This "
-     "request was not processed. Retry with the original credentials, or check whether the operation took effect "
-     "before using a new key."},
+    {ProblemKind::credentials_mismatch, 409, "credentials-mismatch", idempotency, "Key used with other credentials",
+     "A request with this idempotency key was received with other credentials, such as another token, cookie or "
+     "header. This request was not executed. Retry with the original credentials, or check the result of the earlier "
+     "request before you use a new key."},
     {ProblemKind::in_flight, 409, "in-flight", idempotency, "Original request in progress",
      "A request with this idempotency key is still in progress. Retry later with the same key to get its response."},
     {ProblemKind::outcome_unknown, 409, "outcome-unknown", idempotency, "Outcome of the original request unknown",

@@ -35,21 +35,42 @@ std::optional<std::string> token_caller(std::string_view token) {
     return fmt::format("jwt:{}#{}", claim("iss"), claim("sub"));
 }
 
-/// Finds the signer in the parameters of AWS SigV4, Digest, Hawk, HTTP Signatures or OAuth 1.0.
-std::optional<std::string_view> signer_id(std::string_view parameters) {
-    while (!parameters.empty()) {
-        auto value = base::take_until(parameters, ',');
-        const auto name = base::trim_ows(base::take_until(value, '='));
+/// Returns the letters of a name in lower case, so that "keyId" equals "key_id".
+std::string letters_of(std::string_view name) {
+    auto letters = base::to_lower(name);
+    std::erase_if(letters, [](char c) { return !base::is_alpha(c); });
+    return letters;
+}
+
+/// Returns the account that a signed request names, which may be empty. Returns nullopt if nothing suggests that the
+/// credentials change between attempts.
+std::optional<std::string_view> signer_id(std::string_view scheme, std::string_view credentials) {
+    const auto is_one_of = [](std::string_view name, std::initializer_list<std::string_view> names) {
+        return std::ranges::count(names, name) > 0;
+    };
+    const auto contains = [](std::string_view text, std::string_view word) { return text.find(word) != text.npos; };
+    const auto scheme_name = letters_of(scheme);
+    bool is_signed = contains(scheme_name, "hmac") || contains(scheme_name, "sign") || contains(scheme_name, "sha") ||
+                     is_one_of(scheme_name, {"negotiate", "ntlm"});
+    // Parameters, as in AWS SigV4, Digest, Hawk, HTTP Signatures and OAuth 1.0.
+    for (auto rest = credentials; !rest.empty();) {
+        auto value = base::take_while(rest, [](char c) { return c != ',' && c != ';' && c != '&'; });
+        rest.remove_prefix(rest.empty() ? 0 : 1);
+        const auto name = letters_of(base::take_until(value, '='));
         value = base::trim_ows(value);
-        if (value.empty()) continue;
+        if (value.empty() || value == "=") continue;  // base64 padding
         if (base::consume(value, '"')) value = base::take_until(value, '"');
         // In SigV4, the date of the signature follows the access key ID.
-        if (base::iequals(name, "Credential")) return value.substr(0, value.find_first_of("/&"));
-        for (const std::string_view known : {"username", "id", "keyId", "oauth_consumer_key"}) {
-            if (base::iequals(name, known)) return value;
-        }
+        if (name == "credential") return base::take_until(value, '/');
+        if (name.ends_with("keyid") || is_one_of(name, {"username", "id", "oauthconsumerkey"})) return value;
+        is_signed = is_signed || name.ends_with("signature") || is_one_of(name, {"sig", "sign", "mac"});
     }
-    return std::nullopt;
+    // ACCOUNT:SIGNATURE, as in Azure's SharedKey and version 2 of AWS signatures.
+    const auto account = credentials.substr(0, credentials.find(':'));
+    if (account.size() < credentials.size() && !contains(account, "=") &&
+        !is_one_of(scheme_name, {"bearer", "basic", "token"}))
+        return account;
+    return is_signed ? std::optional(std::string_view()) : std::nullopt;
 }
 
 }  // namespace
@@ -60,7 +81,11 @@ std::string claimed_caller(std::string_view authorization) {
     base::skip_ows(rest);
     // Some clients send a token without a scheme.
     if (auto caller = token_caller(rest.empty() ? scheme : rest)) return std::move(*caller);
-    if (const auto id = signer_id(rest)) return fmt::format("{}:{}", base::to_lower(scheme), *id);
+    if (base::is_token(scheme) && !rest.empty()) {
+        if (const auto id = signer_id(scheme, rest)) return fmt::format("{}:{}", base::to_lower(scheme), *id);
+    } else if (authorization.find("signature=") != std::string_view::npos) {
+        return "signed:";
+    }
     for (const std::string_view known : {"Bearer", "Basic", "Token"}) {
         if (base::iequals(scheme, known) && !rest.empty()) return fmt::format("{} {}", known, rest);
     }

@@ -4,20 +4,43 @@
 
 namespace oncegate::core {
 
-std::optional<ScopeLimit> scope_limit(const Policy& policy, const std::vector<ScopeValue>& scope,
+namespace {
+
+bool is_claim_of_client(const ScopePart& part) {
+    using Kind = ScopePart::Kind;
+    return part.kind == Kind::caller || part.kind == Kind::header || part.kind == Kind::cookie;
+}
+
+bool describes_request(const ScopePart& part) {
+    using Kind = ScopePart::Kind;
+    return part.kind == Kind::route || part.kind == Kind::method || part.kind == Kind::host || part.kind == Kind::path;
+}
+
+}  // namespace
+
+std::optional<ScopeLimit> scope_limit(const CredentialSource& source, const std::vector<ScopeValue>& scope,
                                       const std::string& upstream, std::size_t pool_size) {
+    const auto& policy = source.policy;
     const auto configured = policy.max_in_flight_per_scope;
     if (configured == 0U || policy.mode != Mode::enforce || policy.delivery == Delivery::async) return std::nullopt;
-    if (configured) return ScopeLimit{std::bit_cast<std::uint64_t>(scope_prefix(scope)), *configured};
 
-    std::vector<ScopeValue> caller;
-    for (const auto& [part, value] : scope) {
-        if (value && part != "route" && part != "method" && part != "host" && part != "path")
-            caller.push_back({part, value});
+    std::vector<ScopeValue> group;
+    bool has_claim = false;
+    for (std::size_t i = 0; i < scope.size(); ++i) {
+        if (configured || (scope[i].value && !describes_request(policy.scope[i]))) group.push_back(scope[i]);
+        has_claim = has_claim || (scope[i].value && is_claim_of_client(policy.scope[i]));
     }
-    if (caller.empty()) return std::nullopt;
-    caller.push_back({"upstream", upstream});
-    return ScopeLimit{std::bit_cast<std::uint64_t>(scope_prefix(caller)), (pool_size + 1) / 2};
+    if (group.empty()) return std::nullopt;
+    if (!configured) group.push_back({"upstream", upstream});
+    if (has_claim) {
+        // Without the key, an AWS signature is not reduced to its access key ID.
+        const CredentialSource unkeyed{policy, source.head, {}, source.client_cert};
+        for (auto& [name, values] :
+             read_credentials(unkeyed, {policy, credential_set(policy, scope, KeyClass::random)})) {
+            for (auto& value : values) group.push_back({name.second, std::move(value)});
+        }
+    }
+    return ScopeLimit{std::bit_cast<std::uint64_t>(scope_prefix(group)), configured.value_or((pool_size + 1) / 2)};
 }
 
 }  // namespace oncegate::core

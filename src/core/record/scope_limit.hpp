@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "core/record/scope.hpp"
+#include "core/credentials/selection.hpp"
 
 namespace oncegate::core {
 
@@ -20,7 +20,10 @@ struct ScopeLimit {
 ///
 /// `auto` gives each caller half of the pool, across all routes and paths. It does not limit anonymous callers, because
 /// they share one scope, and the limit would only reduce the capacity of the route.
-std::optional<ScopeLimit> scope_limit(const Policy& policy, const std::vector<ScopeValue>& scope,
+///
+/// Anyone can send an unverified scope value, so requests that have one are counted together only if their credentials
+/// are also equal.
+std::optional<ScopeLimit> scope_limit(const CredentialSource& source, const std::vector<ScopeValue>& scope,
                                       const std::string& upstream, std::size_t pool_size);
 
 }  // namespace oncegate::core

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include "core/record/credentials.hpp"
 #include "http/form/urlencoded.hpp"
 #include "http/target.hpp"
 #include "idempotency/identity.hpp"
@@ -58,15 +57,22 @@ Task<void> send_key_status(Engine& engine, proxy::RequestContext& request) {
         identity = proxy::rejection(core::ProblemKind::key_missing,
                                     "The request has no idempotency key. Include the key that you want to look up.");
     if (!identity) co_return co_await request.reject(std::move(identity).error());
-    const auto record = co_await lookup(request, engine.store, (*identity)->id);
-    if (!record) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));
-    const bool is_live = *record && (*record)->state != core::State::tombstone;
-    if (is_live && !core::credentials_match(**record, (*identity)->credentials))
+    std::optional<core::Record> record;
+    const auto ids = core::possible_record_ids(*request.route.policy, (*identity)->scope, (*identity)->key);
+    for (const auto& id : ids) {
+        request.info.key_hash = request.process.log_ids.encode_record(id);
+        auto found = co_await lookup(request, engine.store, id);
+        if (!found) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));
+        if (!*found || (*found)->state == core::State::tombstone) continue;
+        record = std::move(*found);
+        break;
+    }
+    if (record && !check_credentials(request, **identity, *record))
         co_return co_await request.reject(proxy::rejection(core::ProblemKind::credentials_mismatch));
 
     request.info.outcome = telemetry::Outcome::passthrough;
     auto head = http::response_head(200, {{"Content-Type", "application/json"}, {"Cache-Control", "no-store"}});
-    const auto body = fmt::format("{{\"status\":\"{}\"}}\n", key_status(*record));
+    const auto body = fmt::format("{{\"status\":\"{}\"}}\n", key_status(record));
     co_await request.client.send(std::move(head), body);
 }
 

@@ -62,8 +62,8 @@ std::size_t cache_entry_size(const Record& record) {
     const auto& fingerprint = record.fingerprint;
     return list_node_bytes + map_node_bytes + sizeof record + control_bytes + allocation_bytes +
            text_bytes(record.route) + text_bytes(record.reason) + text_bytes(fingerprint.spec) +
-           fingerprint.parts.capacity() * sizeof(std::uint64_t) + allocation_bytes +
-           (record.response ? cached_size(*record.response) : 0);
+           text_bytes(fingerprint.credentials) + fingerprint.parts.capacity() * sizeof(std::uint64_t) +
+           allocation_bytes + (record.response ? cached_size(*record.response) : 0);
 }
 
 ResponseCache::ResponseCache(const Bounds& bounds)

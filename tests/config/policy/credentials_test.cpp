@@ -29,4 +29,20 @@ TEST_CASE("invalid credential names are rejected") {
     CHECK(reports("credentials: { ignore: ['header:Cookie'] }", "use cookie:NAME"));
 }
 
+TEST_CASE("an entry of credentials.ignore must have an effect") {
+    const auto errors = [](const std::string& scope, const std::string& credentials) {
+        return load_errors(with_policy("{ scope: " + scope + ", credentials: { " + credentials + " } }"));
+    };
+    const auto reports = [](const std::string& text, const char* reason) { return text.find(reason) != text.npos; };
+    CHECK(reports(errors("[caller]", "ignore: [header:authorization]"), "always compared if the scope has caller"));
+    CHECK(reports(errors("[route]", "ignore: [cookie:sid], include: ['cookie:s*']"), "include takes precedence"));
+    CHECK(reports(errors("[route]", "ignore: ['cookie:*', cookie:theme]"), "an earlier entry covers it"));
+    for (const std::string entry : {"header:Traceparent", "header:Idempotency-Key", "header:X-Amz-Target", "query:page",
+                                    "cookie:_ga", "'cookie:_ga_*'"})
+        CHECK(reports(errors("[route]", "ignore: [" + entry + "]"), "does not compare it"));
+    for (const std::string entry : {"header:Authorization", "header:X-Screen", "cookie:theme", "query:token",
+                                    "'query:*'", "'header:X-App-*'", "client_cert"})
+        load_valid(with_policy("{ scope: [route], credentials: { ignore: [" + entry + "] } }"));
+}
+
 }  // namespace policy_credentials_test

@@ -40,7 +40,7 @@ TEST_CASE("each problem kind has the documented status and type", "[R4][R41][R58
         {ProblemKind::key_invalid, 400, "key-invalid"},
         {ProblemKind::principal_missing, 400, "principal-missing"},
         {ProblemKind::key_reused, 422, "key-reused"},
-        {ProblemKind::credentials_mismatch, 422, "credentials-mismatch"},
+        {ProblemKind::credentials_mismatch, 409, "credentials-mismatch"},
         {ProblemKind::in_flight, 409, "in-flight"},
         {ProblemKind::outcome_unknown, 409, "outcome-unknown"},
         {ProblemKind::not_replayable, 409, "not-replayable"},

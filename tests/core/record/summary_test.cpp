@@ -4,7 +4,7 @@
 
 #include <boost/json/object.hpp>
 
-#include "core/record/credentials.hpp"
+#include "core/credentials/names.hpp"
 #include "support/catch.hpp"
 
 namespace record_summary_test {

@@ -173,18 +173,18 @@ TEST_CASE("a retry carries the name of the last checkpoint and is not sent if th
         config.routes[0].policy->expose_token = true;
     });
     put_checkpoint = [&](std::string_view token) { proxy.put_checkpoint(token, "RIDE_CREATED"); };
-    auto first = pay("k");
-    first.insert(first.find("\r\n") + 2, "Idempotency-Recovery-Point: FORGED\r\n");
-    CHECK(status_code(proxy.send(first).head) == 502);
+    auto request = pay("k");
+    request.insert(request.find("\r\n") + 2, "Idempotency-Recovery-Point: FORGED\r\n");
+    CHECK(status_code(proxy.send(request).head) == 502);
     if (store_fails) {
         store::StoreError error;
         error.certainty = store::StoreError::Certainty::not_applied;
         proxy.store().fail_next(error, test::MemoryDatabase::When::before_applying, "get_checkpoint");
-        const auto rejected = proxy.send(pay("k"));
+        const auto rejected = proxy.send(request);
         CHECK(status_code(rejected.head) == 503);
         CHECK(attempts == 1);
     }
-    CHECK(proxy.send(pay("k")).body == "y");
+    CHECK(proxy.send(request).body == "y");
     CHECK(attempts == 2);
 }
 

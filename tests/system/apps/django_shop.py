@@ -7,6 +7,7 @@ import os
 import threading
 
 import django.conf
+import django.contrib.messages
 import django.core.wsgi
 import django.http
 import django.middleware.csrf
@@ -33,13 +34,22 @@ def csrf_token(request):
     return django.http.JsonResponse({"token": django.middleware.csrf.get_token(request)})
 
 
+def log_in(request):
+    request.session["user"] = request.GET["user"]
+    return django.http.HttpResponse()
+
+
 def orders(request):
     with open(os.environ["SHOP_LEDGER"], "a", encoding="ascii") as ledger:
         ledger.write("order\n")
+    if "message" in request.GET:
+        django.contrib.messages.success(request, "Thank you")
+        request.session["last_order"] = os.urandom(4).hex()  # The session cookie changes with the session.
     if "stall" in request.GET:
         threading.Event().wait()
     return django.http.JsonResponse({"url": request.build_absolute_uri("/orders/" + os.urandom(4).hex())}, status=201)
 
 
-urlpatterns = [django.urls.path("", home), django.urls.path("csrf", csrf_token), django.urls.path("orders", orders)]
+urlpatterns = [django.urls.path("", home), django.urls.path("csrf", csrf_token), django.urls.path("orders", orders),
+               django.urls.path("login", log_in)]
 application = django.core.wsgi.get_wsgi_application()

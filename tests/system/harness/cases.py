@@ -23,7 +23,7 @@ PROTOCOLS = os.environ.get("ONCEGATE_TEST_PROTOCOLS", "http1-http1")
 assert PROTOCOLS in PROTOCOL_PAIRS, f"ONCEGATE_TEST_PROTOCOLS must be one of {PROTOCOL_PAIRS}"
 
 PROBLEM_STATUS = {
-    "credentials-mismatch": 422,
+    "credentials-mismatch": 409,
     "key-missing": 400, "key-invalid": 400, "principal-missing": 400, "key-reused": 422, "in-flight": 409,
     "outcome-unknown": 409, "not-replayable": 409, "key-expired": 412, "store-unavailable": 503,
     "upstream-unreachable": 502, "upstream-failed": 502, "upstream-timeout": 504, "body-too-large": 413,

@@ -1,0 +1,196 @@
+#include "core/credentials/binding.hpp"
+
+#include <openssl/crypto.h>
+
+#include <algorithm>
+#include <span>
+
+#include "core/credentials/names.hpp"
+#include "core/policy/enum_names.hpp"
+#include "http/cookie.hpp"
+
+namespace oncegate::core {
+
+namespace {
+
+// A binding starts with the CredentialSet in one byte. With `owner_flag`, a ScopePrefix follows. Each value then
+// consists of its kind, the length of its name, the name and the digest.
+constexpr char owner_flag = 0x10;
+constexpr std::size_t bound_values_max = 64;
+constexpr std::size_t bound_name_bytes_max = 64;
+constexpr std::size_t value_digest_bytes = 16;
+
+/// A shorter cookie, such as "authenticated=1", may have the same value for all callers.
+constexpr std::size_t secret_cookie_bytes_min = 16;
+
+/// Limits the size of a record by combining the values that have a long name or come last.
+void combine_excess(CredentialValues& values) {
+    std::size_t count = 0;
+    for (auto item = values.begin(); item != values.end();) {
+        const auto& [kind, name] = item->first;
+        if (name == combined_credentials || (name.size() <= bound_name_bytes_max && ++count <= bound_values_max)) {
+            ++item;
+            continue;
+        }
+        auto& combined = values[{kind, std::string(combined_credentials)}];
+        for (const auto& value : item->second) combined.insert(combined.end(), {name, value});
+        item = values.erase(item);
+    }
+}
+
+std::string value_digest(std::string_view key, std::string_view name, std::span<const std::string> values) {
+    base::Sha256 hash;
+    hash.update_prefixed(key);
+    hash.update_prefixed(name);
+    for (const auto& value : values) hash.update_prefixed(value);
+    const auto digest = hash.finish();
+    return {digest.begin(), digest.begin() + value_digest_bytes};
+}
+
+struct CredentialBinding {
+    CredentialSet set = CredentialSet::all;
+    std::string_view owner;
+    std::map<CredentialName, std::string_view> digests;
+};
+
+/// The result refers to `bytes`. Returns nullopt if they are corrupt.
+std::optional<CredentialBinding> parse_binding(std::string_view bytes) {
+    bool is_complete = true;
+    const auto take = [&](std::size_t count) {
+        is_complete = is_complete && count <= bytes.size();
+        const auto taken = bytes.substr(0, count);
+        bytes.remove_prefix(taken.size());
+        return taken;
+    };
+    const auto take_byte = [&] { return static_cast<std::uint8_t>(bytes.empty() ? take(1).size() : take(1).front()); };
+    CredentialBinding binding;
+    const auto first = take_byte();
+    binding.set = static_cast<CredentialSet>(first & ~owner_flag);
+    if ((first & owner_flag) != 0) binding.owner = take(sizeof(ScopePrefix));
+    while (!bytes.empty()) {
+        const auto kind = static_cast<CredentialKind>(take_byte());
+        if (kind > CredentialKind::client_cert) return std::nullopt;
+        const auto name = take(take_byte());
+        binding.digests.emplace(CredentialName(kind, name), take(value_digest_bytes));
+    }
+    if (!is_complete || binding.set > CredentialSet::all) return std::nullopt;
+    return binding;
+}
+
+std::string printable_name(const CredentialName& credential) {
+    auto text = std::string(to_string(credential.first));
+    if (credential.first != CredentialKind::client_cert) text.append(":").append(credential.second);
+    std::ranges::replace_if(
+        text, [](char c) { return c <= ' ' || c > '~'; }, '?');
+    return text;
+}
+
+/// Compares the values of a request with those that a record is bound to.
+class CredentialComparison {
+ public:
+    CredentialComparison(std::string_view key, const CredentialBinding& bound, std::vector<http::SetCookie> set_cookies)
+        : key_(key), bound_(bound), set_cookies_(std::move(set_cookies)) {}
+
+    /// Returns the name of the first value that is different, additional or missing, or null.
+    const CredentialName* find_difference(const CredentialValues& presented, const CredentialFilter& filter) const {
+        for (const auto& [name, values] : presented) {
+            if (!has_original_value(name, values) && !has_new_value(name, values) && !is_cleared(name, values))
+                return &name;
+        }
+        for (const auto& [name, digest] : bound_.digests) {
+            // The settings may have changed, so that an addition to `credentials.ignore` repairs earlier records too.
+            if (name.second != combined_credentials && !filter.compares(name.first, name.second)) continue;
+            const auto found = presented.find(name);
+            if (found != presented.end() && !is_cleared(name, found->second)) continue;
+            if (found != presented.end() && has_original_value(name, found->second)) continue;
+            if (!was_deleted(name) || !has_other_secret(presented, name)) return &name;
+        }
+        return nullptr;
+    }
+
+ private:
+    bool has_original_value(const CredentialName& name, std::span<const std::string> values) const {
+        const auto found = bound_.digests.find(name);
+        return found != bound_.digests.end() &&
+               CRYPTO_memcmp(found->second.data(), value_digest(key_, name.second, values).data(),
+                             value_digest_bytes) == 0;
+    }
+
+    bool has_new_value(const CredentialName& name, std::span<const std::string> values) const {
+        return name.first == CredentialKind::cookie && std::ranges::all_of(values, [&](const std::string& value) {
+                   return std::ranges::any_of(set_cookies_, [&](const http::SetCookie& cookie) {
+                       return !cookie.deletes && cookie.name == name.second && cookie.value.size() == value.size() &&
+                              CRYPTO_memcmp(cookie.value.data(), value.data(), value.size()) == 0;
+                   });
+               });
+    }
+
+    bool was_deleted(const CredentialName& name) const {
+        return name.first == CredentialKind::cookie && std::ranges::any_of(set_cookies_, [&](const auto& cookie) {
+                   return cookie.deletes && cookie.name == name.second;
+               });
+    }
+
+    /// A response can delete a cookie by making it empty, in which case the client still sends it.
+    bool is_cleared(const CredentialName& name, std::span<const std::string> values) const {
+        return was_deleted(name) && std::ranges::all_of(values, http::is_empty_cookie_value);
+    }
+
+    /// Every value in `presented` must already be known to match.
+    bool has_other_secret(const CredentialValues& presented, const CredentialName& deleted) const {
+        const auto is_secret = [](const CredentialName& name) {
+            return classify_name(name.first, name.second) == NameClass::secret;
+        };
+        return std::ranges::any_of(presented, [&](const auto& item) {
+            const auto& [name, values] = item;
+            if (!is_secret(name) || is_cleared(name, values)) return false;
+            const bool is_short = name.first == CredentialKind::cookie && values[0].size() < secret_cookie_bytes_min;
+            return !is_short || !is_secret(deleted);
+        });
+    }
+
+    std::string_view key_;
+    const CredentialBinding& bound_;
+    std::vector<http::SetCookie> set_cookies_;
+};
+
+}  // namespace
+
+std::string bind_credentials(const CredentialSource& source, CredentialSet set,
+                             const std::optional<ScopePrefix>& owner) {
+    std::string out(1, static_cast<char>(static_cast<char>(set) | (owner ? owner_flag : 0)));
+    if (owner) out.append(owner->begin(), owner->end());
+    auto credentials = read_credentials(source, {source.policy, set});
+    combine_excess(credentials);
+    for (const auto& [name, values] : credentials) {
+        out.append({static_cast<char>(name.first), static_cast<char>(name.second.size())});
+        out.append(name.second).append(value_digest(source.key, name.second, values));
+    }
+    return out;
+}
+
+std::optional<std::string> differing_credential(const CredentialSource& source, const Record& record,
+                                                std::int64_t now_seconds) {
+    const auto bound = parse_binding(record.fingerprint.credentials);
+    if (!bound) return "unreadable record";
+    // The fingerprint is compared with the record's settings, which may differ from the route's.
+    const auto fingerprint = parse_fingerprint_spec(record.fingerprint.spec);
+    const CredentialFilter filter{source.policy, bound->set, fingerprint ? *fingerprint : source.policy.fingerprint};
+    auto presented = read_credentials(source, filter);
+    combine_excess(presented);
+    const CredentialComparison comparison(source.key, *bound,
+                                          record.response ? http::read_set_cookies(record.response->fields, now_seconds)
+                                                          : std::vector<http::SetCookie>());
+    const auto* name = comparison.find_difference(presented, filter);
+    return name == nullptr ? std::nullopt : std::optional(printable_name(*name));
+}
+
+ScopePrefix record_owner(const Record& record) {
+    ScopePrefix owner{};
+    std::copy_n(record.id.begin(), owner.size(), owner.begin());
+    if (const auto bound = parse_binding(record.fingerprint.credentials))
+        std::ranges::copy(bound->owner, owner.begin());
+    return owner;
+}
+
+}  // namespace oncegate::core

@@ -1,0 +1,31 @@
+#pragma once
+// Stores the credentials of a request in its record, and compares those of a retry with them.
+// core/credentials/selection selects the values.
+
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "core/credentials/selection.hpp"
+#include "core/record/record.hpp"
+
+namespace oncegate::core {
+
+/// Returns the value for Fingerprint::credentials, which is at most 6 KiB long. It holds the name and a digest of each
+/// value in `set`. The key is the salt: records do not contain it, so a reader of the database must also guess the key
+/// to test a password. `owner` is the prefix of the request's own scope if the record is in a shared_scope().
+std::string bind_credentials(const CredentialSource& source, CredentialSet set,
+                             const std::optional<ScopePrefix>& owner = std::nullopt);
+
+/// Returns nullopt if the request may use `record`. Otherwise it returns the name of a value that differs, such as
+/// "cookie:session", which is printable and is meant only for the operator.
+///
+/// A cookie also matches the value that the recorded response set. A cookie that the response deleted, or that has
+/// expired at the Unix time `now_seconds`, may be absent if another secret matches.
+std::optional<std::string> differing_credential(const CredentialSource& source, const Record& record,
+                                                std::int64_t now_seconds);
+
+/// Returns the prefix of the full scope of the request that created `record`.
+ScopePrefix record_owner(const Record& record);
+
+}  // namespace oncegate::core

@@ -1,0 +1,152 @@
+#include "core/credentials/names.hpp"
+
+#include <algorithm>
+#include <array>
+#include <span>
+#include <string>
+
+#include "base/text/ascii.hpp"
+
+namespace oncegate::core {
+
+namespace {
+
+using NamePatterns = std::span<const std::string_view>;
+
+// The policy reference describes these lists. A pattern may start and end with `*`.
+
+/// An omission from this list causes a 409, but a pattern that matches an identity leaks a response.
+// clang-format off
+constexpr auto varying_headers = std::to_array<std::string_view>({
+    // Framing and connections
+    "host", "content-length", "content-type", "content-encoding", "transfer-encoding", "connection", "keep-alive",
+    "proxy-connection", "te", "trailer", "expect", "upgrade", "http2-settings", "content-md5", "content-digest",
+    "repr-digest", "digest", "grpc-encoding", "priority", "early-data", "alt-used", "max-forwards",
+    // Negotiation, preconditions and the state of a browser
+    "accept", "accept-encoding", "accept-language", "accept-charset", "grpc-accept-encoding", "*user-agent", "prefer",
+    "cache-control", "pragma", "if-match", "if-none-match", "if-modified-since", "if-unmodified-since", "if-range",
+    "range", "origin", "referer", "dnt", "sec-gpc", "save-data", "upgrade-insecure-requests", "sec-fetch-*",
+    "sec-ch-ua*", "*csrf-token", "*csrftoken", "*xsrf-token", "*captcha-token", "*-nonce",
+    // Tracing
+    "traceparent", "tracestate", "baggage", "b3", "x-b3-traceid", "x-b3-spanid", "x-b3-parentspanid", "x-b3-sampled",
+    "x-b3-flags", "*-trace", "*-trace-id", "*-traceparent", "*-trace-context", "*-span-id", "*-span-context",
+    "x-datadog-parent-id", "x-datadog-sampling-priority", "x-datadog-tags", "x-datadog-origin", "newrelic", "sw8",
+    "x-dynatrace", "grpc-trace-bin", "grpc-tags-bin", "request-id", "*-request-id", "*-requestid", "*-req-id",
+    "correlation-id", "*-correlation-id", "*-invocation-id", "*-telemetry", "*idempotency-key",
+    // Dates, deadlines and retry counts
+    "date", "*-date", "*-timestamp", "*-first-sent", "*-request-start", "*-queue-start", "*-timeout", "*-timeout-ms",
+    "*-deadline", "*-retry", "*-retry-count", "*-retry-num", "*-retry-reason", "*-retries", "*-attempt", "*-attempts",
+    "*-attempt-count", "amz-sdk-request",
+    // CDNs and gateways
+    "via", "cdn-loop", "forwarded", "x-forwarded-for", "x-forwarded-proto", "x-forwarded-port", "x-forwarded-scheme",
+    "x-forwarded-server", "x-forwarded-ssl", "x-original-forwarded-for", "x-real-ip", "*-client-ip", "*-connecting-ip",
+    "x-unique-id", "x-varnish", "x-timer", "fastly-ff", "cf-ray", "cf-ipcountry", "cf-visitor", "x-amz-cf-id",
+    "cloudfront-viewer-address", "x-azure-ref", "x-azure-clientip", "x-azure-socketip", "x-azure-requestchain",
+    "x-arr-log-id", "x-vercel-id", "x-envoy-external-address", "x-envoy-internal", "x-scheme",
+    "x-forwarded-protocol"});
+// clang-format on
+constexpr auto secret_headers = std::to_array<std::string_view>(
+    {"*authorization", "*authentication", "*auth", "*key", "*token", "*secret", "*password", "*jwt", "*session",
+     "*session-id", "*sessionid", "*identity", "*principal", "*assertion", "*oidc-data", "*userinfo", "*client-cert",
+     "*client-cert-info"});
+constexpr auto identifier_headers =
+    std::to_array<std::string_view>({"*-user", "*user-id", "*userid", "*username", "*-email", "*client-id",
+                                     "*consumer-id", "*principal-id", "*principal-name", "*key-id"});
+constexpr auto tenant_headers = std::to_array<std::string_view>(
+    {"*tenant*", "*organi*", "*-org", "*org-id", "*orgid", "*account*", "*workspace*", "*project*", "*team*",
+     "*company*", "*customer*", "*merchant*", "*realm*", "*sudo", "*impersonat*", "*on-behalf-of*", "*act-as*",
+     "x-forwarded-host", "x-forwarded-prefix"});
+constexpr auto secret_parameters =
+    std::to_array<std::string_view>({"key", "*api-key", "*apikey", "access-key", "subscription-key", "token",
+                                     "access-token", "api-token", "auth-token", "private-token", "client-secret"});
+/// Cookies of load balancers, bot filters, analytics and CSRF protection. These patterns are case-sensitive.
+constexpr auto varying_cookies = std::to_array<std::string_view>(
+    {"AWSALB*",      "AWSELB",        "AWSELBCORS", "GCLB",    "ARRAffinity*", "ApplicationGatewayAffinity*",
+     "BIGipServer*", "INGRESSCOOKIE", "SERVERID",   "__cf_bm", "__cflb",       "_cfuvid",
+     "_abck",        "ak_bmsc",       "bm_sv",      "_ga",     "_ga_*",        "_gid",
+     "_gat",         "_gat_*",        "_gcl_*",     "__utm*",  "_fbp",         "_fbc",
+     "_hj*",         "_clck",         "_clsk",      "_uetsid", "_uetvid",      "_pk_*",
+     "_dd_s",        "ai_session",    "ai_user",    "ajs_*",   "sbjs_*",       "XSRF-TOKEN"});
+constexpr auto secret_cookies =
+    std::to_array<std::string_view>({"*sess*", "*sid", "*sid-*", "*sid.*", "*auth*", "*token*", "*jwt*"});
+constexpr auto identifier_cookies = std::to_array<std::string_view>(
+    {"*login*", "*logged-in*", "*user*", "*identity*", "*remember*", "*account*", "*tenant*", "*aspnet*"});
+/// Further names that cannot be labels, in any location. They are compared without punctuation.
+constexpr auto secret_words = std::to_array<std::string_view>(
+    {"*token", "*secret", "*password", "*passwd", "*passphrase", "*authorization", "*credential", "*credentials",
+     "*jwt", "*session", "*sessionid", "*cookie", "*assertion", "*apikey", "*accesskey", "*secretkey", "*privatekey"});
+
+std::string fold_name(std::string_view name) {
+    auto folded = base::to_lower(name);
+    std::ranges::replace(folded, '_', '-');
+    return folded;
+}
+
+bool pattern_matches(std::string_view pattern, std::string_view name) {
+    const bool any_start = base::consume(pattern, '*');
+    if (!pattern.ends_with('*')) return any_start ? name.ends_with(pattern) : name == pattern;
+    pattern.remove_suffix(1);
+    return any_start ? name.find(pattern) != std::string_view::npos : name.starts_with(pattern);
+}
+
+bool is_listed(NamePatterns patterns, std::string_view name) {
+    return std::ranges::any_of(patterns, [&](std::string_view pattern) { return pattern_matches(pattern, name); });
+}
+
+NameClass classify_header(std::string_view folded) {
+    if (folded == "authorization") return NameClass::secret;  // The most common case needs no search.
+    if (is_listed(varying_headers, folded)) return NameClass::varying;
+    if (is_listed(secret_headers, folded)) return NameClass::secret;
+    return is_listed(identifier_headers, folded) ? NameClass::identifier : NameClass::unknown;
+}
+
+}  // namespace
+
+NameClass classify_name(CredentialKind kind, std::string_view name) {
+    const auto folded = fold_name(name);
+    switch (kind) {
+        case CredentialKind::header: return classify_header(folded);
+        case CredentialKind::cookie:
+            if (is_listed(varying_cookies, name)) return NameClass::varying;
+            if (is_listed(secret_cookies, folded)) return NameClass::secret;
+            return is_listed(identifier_cookies, folded) ? NameClass::identifier : NameClass::unknown;
+        case CredentialKind::query:
+            return is_listed(secret_parameters, folded) ? NameClass::secret : NameClass::varying;
+        case CredentialKind::client_cert: return NameClass::secret;
+    }
+    std::abort();
+}
+
+bool is_tenant_header(std::string_view name) { return is_listed(tenant_headers, fold_name(name)); }
+
+bool entry_matches(const CredentialPart& entry, CredentialKind kind, std::string_view name) {
+    if (entry.kind != kind) return false;
+    return kind == CredentialKind::cookie ? pattern_matches(entry.name, name)
+                                          : pattern_matches(fold_name(entry.name), fold_name(name));
+}
+
+bool is_key_location(const KeyRule& rule, KeyLocation::Kind kind, std::string_view name) {
+    for (const auto& locations : rule.from) {
+        for (const auto& location : locations) {
+            if (location.kind == kind && base::iequals(location.name, name)) return true;
+        }
+    }
+    return false;
+}
+
+bool may_hold_secret(const Policy& policy, const KeyLocation& location) {
+    if (is_key_location(policy.key, location.kind, location.name) && !base::iequals(location.name, "Authorization"))
+        return false;
+    const bool is_header = location.kind == KeyLocation::Kind::header;
+    const auto kind = is_header ? CredentialKind::header : CredentialKind::query;
+    const std::string_view path = location.name;
+    const auto name = location.kind == KeyLocation::Kind::json ? path.substr(path.rfind('/') + 1) : path;
+    const auto is_included = [&](const CredentialPart& entry) { return entry_matches(entry, kind, name); };
+    if (std::ranges::any_of(policy.credentials.include, is_included)) return true;
+    auto letters = base::to_lower(name);
+    std::erase_if(letters, [](char c) { return !base::is_alpha(c); });
+    if (letters.ends_with("idempotencykey")) return false;
+    return is_listed(secret_words, letters) || classify_name(kind, name) == NameClass::secret;
+}
+
+}  // namespace oncegate::core

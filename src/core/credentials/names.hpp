@@ -1,0 +1,36 @@
+#pragma once
+// What the name of a header, cookie or query parameter suggests about its value. A name is only a hint:
+// core/credentials/selection relies on it only if the key is random or the caller is verified.
+
+#include <cstdint>
+#include <string_view>
+
+#include "core/policy/policy.hpp"
+
+namespace oncegate::core {
+
+enum class NameClass : std::uint8_t {
+    varying,  ///< known to change between retries, and identifies no caller
+    unknown,
+    identifier,  ///< names a caller, but other callers may know the value
+    secret,      ///< a password, token or session
+};
+
+/// Classifies a name. Query parameters other than secrets are `varying`, because the fingerprint compares the query.
+NameClass classify_name(CredentialKind kind, std::string_view name);
+
+/// Returns true if a header may select the account for which an authenticated caller acts.
+bool is_tenant_header(std::string_view name);
+
+/// Returns true if `entry` of `credentials.include` or `credentials.ignore` matches the name. Except in cookie names,
+/// case is ignored and "_" equals "-", because many servers do not distinguish them.
+bool entry_matches(const CredentialPart& entry, CredentialKind kind, std::string_view name);
+
+/// Returns true if `rule` reads the idempotency key from this location.
+bool is_key_location(const KeyRule& rule, KeyLocation::Kind kind, std::string_view name);
+
+/// Returns true if the name of `location` suggests a password, token or session, or `credentials.include` lists it.
+/// Such a value must not be stored as a label. `credentials.ignore` makes no exception.
+bool may_hold_secret(const Policy& policy, const KeyLocation& location);
+
+}  // namespace oncegate::core

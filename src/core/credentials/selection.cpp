@@ -1,0 +1,192 @@
+#include "core/credentials/selection.hpp"
+
+#include <algorithm>
+#include <array>
+
+#include "base/text/ascii.hpp"
+#include "core/credentials/names.hpp"
+#include "core/key/canonical.hpp"
+#include "core/record/caller.hpp"
+#include "http/cookie.hpp"
+#include "http/form/urlencoded.hpp"
+#include "http/target.hpp"
+
+namespace oncegate::core {
+
+namespace {
+
+bool is_verified_part(const ScopePart& part) {
+    // All users of an application share the issuer and the audience.
+    if (part.kind == ScopePart::Kind::jwt) return part.name != "iss" && part.name != "aud";
+    return part.kind == ScopePart::Kind::auth || part.kind == ScopePart::Kind::client_cert;
+}
+
+bool is_caller_part(const ScopePart& part) { return part.kind == ScopePart::Kind::caller; }
+
+bool has_verified_identity(const Policy& policy, const std::vector<ScopeValue>& scope) {
+    for (std::size_t i = 0; i < scope.size(); ++i) {
+        if (scope[i].value && is_verified_part(policy.scope[i])) return true;
+    }
+    return false;
+}
+
+bool fingerprint_compares(const FingerprintRule& rule, std::string_view header) {
+    return !rule.off && std::ranges::any_of(rule.include, [&](const FingerprintPart& part) {
+        if (part.kind == FingerprintPart::Kind::operation) return is_operation_header(header);
+        return part.kind == FingerprintPart::Kind::header && base::iequals(part.name, header);
+    });
+}
+
+bool selects_tenant(const Policy& policy, std::string_view header) {
+    // If the authorization service returns this header, the scope already holds its verified value.
+    const auto is_verified = [&](const ScopePart& part) {
+        return part.kind == ScopePart::Kind::auth && !part.optional && base::iequals(part.name, header);
+    };
+    return !policy.credentials.for_events && is_tenant_header(header) &&
+           std::ranges::none_of(policy.scope, is_verified);
+}
+
+/// Returns true if values of `kind` whose names cannot be read must be compared.
+bool compares_unnamed(const CredentialFilter& filter, CredentialKind kind) {
+    const auto& rule = filter.policy.credentials;
+    if (std::ranges::count(rule.include, kind, &CredentialPart::kind) > 0) return true;
+    const auto matches_all = [&](const CredentialPart& entry) { return entry.kind == kind && entry.name == "*"; };
+    return filter.set != CredentialSet::tenant && std::ranges::none_of(rule.ignore, matches_all);
+}
+
+/// A signature in Authorization is new for each attempt. If the key is random, the access key ID suffices.
+bool compares_only_access_key(const CredentialSource& source, CredentialSet set, const http::FieldView& field) {
+    return source.policy.credentials.trusts_access_key_id && set != CredentialSet::all &&
+           base::iequals(field.name, "Authorization") && field.value.starts_with("AWS4-") &&
+           has_random_part(source.key);
+}
+
+void add_cookie_values(CredentialValues& out, const CredentialFilter& filter, const http::Fields& fields) {
+    constexpr auto kind = CredentialKind::cookie;
+    for (const auto& [name, value] : http::read_cookies(fields)) {
+        // A token without a name looks like a name if it ends with base64 padding. Names are stored and logged.
+        const bool is_token = name.size() >= 16 && value.find_first_not_of('=') == value.npos;
+        // Some servers also split cookies at commas or spaces, and find a session in "_ga=1, session=a".
+        const bool may_contain_cookie = value.find('=', value.find_first_of(", \t")) != value.npos;
+        const bool is_compared = filter.compares(kind, name);
+        if (is_compared && !is_token) {
+            out[{kind, std::string(name)}].emplace_back(value);
+        } else if (is_compared || (may_contain_cookie && compares_unnamed(filter, kind))) {
+            out[{kind, std::string(combined_credentials)}].push_back(std::string(name).append("=").append(value));
+        }
+    }
+}
+
+void add_query_values(CredentialValues& out, const CredentialFilter& filter, std::string_view target) {
+    constexpr auto kind = CredentialKind::query;
+    auto query = http::split_target(target).query;
+    if (!base::consume(query, '?')) return;
+    http::UrlencodedReader pairs(query);
+    for (http::UrlencodedPair pair; pairs.next(pair);) {
+        auto name = http::decode_urlencoded(pair.name, pair.name.size());
+        if (filter.compares(kind, name))
+            out[{kind, std::move(name)}].push_back(http::decode_urlencoded(pair.value, pair.value.size()));
+    }
+    // The parameters that were not read may include a credential.
+    if (pairs.too_many() && compares_unnamed(filter, kind))
+        out[{kind, std::string(combined_credentials)}].emplace_back(query);
+}
+
+}  // namespace
+
+CredentialSet credential_set(const Policy& policy, const std::vector<ScopeValue>& scope, KeyClass key_class) {
+    if (has_verified_identity(policy, scope)) return CredentialSet::tenant;
+    return std::min(policy.credentials.largest_set,
+                    key_class == KeyClass::random ? CredentialSet::recognized : CredentialSet::all);
+}
+
+std::optional<std::vector<ScopeValue>> shared_scope(const Policy& policy, const std::vector<ScopeValue>& scope) {
+    const auto index =
+        static_cast<std::size_t>(std::ranges::find_if(policy.scope, is_caller_part) - policy.scope.begin());
+    if (index == scope.size() || !scope[index].value || !policy.credentials.shares_random_keys() ||
+        has_verified_identity(policy, scope))
+        return std::nullopt;
+    auto shared = scope;
+    shared[index].value.reset();
+    return shared;
+}
+
+std::vector<RecordId> possible_record_ids(const Policy& policy, const std::vector<ScopeValue>& scope,
+                                          std::string_view key) {
+    std::vector<RecordId> ids{make_record_id(scope, key)};
+    const auto shared = has_random_part(key) ? shared_scope(policy, scope) : std::nullopt;
+    if (shared) ids.push_back(make_record_id(*shared, key));
+    return ids;
+}
+
+bool CredentialFilter::compares(CredentialKind kind, std::string_view name) const {
+    const auto& rule = policy.credentials;
+    const bool is_header = kind == CredentialKind::header;
+    if (is_header && base::iequals(name, rule.signature_header)) return false;
+    // No setting can exempt this header, because a forged token would then grant a replay.
+    if (is_header && base::iequals(name, "Authorization") && std::ranges::any_of(policy.scope, is_caller_part))
+        return true;
+    // A retry may spell or locate the same key differently.
+    if (is_header && is_key_location(policy.key, KeyLocation::Kind::header, name)) return false;
+    if (kind == CredentialKind::query && is_key_location(policy.key, KeyLocation::Kind::query, name)) return false;
+    const auto matches = [&](const CredentialPart& entry) { return entry_matches(entry, kind, name); };
+    if (std::ranges::any_of(rule.include, matches)) return true;
+    if (std::ranges::any_of(rule.ignore, matches)) return false;
+
+    const auto name_class = classify_name(kind, name);
+    if (name_class == NameClass::varying) return false;
+    if (name_class != NameClass::unknown && set != CredentialSet::tenant) return true;
+    const bool is_in_set = set == CredentialSet::all || (is_header && selects_tenant(policy, name));
+    // If the fingerprint compares the header, another value is reported as a reused key.
+    return is_in_set && !(is_header && fingerprint_compares(fingerprint, name));
+}
+
+CredentialValues read_credentials(const CredentialSource& source, const CredentialFilter& filter) {
+    CredentialValues values;
+    for (const auto field : source.head.fields) {
+        if (field.value.empty() || base::iequals(field.name, "Cookie")) continue;
+        if (!filter.compares(CredentialKind::header, field.name)) continue;
+        values[{CredentialKind::header, base::to_lower(field.name)}].push_back(
+            compares_only_access_key(source, filter.set, field) ? claimed_caller(field.value)
+                                                                : std::string(field.value));
+    }
+    add_cookie_values(values, filter, source.head.fields);
+    add_query_values(values, filter, source.head.target);
+    if (!source.client_cert.empty() && filter.compares(CredentialKind::client_cert, ""))
+        values[{CredentialKind::client_cert, ""}].emplace_back(source.client_cert);
+    return values;
+}
+
+std::optional<std::string_view> why_ignore_has_no_effect(const Policy& policy, std::size_t index) {
+    const auto& entry = policy.credentials.ignore[index];
+    const bool always_verified = std::ranges::any_of(
+        policy.scope, [](const ScopePart& part) { return !part.optional && is_verified_part(part); });
+    const auto set = always_verified ? CredentialSet::tenant : policy.credentials.largest_set;
+    // These words turn a pattern into a name of each class.
+    const auto any_name = [&](const auto& predicate) {
+        return std::ranges::any_of(std::array{"", "x", "key", "token", "tenant"}, [&](const char* word) {
+            auto name = entry.name;
+            if (const auto star = name.find('*'); star != std::string::npos) name.replace(star, 1, word);
+            return predicate(name);
+        });
+    };
+    const auto compared_by = [&](const Policy& variant, std::string_view name) {
+        return CredentialFilter{variant, set}.compares(entry.kind, name);
+    };
+    auto earlier = policy;
+    earlier.credentials.ignore.resize(index);
+    if (any_name([&](const auto& name) { return compared_by(earlier, name) && !compared_by(policy, name); }))
+        return std::nullopt;
+    if (any_name([&](const auto& name) { return compared_by(policy, name); })) {
+        const bool is_authorization =
+            entry.kind == CredentialKind::header && base::iequals(entry.name, "Authorization");
+        if (is_authorization && std::ranges::any_of(policy.scope, is_caller_part))
+            return "it is always compared if the scope has caller";
+        return "credentials.include takes precedence";
+    }
+    earlier.credentials.ignore.clear();
+    if (any_name([&](const auto& name) { return compared_by(earlier, name); })) return "an earlier entry covers it";
+    return "this route does not compare it as a credential";
+}
+
+}  // namespace oncegate::core

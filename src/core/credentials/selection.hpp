@@ -1,0 +1,67 @@
+#pragma once
+// Decides who may use a record. A replay bypasses the upstream's authentication, so a record stores digests of the
+// values that may identify its caller, and only a request with the same values may use it. The less is known about the
+// caller, the more values are compared:
+//
+//   The request has       Its record is selected by       A retry must have the same
+//   a verified identity   the scope and the key           CredentialSet::tenant
+//   a random key          the same, without `caller`      CredentialSet::recognized
+//   any other key         the scope and the key           CredentialSet::all
+
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "core/key/randomness.hpp"
+#include "core/policy/policy.hpp"
+#include "core/record/scope.hpp"
+
+namespace oncegate::core {
+
+/// Returns the values that a retry must share with a request. `scope` must be the result of read_scope() for `policy`.
+CredentialSet credential_set(const Policy& policy, const std::vector<ScopeValue>& scope, KeyClass key_class);
+
+/// Returns `scope` without the value of `caller`. It selects the record of a random key, so that a retry with new
+/// credentials finds that record instead of executing again. Returns nullopt if random keys use `scope` itself.
+std::optional<std::vector<ScopeValue>> shared_scope(const Policy& policy, const std::vector<ScopeValue>& scope);
+
+/// Returns the IDs under which the record of `key` may be stored, for a reader that does not have the request: the ID
+/// in `scope`, followed by the ID in shared_scope() if the key has a random part.
+std::vector<RecordId> possible_record_ids(const Policy& policy, const std::vector<ScopeValue>& scope,
+                                          std::string_view key);
+
+/// The request data from which credentials are read. The referenced data must outlive this object.
+struct CredentialSource {
+    const Policy& policy;
+    const http::RequestHead& head;
+    std::string_view key = {};
+    std::string_view client_cert = {};  ///< the result of http::certificate_identity(), or empty
+};
+
+/// Decides which values are compared for one record.
+struct CredentialFilter {
+    const Policy& policy;
+    CredentialSet set;
+    const FingerprintRule& fingerprint = policy.fingerprint;
+
+    bool compares(CredentialKind kind, std::string_view name) const;
+};
+
+/// The name of a value that stands for several, such as a query with too many parameters to read.
+inline constexpr std::string_view combined_credentials = "*";
+
+/// Header names are in lower case, and a client certificate has an empty name.
+using CredentialName = std::pair<CredentialKind, std::string>;
+/// Values with the same name keep their order, because the order decides which one the upstream uses.
+using CredentialValues = std::map<CredentialName, std::vector<std::string>>;
+
+/// Returns the values of a request that `filter` compares.
+CredentialValues read_credentials(const CredentialSource& source, const CredentialFilter& filter);
+
+/// Returns the reason why the entry of `credentials.ignore` at `index` changes no comparison, or nullopt if it does.
+std::optional<std::string_view> why_ignore_has_no_effect(const Policy& policy, std::size_t index);
+
+}  // namespace oncegate::core
