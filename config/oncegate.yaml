@@ -60,7 +60,7 @@ store:
 
 upstreams:                                     # required; at least one
   payments:
-    servers: [http://127.0.0.1:9000]           # also https://HOST[:PORT] or unix:/run/app.sock
+    servers: [http://127.0.0.1:9000]           # also https://HOST[:PORT], h2c://HOST[:PORT] or unix:/run/app.sock
     protocol: http1                            # http1 | http2 | auto (negotiated with ALPN)
     max_keyed_streams: 16                      # concurrent keyed requests per HTTP/2 connection
     balance: round_robin                       # round_robin | least_requests
@@ -127,8 +127,8 @@ routes:                                        # required; the first matching ro
       # done. `off` disables the policy.
       mode: enforce
       key:
-        # Where to read the idempotency key. Other sources are query:NAME, json:/pointer and form:NAME. { any: [...] }
-        # uses the first source that is present, and { all: [...] } combines several into one key.
+        # Where to read the idempotency key. Other sources are query:NAME, json:/pointer, form:NAME and signed_content.
+        # { any: [...] } uses the first source that is present, and { all: [...] } combines several into one key.
         from: header:Idempotency-Key
         required: true                         # true | false | the date on which the key becomes required
         # `string` requires the key in double quotes, `bare` expects it unquoted, and `any` accepts both.
@@ -143,10 +143,10 @@ routes:                                        # required; the first matching ro
       # cookie (cookie:NAME), a verified JWT claim (jwt:CLAIM) or a header from the `authorize` service (auth:NAME).
       scope: [route, caller]
       # Unless the scope has a verified identity, a retry must carry the same tokens, API keys and session cookies.
-      # If its key is not random, such as a UUID, its other headers and cookies must also be the same.
+      # Unless its key is random, as a UUID is, its other headers and cookies must also be the same.
       credentials:
-        include: []                            # adds to the built-in list, such as [header:X-Pin, query:sig]
-        ignore: []                             # removes from it, such as [cookie:theme, "cookie:ab_*"]
+        include: []                            # values that are always compared, such as [header:X-Pin, query:sig]
+        ignore: []                             # values that may change, such as [cookie:theme, "cookie:ab_*"]
       # A request that reuses a key is rejected if it differs from the original request in any part listed in `include`.
       # Set `fingerprint: off` to disable the comparison.
       fingerprint:

@@ -327,8 +327,8 @@ Selection select_route(const Config& config, const http::RouteTable& table, cons
     Selection selection{table.find(head)};
     if (selection.route) selection.bypass = find_bypass(config, table, *selection.route, head, details, needs_form);
     const auto [path, query] = http::split_target(head.target);
-    if (selection.route ? !selection.bypass : selection.route.error() != http::RouteTable::Miss::none) return selection;
-    if (path == "/" || !path.starts_with('/')) return selection;
+    const bool is_unmatched = !selection.route && selection.route.error() == http::RouteTable::Miss::none;
+    if (!(is_unmatched || selection.bypass) || path == "/" || !path.starts_with('/')) return selection;
 
     auto other = head;
     const auto end = head.target.size() - query.size();

@@ -234,11 +234,11 @@ std::string credentials_text(const core::Policy& policy, const std::vector<core:
         return part_name(core::CredentialPart{item.first.first, item.first.second});
     };
     const auto values = core::read_credentials({policy, head}, {policy, set});
-    const auto* compared = set == core::CredentialSet::all
-                               ? "every header and cookie that is not known to vary, because the key can be guessed"
-                           : set == core::CredentialSet::recognized
-                               ? "recognized credentials"
-                               : "tenant headers only, because the caller is verified";
+    const auto* compared = policy.credentials.for_events ? "only credentials.include, because the sender is verified"
+                                                         : "tenant headers only, because the caller is verified";
+    if (set == core::CredentialSet::recognized) compared = "recognized credentials";
+    if (set == core::CredentialSet::all)
+        compared = "every header and cookie that is not known to vary, because the key can be guessed";
     auto text = fmt::format("credentials: compares {}\n", compared);
     if (!values.empty()) text += fmt::format("  a retry must have the same {}\n", comma_separated(values, label));
     if (key_class == core::KeyClass::random && core::shared_scope(policy, scope))

@@ -55,15 +55,6 @@ bool is_enforced(const Route& route, std::string_view method) {
            std::ranges::count(route.enforced_methods, method) > 0;
 }
 
-bool is_key_header(const core::KeyRule& rule, std::string_view name) {
-    for (const auto& alternative : rule.from) {
-        for (const auto& location : alternative) {
-            if (location.kind == core::KeyLocation::Kind::header && base::iequals(location.name, name)) return true;
-        }
-    }
-    return false;
-}
-
 bool inherits_cors(const Route& route, const http::RequestHead& head) {
     if (route.cors || route.signature || !is_enforced(route, head.method)) return false;
     const auto& rule = route.policy->key;

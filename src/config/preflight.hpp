@@ -19,14 +19,11 @@ namespace oncegate::config {
 std::optional<std::size_t> preflight_route(const http::RouteTable& routes, const Config& config,
                                            const http::RequestHead& head);
 
-/// Returns true if the route's policy applies to requests with `method`.
+/// Returns true if the route's policy applies to `method`. Unlike Route::deduplicates(), it includes shadow mode.
 bool is_enforced(const Route& route, std::string_view method);
 
-/// Returns true if `rule` reads the key, or a part of it, from the header `name`.
-bool is_key_header(const core::KeyRule& rule, std::string_view name);
-
-/// Returns true if the route has no `cors` block, and the request may need a response that the upstream does not
-/// produce: its policy applies, and it has a key header or the route requires a key or reads it from elsewhere.
+/// Returns true if the upstream's preflight response determines the CORS headers for `head`. That is the case if the
+/// route has neither `cors` nor `signature`, and its policy may replay or reject the request.
 bool inherits_cors(const Route& route, const http::RequestHead& head);
 
 /// If `head` is a preflight that announces a request for which inherits_cors() is true, returns that request's route.

@@ -141,7 +141,7 @@ class Pool {
     /// callers should try it before acquire(). `reuse` applies only to HTTP/1.1.
     std::optional<PooledConnection> try_acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain);
 
-    /// Returns an idle connection or opens a new one. Each peer is tried once with the `connect` timeout. If all
+    /// Returns an idle connection or opens a new one. Each peer is tried at most once, for up to `connect`. If all
     /// connections are in use, the call queues for up to the `connect` timeout and then fails with `exhausted`.
     Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain);
 

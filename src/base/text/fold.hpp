@@ -42,4 +42,11 @@ inline std::string fold(std::string_view text) {
     return to_lower(fold_to_ascii(out));
 }
 
+/// Returns the ASCII letters of `name` in lower case, so that "keyId" equals "key_id".
+inline std::string letters_of(std::string_view name) {
+    auto letters = to_lower(name);
+    std::erase_if(letters, [](char c) { return !is_alpha(c); });
+    return letters;
+}
+
 }  // namespace oncegate::base

@@ -4,6 +4,7 @@
 #include <map>
 
 #include "base/text/ascii.hpp"
+#include "base/text/fold.hpp"
 #include "cli/init/document.hpp"
 #include "config/addresses.hpp"
 
@@ -30,20 +31,13 @@ bool is_simple_name(std::string_view name) {
     return !name.empty() && std::ranges::all_of(name, allowed);
 }
 
-/// Returns the letters of `name` in lowercase.
-std::string letters_of(std::string_view name) {
-    auto word = base::to_lower(name);
-    std::erase_if(word, [](char c) { return !base::is_alpha(c); });
-    return word;
-}
-
 bool ends_with_any(std::string_view word, std::initializer_list<std::string_view> endings) {
     return std::ranges::any_of(endings, [&](std::string_view ending) { return word.ends_with(ending); });
 }
 
 /// Returns true for a name such as `X-Tenant-Id` or `Stripe-Account`.
 bool selects_tenant(std::string_view name) {
-    const auto letters = letters_of(name);
+    const auto letters = base::letters_of(name);
     std::string_view word = letters;
     for (const std::string_view suffix : {"uuid", "id", "name", "slug", "code", "number"}) {
         if (word.ends_with(suffix)) word.remove_suffix(suffix.size());
@@ -55,13 +49,14 @@ bool selects_tenant(std::string_view name) {
 /// Returns true for a credential that is clearly the same in all requests of a caller.
 bool is_stable_identity(std::string_view name) {
     return selects_tenant(name) ||
-           ends_with_any(letters_of(name), {"apikey", "appkey", "applicationkey", "accesskey", "subscriptionkey",
-                                            "consumerkey", "keyid", "clientid", "appid", "applicationid", "userid"});
+           ends_with_any(base::letters_of(name),
+                         {"apikey", "appkey", "applicationkey", "accesskey", "subscriptionkey", "consumerkey", "keyid",
+                          "clientid", "appid", "applicationid", "userid"});
 }
 
 /// Returns true for a value that changes between retries and neither identifies nor authenticates a caller.
 bool is_per_request(std::string_view name) {
-    return ends_with_any(letters_of(name), {"timestamp", "nonce", "csrf", "xsrf", "csrftoken", "xsrftoken"}) ||
+    return ends_with_any(base::letters_of(name), {"timestamp", "nonce", "csrf", "xsrf", "csrftoken", "xsrftoken"}) ||
            ends_with_any("-" + base::to_lower(name), {"-date", "-time"});
 }
 
@@ -170,7 +165,7 @@ class ApiReader {
             note("listener: mutualTLS needs tls.crt, tls.key and client-ca.crt; `oncegate check` fails without them");
         } else if (type == "oauth2" || type == "openIdConnect" ||
                    (type == "http" && base::iequals(text_of(scheme, "scheme"), "bearer"))) {
-            note("scope: a retry with a refreshed opaque token executes again; if tokens rotate, use auth:NAME");
+            note("scope: a retry with a refreshed opaque token executes again unless its key is random; see auth:NAME");
         } else if (type == "http" || (type == "apiKey" && in == "header" && base::iequals(name, "Authorization"))) {
             return;  // `caller` is always in the scope.
         } else if (type != "apiKey" || (in != "header" && in != "query" && in != "cookie")) {
@@ -184,7 +179,7 @@ class ApiReader {
         }
     }
 
-    /// A scope value that changes makes a retry execute again, whereas a bound value that changes causes 422.
+    /// A scope value that changes makes a retry execute again, whereas a bound value that changes causes 409.
     void add_credential(const std::string& in, const std::string& name) {
         const auto source = in + ":" + (in == "header" ? base::to_lower(name) : name);
         known_sources_.insert(source);
@@ -192,14 +187,14 @@ class ApiReader {
             note("scope: {} ({}) is not used, because it changes between retries and identifies no caller", name, in);
         } else if (in == "query") {
             api_.credentials.insert(source);
-            note("scope: the query parameter {} cannot be in a scope; a caller that reuses another's key gets 422",
+            note("scope: the query parameter {} cannot be in a scope; a caller that reuses another's key gets 409",
                  name);
         } else if (is_stable_identity(name)) {
             api_.scope.insert(source);
             note("scope: the {} {} is assumed to be constant; a retry with another value executes again", in, name);
         } else {
             api_.credentials.insert(source);
-            note("scope: the {} {} may change, so it is in credentials.include; a retry with another value gets 422",
+            note("scope: the {} {} may change, so it is in credentials.include; a retry with another value gets 409",
                  in, name);
         }
     }
@@ -207,7 +202,7 @@ class ApiReader {
     /// Reads a header parameter that is not an idempotency key.
     void read_header(const std::string& name, bool required) {
         if (known_sources_.contains("header:" + base::to_lower(name))) return;
-        const auto word = letters_of(name);
+        const auto word = base::letters_of(name);
         const auto mentions = [&](std::string_view part) { return word.find(part) != std::string::npos; };
         if (mentions("idempoten")) return;  // read_key() has listed it.
         const bool is_tenant = selects_tenant(name) || mentions("tenant") || mentions("account") || mentions("organi");
@@ -270,7 +265,7 @@ class ApiReader {
 
     /// Adds a parameter or body member to `key` if it is an idempotency key. Returns true if a request must set it.
     bool read_key(const std::string& in, const std::string& name, const Node& declared, bool required, Key& key) {
-        auto word = letters_of(name);
+        auto word = base::letters_of(name);
         if (word.starts_with('x')) word.erase(0, 1);
         const std::initializer_list<std::string_view> names{
             "idempotency",   "idempotencykey", "idempotencytoken", "idempotencyid",

@@ -344,6 +344,5 @@ std::unique_ptr<RequestStream> ClientConnection::open_stream() {
 std::size_t ClientConnection::max_streams() const { return session_->max_streams(); }
 bool ClientConnection::is_usable() const { return session_->is_usable(); }
 bool ClientConnection::is_silent() const { return session_->is_silent(); }
-const std::string& ClientConnection::peer_address() const { return session_->connection().stream().peer_address(); }
 
 }  // namespace oncegate::codec::http2

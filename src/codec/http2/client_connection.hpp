@@ -66,7 +66,6 @@ class ClientConnection {
     bool is_usable() const;
     /// Returns true if nothing has arrived recently, so that the server or the network path may have failed.
     bool is_silent() const;
-    const std::string& peer_address() const;
 
  private:
     std::shared_ptr<ClientSession> session_;

@@ -62,7 +62,10 @@ std::optional<CredentialBinding> parse_binding(std::string_view bytes) {
         bytes.remove_prefix(taken.size());
         return taken;
     };
-    const auto take_byte = [&] { return static_cast<std::uint8_t>(bytes.empty() ? take(1).size() : take(1).front()); };
+    const auto take_byte = [&] {
+        const auto taken = take(1);
+        return static_cast<std::uint8_t>(taken.empty() ? 0 : taken.front());
+    };
     CredentialBinding binding;
     const auto first = take_byte();
     binding.set = static_cast<CredentialSet>(first & ~owner_flag);
@@ -136,7 +139,8 @@ class CredentialComparison {
         return was_deleted(name) && std::ranges::all_of(values, http::is_empty_cookie_value);
     }
 
-    /// Every value in `presented` must already be known to match.
+    /// Returns true if a secret in `presented` identifies the caller without the cookie `deleted`. Every value in
+    /// `presented` must already be known to match.
     bool has_other_secret(const CredentialValues& presented, const CredentialName& deleted) const {
         const auto is_secret = [](const CredentialName& name) {
             return classify_name(name.first, name.second) == NameClass::secret;

@@ -2,10 +2,12 @@
 
 #include <algorithm>
 #include <array>
+#include <cstdlib>
 #include <span>
 #include <string>
 
 #include "base/text/ascii.hpp"
+#include "base/text/fold.hpp"
 
 namespace oncegate::core {
 
@@ -143,8 +145,7 @@ bool may_hold_secret(const Policy& policy, const KeyLocation& location) {
     const auto name = location.kind == KeyLocation::Kind::json ? path.substr(path.rfind('/') + 1) : path;
     const auto is_included = [&](const CredentialPart& entry) { return entry_matches(entry, kind, name); };
     if (std::ranges::any_of(policy.credentials.include, is_included)) return true;
-    auto letters = base::to_lower(name);
-    std::erase_if(letters, [](char c) { return !base::is_alpha(c); });
+    const auto letters = base::letters_of(name);
     if (letters.ends_with("idempotencykey")) return false;
     return is_listed(secret_words, letters) || classify_name(kind, name) == NameClass::secret;
 }

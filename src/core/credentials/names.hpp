@@ -1,6 +1,6 @@
 #pragma once
-// What the name of a header, cookie or query parameter suggests about its value. A name is only a hint:
-// core/credentials/selection relies on it only if the key is random or the caller is verified.
+// Classifies headers, cookies and query parameters by name. A name is only a hint, so core/credentials/selection also
+// compares the values with unknown names if the key can be guessed and the caller is not verified.
 
 #include <cstdint>
 #include <string_view>

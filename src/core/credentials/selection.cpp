@@ -162,7 +162,7 @@ std::optional<std::string_view> why_ignore_has_no_effect(const Policy& policy, s
     const bool always_verified = std::ranges::any_of(
         policy.scope, [](const ScopePart& part) { return !part.optional && is_verified_part(part); });
     const auto set = always_verified ? CredentialSet::tenant : policy.credentials.largest_set;
-    // These words turn a pattern into a name of each class.
+    // In place of the wildcard, these words give sample names that are unknown, secret or tenant headers.
     const auto any_name = [&](const auto& predicate) {
         return std::ranges::any_of(std::array{"", "x", "key", "token", "tenant"}, [&](const char* word) {
             auto name = entry.name;

@@ -9,6 +9,7 @@
 
 #include "base/text/ascii.hpp"
 #include "base/text/base64.hpp"
+#include "base/text/fold.hpp"
 
 namespace oncegate::core {
 
@@ -35,13 +36,6 @@ std::optional<std::string> token_caller(std::string_view token) {
     return fmt::format("jwt:{}#{}", claim("iss"), claim("sub"));
 }
 
-/// Returns the letters of a name in lower case, so that "keyId" equals "key_id".
-std::string letters_of(std::string_view name) {
-    auto letters = base::to_lower(name);
-    std::erase_if(letters, [](char c) { return !base::is_alpha(c); });
-    return letters;
-}
-
 /// Returns the account that a signed request names, which may be empty. Returns nullopt if nothing suggests that the
 /// credentials change between attempts.
 std::optional<std::string_view> signer_id(std::string_view scheme, std::string_view credentials) {
@@ -49,14 +43,14 @@ std::optional<std::string_view> signer_id(std::string_view scheme, std::string_v
         return std::ranges::count(names, name) > 0;
     };
     const auto contains = [](std::string_view text, std::string_view word) { return text.find(word) != text.npos; };
-    const auto scheme_name = letters_of(scheme);
+    const auto scheme_name = base::letters_of(scheme);
     bool is_signed = contains(scheme_name, "hmac") || contains(scheme_name, "sign") || contains(scheme_name, "sha") ||
                      is_one_of(scheme_name, {"negotiate", "ntlm"});
     // Parameters, as in AWS SigV4, Digest, Hawk, HTTP Signatures and OAuth 1.0.
     for (auto rest = credentials; !rest.empty();) {
         auto value = base::take_while(rest, [](char c) { return c != ',' && c != ';' && c != '&'; });
         rest.remove_prefix(rest.empty() ? 0 : 1);
-        const auto name = letters_of(base::take_until(value, '='));
+        const auto name = base::letters_of(base::take_until(value, '='));
         value = base::trim_ows(value);
         if (value.empty() || value == "=") continue;  // base64 padding
         if (base::consume(value, '"')) value = base::take_until(value, '"');

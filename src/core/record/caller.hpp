@@ -13,7 +13,7 @@ namespace oncegate::core {
 /// - `authorization` itself in all other cases, including a result of this function.
 ///
 /// Nothing is verified, so any client can produce any result. The result may only select a record. Access to that
-/// record depends on core/credentials/selection, which compares the whole header.
+/// record depends on core/credentials/selection.
 std::string claimed_caller(std::string_view authorization);
 
 }  // namespace oncegate::core

@@ -72,10 +72,8 @@ const std::vector<PolicyRow> policy_rows{
     {"Credentials",
      {{"",
        "Unless the key scope includes a verified identity, a retry must carry the same tokens, API keys and session "
-       "cookies as "
-       "the original request. If the key is not a random UUID or a ULID, its other headers and cookies must also be "
-       "the same "
-       "(#credentials-mismatch)."}}},
+       "cookies as the original request. If the key is not a random UUID or a ULID, its other headers and cookies must "
+       "also be the same (#credentials-mismatch)."}}},
     {"Request matching",
      {{"!/fingerprint", "Only the key is compared. Any request with the same key is treated as a retry."},
       {"/fingerprint/include", "A retry must match the original request in {/fingerprint/include}."},

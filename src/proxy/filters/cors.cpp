@@ -4,6 +4,7 @@
 #include "async/with_timeout.hpp"
 #include "config/coverage.hpp"
 #include "config/preflight.hpp"
+#include "core/credentials/names.hpp"
 #include "http/field_list.hpp"
 #include "http/routing/header_edits.hpp"
 #include "http/routing/rewrite.hpp"
@@ -155,8 +156,8 @@ std::string take_key_headers(http::Fields& fields, const core::KeyRule& rule) {
     std::string others;
     const auto names = fields.combined(requested_headers_field).value_or("");
     http::for_each_element(names, [&](std::string_view name) {
+        if (core::is_key_location(rule, core::KeyLocation::Kind::header, name)) return http::add_field_name(keys, name);
         // Some libraries accept only the format of browsers, which has no spaces.
-        if (config::is_key_header(rule, name)) return http::add_field_name(keys, name);
         others.append(others.empty() ? "" : ",").append(name);
     });
     fields.remove(requested_headers_field);
