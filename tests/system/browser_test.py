@@ -10,8 +10,8 @@ from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
 from harness.ports import free_port
 from harness.programs import Gunicorn, Nginx
-from harness.waiting import wait_until
 from harness.proxy_command import ProxyCommand
+from harness.waiting import wait_until
 
 # nginx sends its default Host, so Django depends on both forwarding headers. Other names serve an empty page.
 NGINX = """

@@ -115,8 +115,8 @@ class EqualValuesCase(DeliveryCase):
 class EqualValues(EqualValuesCase):
     def test_later_event_waits_for_a_retry(self):
         """With `hold`, the first event is marked as a dead letter during its attempt."""
+        upstreams = []
         for policy in (RETRY, HOLD):
-            self.use_new_store()
             gate = Gate()
             upstream, proxy = self.setup_pair(policy={**self.POLICY, **policy})
             upstream.respond_once(gate, self.UNAVAILABLE)
@@ -124,6 +124,8 @@ class EqualValues(EqualValuesCase):
             upstream.wait_for(1)
             self.send_events([proxy], ["paid"])
             gate.set()
+            upstreams.append(upstream)
+        for upstream in upstreams:  # The proxies poll their queues at the same time, which shortens the test.
             self.assert_received(upstream, ["open", "open", "paid"])
 
     def test_dead_letter_neither_blocks_nor_follows_a_later_event(self):

@@ -1,7 +1,7 @@
 """Runs the configurations in deploy/gateways/front with the real proxies, in front of two Oncegate instances.
 
-Only addresses and the certificate's directory are replaced. With --long, the file also tests Caddy, Traefik and the
-timeouts.
+Only addresses and the certificate's directory are replaced. With --long, the file also tests Caddy, Traefik, the
+timeouts and a crash during a request without a key.
 """
 
 import json
@@ -16,9 +16,9 @@ from harness.certificates import CertificateAuthority
 from harness.client import Connection, HttpEndpoint, keyed
 from harness.http import SocketReader, request_bytes, response_bytes
 from harness.programs import Caddy, Haproxy, Nginx, NodeServer, Traefik, node
+from harness.proxy_command import ProxyCommand
 from harness.upstream import CLOSE, Gate
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
-from harness.proxy_command import ProxyCommand
 
 LONG = "--long" in sys.argv
 DEPLOY = pathlib.Path(__file__).resolve().parents[2] / "deploy"
@@ -172,6 +172,7 @@ class FrontProxyCases(OnPostgres):
         self.assert_serves_new_requests("after")
         return status
 
+    @unittest.skipUnless(LONG, "requires --long")
     def test_killed_instance_with_a_keyless_request(self):
         """Go's HTTP client, which Caddy and Traefik use, resends a request most readily if it has no body."""
         self.assertEqual(self.kill_during_request([], b""), 502)

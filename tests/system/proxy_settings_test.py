@@ -42,7 +42,9 @@ class SettingsCase(ProxyCommandCase):
 
 class SqliteNames(SettingsCase):
     def store(self, *arguments, **environment):
-        return self.settings(*arguments, **environment)["store"]["url"].removeprefix(f"sqlite:{self.directory}")
+        result = self.run_proxy(*arguments, "--print-config", **environment)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        return yaml.safe_load(result.stdout)["store"]["url"].removeprefix(f"sqlite:{self.directory}")
 
     def test_records_are_found_from_another_directory_and_by_the_printed_file(self):
         port = self.upstream().port

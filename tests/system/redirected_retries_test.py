@@ -1,10 +1,14 @@
-"""Tests retries that follow a 307 or 308 redirect, or that spell the path differently."""
+"""Tests retries that follow a 307 or 308 redirect, or that spell the path differently.
+
+With --long, the file also tests Flask, all shipped configurations and more spellings.
+"""
 
 import concurrent.futures
 import itertools
 import json
 import pathlib
 import subprocess
+import sys
 import unittest
 import uuid
 
@@ -13,10 +17,11 @@ import yaml
 from harness.cases import SystemCase, on_both_stores
 from harness.http import response_bytes
 from harness.programs import Gunicorn
+from harness.proxy_command import ProxyCommand
 from harness.upstream import CLOSE, Gate
 from harness.waiting import DEFAULT_TIMEOUT
-from harness.proxy_command import ProxyCommand
 
+LONG = "--long" in sys.argv
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SHIPPED = ("config/edge.yaml", "config/quickstart.yaml", "config/sidecar.yaml", "deploy/compose/oncegate.yaml",
            "deploy/kubernetes/edge/oncegate.yaml", "deploy/kubernetes/sidecar/oncegate.yaml")
@@ -78,7 +83,7 @@ class ShippedConfigurations(RedirectCase):
     def test_added_or_removed_slash(self):
         """[R144]"""
         application = self.application()
-        for name in ("proxy", *SHIPPED):
+        for name in ("proxy", *(SHIPPED if LONG else ["config/edge.yaml"])):
             with self.subTest(name):
                 proxy = self.start(name, application)
                 self.assert_once_then_replayed(proxy, "/v1/payments", "/v1/payments/")
@@ -87,6 +92,7 @@ class ShippedConfigurations(RedirectCase):
                     self.assert_once_then_replayed(proxy, "/v1/orders/7/refunds", "/v1/orders/7/refunds/")
                     self.assert_once_then_replayed(proxy, "/v1/orders/7/pay", "/v1/payments", "/v1/payments/")
 
+    @unittest.skipUnless(LONG, "requires --long")
     def test_flask(self):
         application = Gunicorn("redirects:app")
         self.addCleanup(application.stop)
@@ -99,11 +105,12 @@ class ShippedConfigurations(RedirectCase):
 
     def test_other_spelling_gets_the_replay_or_400(self):
         application = self.application()
-        spellings = ("/v1//payments", "/v1/./payments", "/v1/x/../payments", "/v1/%2e/payments", "/v1/payments/",
-                     "/v1/%70ayments")
+        spellings = ["/v1//payments", "/v1/./payments", "/v1/%70ayments"]
+        if LONG:
+            spellings += ["/v1/x/../payments", "/v1/%2e/payments", "/v1/payments/"]
         for name in ("proxy", "config/edge.yaml"):
             proxy = self.start(name, application)
-            for spelling, order in itertools.product(spellings, (1, -1)):
+            for spelling, order in itertools.product(spellings, (1, -1) if LONG else [1]):
                 with self.subTest(name=name, spelling=spelling, order=order):
                     self.executed, key = [], str(uuid.uuid4())
                     first, second = ("/v1/payments", spelling)[::order]
@@ -193,4 +200,4 @@ class TrailingSlash(SystemCase):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    unittest.main(verbosity=2, argv=[argument for argument in sys.argv if argument != "--long"])
