@@ -5,10 +5,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <boost/algorithm/string/replace.hpp>
+#include <cerrno>
 #include <cstdlib>
 #include <iostream>
 #include <set>
+#include <system_error>
 
 #include "base/text/ascii.hpp"
 #include "cli/admin_client.hpp"
@@ -17,6 +20,7 @@
 #include "cli/serve.hpp"
 #include "config/addresses.hpp"
 #include "config/load/load.hpp"
+#include "config/warnings.hpp"
 #include "config/yaml/document.hpp"
 #include "core/key/syntax.hpp"
 
@@ -35,6 +39,10 @@ struct ProxyOptions {
     std::vector<std::string> settings;  ///< each in the form PATH=VALUE
     bool outgoing = false;
     bool print_config = false;
+
+    bool has_setting(std::string_view prefix) const {
+        return std::ranges::any_of(settings, [&](const auto& setting) { return setting.starts_with(prefix); });
+    }
 };
 
 /// An option, its environment variable, and the path of the setting that receives its value.
@@ -76,9 +84,7 @@ routes:
     upstream: app
     timeouts: { body_idle: 5m }
     idempotency:
-      key: { syntax: any, required: false }
       scope: [route, "caller?"]
-      in_flight: { action: wait, wait: 5s }
   - name: everything-else
     match: { path: /** }
     upstream: app
@@ -154,10 +160,19 @@ class ProxyDocument {
         return std::move(loaded.config);
     }
 
-    /// Creates the directory of the default SQLite file. If that fails, opening the store reports the error.
-    void create_state_directory() const {
+    /// Returns the warnings that `oncegate check` would print for the configuration.
+    const std::vector<std::string>& warnings() const { return warnings_; }
+
+    /// Creates the directory of the default SQLite file.
+    Result<void, Error> create_state_directory() const {
         std::filesystem::path prefix;
-        for (const auto& part : state_directory_) ::mkdir((prefix /= part).c_str(), 0700);
+        for (const auto& part : state_directory_) {
+            if (::mkdir((prefix /= part).c_str(), 0700) == 0 || errno == EEXIST) continue;
+            const auto reason = std::generic_category().message(errno);
+            return Error{fmt::format("cannot create the directory {}: {}; set XDG_STATE_HOME or {}", prefix.string(),
+                                     reason, store_flag.text())};
+        }
+        return {};
     }
 
     /// Writes a configuration file that selects the same store from any directory and contains no database password.
@@ -205,15 +220,31 @@ class ProxyDocument {
         if (options.token_file) set_text(token_flag.setting, *options.token_file);
         if (options.store) set_text(store_flag.setting, *options.store);
         set_yaml("log.format", ::isatty(STDOUT_FILENO) == 1 && ::isatty(STDERR_FILENO) == 1 ? "text" : "json");
-        for (std::size_t i = 0; i < core::key_headers.size(); ++i)
-            set_yaml(fmt::format("routes[0].idempotency.key.from.any[{}]", i),
-                     fmt::format("header:{}", core::key_headers[i]));
-        if (!config::is_h2c(options.to)) set_yaml("routes[1].upgrade", "true");
+        // The settings of a route would override the inherited ones, such as the location of the key.
+        if (!options.has_setting("routes[0].idempotency.preset=") &&
+            !options.has_setting("routes[0].idempotency.policy="))
+            add_policy(options);
+        if (!config::is_h2c(options.to) && !options.has_setting("upstreams.app.protocol=http2"))
+            set_yaml("routes[1].upgrade", "true");
         if (!options.outgoing) return;
+        // The only client is the operator's application, so a new token must not start a new scope and execute again.
+        set_yaml("routes[0].idempotency.scope", "[route]");
         for (const std::string route : {"routes[0]", "routes[1]"}) {
             set_yaml(route + ".host", "upstream");
             set_yaml(route + ".forwarding_headers", "false");
         }
+    }
+
+    void add_policy(const ProxyOptions& options) {
+        set_yaml("routes[0].idempotency.key", "{ syntax: any, required: false }");
+        for (std::size_t i = 0; i < core::key_headers.size(); ++i)
+            set_yaml(fmt::format("routes[0].idempotency.key.from.any[{}]", i),
+                     fmt::format("header:{}", core::key_headers[i]));
+        set_yaml("routes[0].idempotency.in_flight", "{ action: wait, wait: 5s }");
+        // The client's Host names an instance of the proxy, and the service does not receive it.
+        if (options.outgoing)
+            set_yaml("routes[0].idempotency.fingerprint.include",
+                     R"([method, path, query, "header:Content-Type?", operation, body])");
     }
 
     Result<void, Error> add_labels(const std::vector<std::string>& labels) {
@@ -262,6 +293,7 @@ class ProxyDocument {
         std::vector<std::string> errors;
         const auto loaded = load(errors);
         if (!loaded) return Error{fmt::format("{}", fmt::join(errors, "\noncegate: "))};
+        warnings_ = config::warnings(*loaded);
         if (loaded->store.url.starts_with("sqlite:") || store_setting("schema") != nullptr) return {};
         if (!options.name) {
             return Error{name_flag.text() +
@@ -273,6 +305,7 @@ class ProxyDocument {
     }
 
     config::Document document_;
+    std::vector<std::string> warnings_;
     std::vector<std::string> set_paths_;     ///< The paths of --set. The origin of a value is its index plus one.
     std::filesystem::path state_directory_;  ///< Empty unless it holds the store.
 };
@@ -298,7 +331,11 @@ int run_proxy(const ProxyOptions& options) {
         std::cerr << "oncegate: " << built.error().message << '\n';
         return exit_bad_input;
     }
-    document.create_state_directory();
+    for (const auto& warning : document.warnings()) std::cerr << "oncegate: warning: " << warning << '\n';
+    if (const auto created = document.create_state_directory(); !created) {
+        std::cerr << "oncegate: " << created.error().message << '\n';
+        if (!options.print_config) return exit_runtime_error;
+    }
     if (!options.print_config)
         return run_server(
             {"oncegate", [&](auto& messages) { return document.load(messages); }, describe_proxy_failure});

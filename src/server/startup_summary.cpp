@@ -61,6 +61,7 @@ std::vector<std::string> startup_summary(const config::Config& config, std::uint
     if (routes > summary_routes_max)
         lines.push_back(fmt::format("/.well-known/idempotency lists all {} routes that have a policy", routes));
     lines.push_back("storing records in " + store_location(config.store.url));
+    if (!config.store.url.starts_with("sqlite:")) lines.back() += ", schema " + config.store.schema;
     lines.push_back(fmt::format("console at http://{}:{}/console", console_host(config.admin.bind), admin_port));
     return lines;
 }

@@ -22,7 +22,7 @@ from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 LONG = "--long" in sys.argv
 DEPLOY = pathlib.Path(__file__).resolve().parents[2] / "deploy"
-FILES = {Nginx: "nginx.conf", Haproxy: "haproxy.cfg", Caddy: "Caddyfile", Traefik: "traefik.toml"}
+FILES = {Nginx: "nginx.conf", Haproxy: "haproxy.cfg", Caddy: "Caddyfile", Traefik: "traefik-routes.toml"}
 CLIENT_ADDRESS = "127.0.0.7"
 CREATED = response_bytes(201, b'{"id":"pay_1"}')
 

@@ -7,6 +7,7 @@ import socket
 import struct
 import unittest
 
+from harness.http import request_bytes
 from harness.ports import free_port
 from harness.programs import NodeServer, node, run
 from harness.proxy import Oncegate
@@ -137,6 +138,29 @@ class Forwarding(ProxyCase):
             self.assertCountEqual([line for line in lines if line and not line.startswith(("Content-L", "Connection"))],
                                   [f"Host: localhost:{upstream.port}", *map(": ".join, fields)])
 
+    def test_outgoing_call_executes_once_after_the_token_has_changed(self):
+        upstream = self.upstream()
+        arguments = ("--to", f"http://127.0.0.1:{upstream.port}", "--outgoing")
+        proxy = self.start(*arguments)
+        job = "8e03978e-40d5-43e8-bc93-6894a57f9324"
+        responses = {key: proxy.order(key, [("Authorization", "Bearer a")], job) for key in ("job-1", job)}
+        for key in responses:
+            self.assert_problem(proxy.order(key, [("Authorization", "Bearer b")], job), "credentials-mismatch")
+        proxy.stop()
+        proxy = self.start(*arguments, "--set", "routes[0].idempotency.credentials.ignore=[header:Authorization]")
+        for key, response in responses.items():
+            self.assert_replay_of(response, proxy.order(key, [("Authorization", "Bearer b")], job))
+        self.assertEqual(len(upstream.requests), 2)
+
+    def test_outgoing_call_is_replayed_under_another_name_of_the_proxy(self):
+        proxy = self.start("--to", f"http://127.0.0.1:{self.upstream().port}", "--outgoing")
+        responses = []
+        for host in ("a.example", "b.example"):
+            with proxy.connect() as connection:
+                connection.send(request_bytes("POST", "/", [("Idempotency-Key", "k")], b"a", host))
+                responses.append(connection.receive("POST"))
+        self.assert_replay_of(*responses)
+
     def test_h2c_selects_http2(self):
         self.upstream_protocol = "http2"
         upstream = self.upstream()
@@ -202,6 +226,10 @@ class KeyHeaders(ProxyCase):
         self.assertFalse(self.replayed(("Acme-Idempotency-Token", "k")))
         self.assertIn("see key.from and the header Acme-Idempotency-Token", self.instance.stderr_text())
 
+    def test_removal_of_the_reserved_token_header_is_reported(self):
+        self.assertFalse(self.replayed(("Idempotency-Token", "k")))
+        self.assertIn("Idempotency-Token is reserved and was removed", self.instance.stderr_text())
+
 
 class Startup(ProxyCase):
     def test_admin_address_can_be_a_url(self):
@@ -237,7 +265,8 @@ class Startup(ProxyCase):
                            (f"postgresql://{host}/db?password=s3cret", f" at {host}/db"),
                            (f"postgresql://{host}/db?password=a@s3cret", "")):
             proxy = self.proxy(self.config(self.upstream(), store={"url": url}), until="alive")
-            for text in ("protecting POST, PATCH /pay/**", f'storing records in PostgreSQL{shown}"', "/console"):
+            for text in ("protecting POST, PATCH /pay/**", "/console",
+                         f'storing records in PostgreSQL{shown}, schema oncegate"'):
                 self.assertIn(text, proxy.stderr_text())
             self.assertNotIn("s3cret", proxy.stderr_text())
 

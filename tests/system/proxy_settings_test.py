@@ -80,6 +80,11 @@ class SqliteNames(SettingsCase):
         self.assertEqual(self.store(*named, ONCEGATE_DB="image.db"), "/.local/state/oncegate/shop.db")
         self.assert_rejected("set --store", HOME="")
 
+    def test_failure_to_create_the_directory_names_its_cause(self):
+        code, errors = self.fail_to_start(*TO, HOME="/dev/null")
+        self.assertEqual(code, 2, errors)
+        self.assertIn("cannot create the directory /dev/null/.local: Not a directory", errors)
+
     def test_names_that_could_collide_are_rejected(self):
         for name in ("", "Shop", "a_b", "a.b", "../a", "a" * 55):
             self.assert_rejected("--name (ONCEGATE_NAME) must consist of", "--name", name)
@@ -116,6 +121,22 @@ class Set(SettingsCase):
         proxy = self.start("--to", f"http://127.0.0.1:{self.upstream().port}",
                            "--set", "routes[0].idempotency.key.required=true")
         self.assert_problem(proxy.request("POST", "/", body=b"{}"), "key-missing")
+
+    def test_preset_determines_the_location_of_the_key(self):
+        form = [("Content-Type", "application/x-www-form-urlencoded")]
+        for name, settings in (("a", "routes[0].idempotency.preset=aws-client-token"),
+                               ("b", "policies.p.preset=aws-client-token\nroutes[0].idempotency.policy=p")):
+            upstream = self.upstream()
+            proxy = self.start("--to", f"http://127.0.0.1:{upstream.port}", "--name", name, ONCEGATE_SET=settings)
+            statuses = [proxy.request("POST", "/", form, b"Action=RunInstances&ClientToken=t").status for _ in range(2)]
+            self.assertEqual((statuses, len(upstream.requests)), ([201, 201], 1))
+
+    def test_unsafe_setting_is_reported_as_by_check(self):
+        proxy = self.start(*TO, "--set", "routes[0].idempotency.scope=[route, header:Authorization]")
+        self.assertIn("warning: route 'api': the scope includes header:Authorization", proxy.stderr_text())
+
+    def test_http2_upstream_causes_no_warning_about_upgrades(self):
+        self.printed(*TO, "--set", "upstreams.app.protocol=http2")
 
     def test_values_are_yaml_and_later_ones_take_precedence(self):
         config = self.settings(*TO, "--set", "routes[0].idempotency.ttl=2h", "--set", "upstreams.app.pool=null",

@@ -173,8 +173,9 @@ bool is_uuid(std::string_view text) {
 bool is_key_header(std::string_view name) {
     if (std::ranges::any_of(key_headers, [&](auto header) { return base::iequals(header, name); })) return true;
     constexpr std::string_view stem = "idempoten";
-    return !std::ranges::search(name, stem, {}, base::lower).empty() &&
-           http::known_field(name).id == http::FieldId::other;
+    if (std::ranges::search(name, stem, {}, base::lower).empty()) return false;
+    const auto id = http::known_field(name).id;
+    return id == http::FieldId::other || id == http::FieldId::idempotency_token;
 }
 
 bool accepts_any_value(const KeyRule& rule, const KeyLocation& location) {
