@@ -228,12 +228,12 @@ class Handler {
         return Bypass();
     }
 
-    Result<core::DecisionInput, proxy::Rejection> decision_input() {
+    Result<core::DecisionInput, proxy::Rejection> decision_input(bool is_same_caller = false) {
         core::DecisionInput input;
         if (!existing_) return input;
         const auto& stored = existing_->fingerprint;
         request_.info.differing_credential.clear();
-        input.credentials_match = existing_->state == core::State::tombstone ||
+        input.credentials_match = is_same_caller || existing_->state == core::State::tombstone ||
                                   stored.credentials == fingerprint_.credentials ||
                                   check_credentials(request_, identity_, *existing_);
         // Fingerprint this request with the settings saved in the record, so that a retry still matches after the
@@ -259,8 +259,12 @@ class Handler {
         auto redirect = co_await find_redirect(request_, engine_.store, identity_.id, comparable_fingerprint().digest);
         if (redirect && *redirect) {
             leave_single_flight();  // Duplicates must not receive the redirect as the record of the key.
+            // The request may have cookies from the final response, which the redirect's record does not know.
+            const auto now = std::chrono::system_clock::now().time_since_epoch() / std::chrono::seconds(1);
+            const bool is_same_caller =
+                input.credentials_match && core::has_same_caller(identity_.key, **redirect, *existing_, now);
             existing_ = *redirect;
-            co_return decision_input();
+            co_return decision_input(is_same_caller);
         }
         if (redirect && input.credentials_match && (state == core::State::in_flight || state == core::State::unknown))
             redirect = co_await find_redirect(request_, engine_.store, identity_.id, existing_->fingerprint.digest);

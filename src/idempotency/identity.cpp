@@ -5,7 +5,6 @@
 #include "base/text/ascii.hpp"
 #include "config/coverage.hpp"
 #include "config/units.hpp"
-#include "core/credentials/binding.hpp"
 #include "core/key/key.hpp"
 #include "core/record/summary.hpp"
 #include "http/content_coding.hpp"
@@ -151,10 +150,11 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
                                      core::credential_set(policy, identity.scope, key_class), places[index].owner);
 }
 
-bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record) {
+bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record,
+                       core::RecordUse use) {
     const auto now = std::chrono::system_clock::now().time_since_epoch() / std::chrono::seconds(1);
     request.info.differing_credential =
-        core::differing_credential(identity.credentials(request), record, now).value_or(std::string());
+        core::differing_credential(identity.credentials(request), record, now, use).value_or(std::string());
     if (request.info.differing_credential.empty()) return true;
     request.warn("credentials on route",
                  fmt::format("a request differs from the first request with its key in {}; if that value identifies no "

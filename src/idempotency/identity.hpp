@@ -1,7 +1,7 @@
 #pragma once
 // Extracts the idempotency key, its scope and the credentials from a request, and derives the record ID.
 
-#include "core/credentials/selection.hpp"
+#include "core/credentials/binding.hpp"
 #include "core/record/record.hpp"
 #include "idempotency/engine.hpp"
 #include "proxy/buffered_body.hpp"
@@ -32,7 +32,8 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
                                                     const proxy::BufferedBody& body, RequestIdentity& identity);
 
 /// Returns true if the request may use `record`. Otherwise it logs the name of a credential that differs.
-bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record);
+bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record,
+                       core::RecordUse use = core::RecordUse::retry);
 
 /// Returns the summary to store with the request's claim (see core/record/summary). `body` must have been read.
 std::string summarize(const proxy::RequestContext& request, const RequestIdentity& identity,

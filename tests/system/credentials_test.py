@@ -126,6 +126,29 @@ class KeyClasses(SystemCase):
         self.assert_replay_of(first, proxy.post("k", fields=[("Cookie", "session=rolled; messages=paid")]))
         self.assert_problem(proxy.post("k", fields=[("Cookie", "messages=paid")]), "credentials-mismatch")
 
+    def test_cookies_of_the_final_response_match_the_recorded_redirect(self):
+        upstream, proxy = self.setup_pair(response_bytes(201, b"paid", [("Set-Cookie", "session=rolled")]))
+
+        def post(key, path, cookie):
+            return proxy.request("POST", path, keyed(key, [("Cookie", cookie)]), b"{}")
+
+        for key, redirected, status in (("own", "session=a", 307), ("shared", "session=other", 409)):
+            upstream.respond_once(response_bytes(307, b"", [("Location", "/pay/a/"), ("Set-Cookie", "step=1")]))
+            self.assertEqual(post(key, "/pay/a", redirected).status, 307)
+            first = post(key, "/pay/a/", "session=a; step=1")
+            self.assertEqual(post(key, "/pay/a", "session=rolled; step=1").status, status)
+            self.assert_replay_of(first, post(key, "/pay/a/", "session=rolled; step=1"))
+            self.assert_problem(post(key, "/pay/a", "session=b; step=1"), "credentials-mismatch")
+        self.assertEqual(upstream.hits(), 4)
+
+    def test_status_request_may_omit_unrecognized_headers(self):
+        _, proxy = self.setup_pair(policy=BY_CALLER)
+        credential = ("X-Api-Key", "a")
+        proxy.post("k", fields=[credential, ("X-Requested-With", "XMLHttpRequest"), ("X-Who", "alice")])
+        for fields, status in (([credential], 200), ([credential, ("X-Who", "bob")], 409), ([], 409)):
+            response = proxy.request("GET", "/.well-known/idempotency/status?route=pay", keyed("k", fields))
+            self.assertEqual(response.status, status, fields)
+
     def test_operator_sees_the_name_but_not_the_value(self):
         _, proxy = self.setup_pair()
         proxy.post("k", fields=[("Cookie", "theme=first-value")])

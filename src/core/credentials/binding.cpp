@@ -3,6 +3,8 @@
 #include <openssl/crypto.h>
 
 #include <algorithm>
+#include <array>
+#include <set>
 #include <span>
 
 #include "core/credentials/names.hpp"
@@ -14,14 +16,18 @@ namespace oncegate::core {
 namespace {
 
 // A binding starts with the CredentialSet in one byte. With `owner_flag`, a ScopePrefix follows. Each value then
-// consists of its kind, the length of its name, the name and the digest.
+// consists of its kind and `long_flag` in one byte, the length of its name, the name and the digest.
 constexpr char owner_flag = 0x10;
+constexpr char long_flag = 0x10;
 constexpr std::size_t bound_values_max = 64;
 constexpr std::size_t bound_name_bytes_max = 64;
 constexpr std::size_t value_digest_bytes = 16;
 
 /// A shorter cookie, such as "authenticated=1", may have the same value for all callers.
 constexpr std::size_t secret_cookie_bytes_min = 16;
+/// A value of this size has `long_flag`. A response that replaces it with a short one, as in "jwt=loggedout", deletes
+/// it.
+constexpr std::size_t long_value_bytes_min = 24;
 
 /// Limits the size of a record by combining the values that have a long name or come last.
 void combine_excess(CredentialValues& values) {
@@ -47,10 +53,15 @@ std::string value_digest(std::string_view key, std::string_view name, std::span<
     return {digest.begin(), digest.begin() + value_digest_bytes};
 }
 
+bool digests_equal(std::string_view a, std::string_view b) {
+    return CRYPTO_memcmp(a.data(), b.data(), value_digest_bytes) == 0;
+}
+
 struct CredentialBinding {
     CredentialSet set = CredentialSet::all;
     std::string_view owner;
     std::map<CredentialName, std::string_view> digests;
+    std::set<CredentialName> long_values;
 };
 
 /// The result refers to `bytes`. Returns nullopt if they are corrupt.
@@ -71,13 +82,28 @@ std::optional<CredentialBinding> parse_binding(std::string_view bytes) {
     binding.set = static_cast<CredentialSet>(first & ~owner_flag);
     if ((first & owner_flag) != 0) binding.owner = take(sizeof(ScopePrefix));
     while (!bytes.empty()) {
-        const auto kind = static_cast<CredentialKind>(take_byte());
+        const auto flags = take_byte();
+        const auto kind = static_cast<CredentialKind>(flags & ~long_flag);
         if (kind > CredentialKind::client_cert) return std::nullopt;
         const auto name = take(take_byte());
         binding.digests.emplace(CredentialName(kind, name), take(value_digest_bytes));
+        if ((flags & long_flag) != 0) binding.long_values.emplace(kind, name);
     }
     if (!is_complete || binding.set > CredentialSet::all) return std::nullopt;
     return binding;
+}
+
+/// The result refers to the response of `record`, whose binding is `bound`.
+std::vector<http::SetCookie> recorded_cookies(const Record& record, const CredentialBinding& bound,
+                                              std::int64_t now_seconds) {
+    if (!record.response) return {};
+    auto cookies = http::read_set_cookies(record.response->fields, now_seconds);
+    for (auto& cookie : cookies) {
+        if (cookie.value.size() < secret_cookie_bytes_min &&
+            bound.long_values.contains({CredentialKind::cookie, std::string(cookie.name)}))
+            cookie.deletes = true;
+    }
+    return cookies;
 }
 
 std::string printable_name(const CredentialName& credential) {
@@ -95,7 +121,8 @@ class CredentialComparison {
         : key_(key), bound_(bound), set_cookies_(std::move(set_cookies)) {}
 
     /// Returns the name of the first value that is different, additional or missing, or null.
-    const CredentialName* find_difference(const CredentialValues& presented, const CredentialFilter& filter) const {
+    const CredentialName* find_difference(const CredentialValues& presented, const CredentialFilter& filter,
+                                          RecordUse use) const {
         for (const auto& [name, values] : presented) {
             if (!has_original_value(name, values) && !has_new_value(name, values) && !is_cleared(name, values))
                 return &name;
@@ -104,6 +131,9 @@ class CredentialComparison {
             // The settings may have changed, so that an addition to `credentials.ignore` repairs earlier records too.
             if (name.second != combined_credentials && !filter.compares(name.first, name.second)) continue;
             const auto found = presented.find(name);
+            if (found == presented.end() && use == RecordUse::status && name.first != CredentialKind::cookie &&
+                !CredentialFilter{filter.policy, CredentialSet::recognized}.compares(name.first, name.second))
+                continue;
             if (found != presented.end() && !is_cleared(name, found->second)) continue;
             if (found != presented.end() && has_original_value(name, found->second)) continue;
             if (!was_deleted(name) || !has_other_secret(presented, name)) return &name;
@@ -114,18 +144,19 @@ class CredentialComparison {
  private:
     bool has_original_value(const CredentialName& name, std::span<const std::string> values) const {
         const auto found = bound_.digests.find(name);
-        return found != bound_.digests.end() &&
-               CRYPTO_memcmp(found->second.data(), value_digest(key_, name.second, values).data(),
-                             value_digest_bytes) == 0;
+        return found != bound_.digests.end() && digests_equal(found->second, value_digest(key_, name.second, values));
     }
 
     bool has_new_value(const CredentialName& name, std::span<const std::string> values) const {
-        return name.first == CredentialKind::cookie && std::ranges::all_of(values, [&](const std::string& value) {
-                   return std::ranges::any_of(set_cookies_, [&](const http::SetCookie& cookie) {
-                       return !cookie.deletes && cookie.name == name.second && cookie.value.size() == value.size() &&
-                              CRYPTO_memcmp(cookie.value.data(), value.data(), value.size()) == 0;
-                   });
-               });
+        return name.first == CredentialKind::cookie &&
+               std::ranges::all_of(values, [&](const std::string& value) { return was_set(name, value, false); });
+    }
+
+    bool was_set(const CredentialName& name, std::string_view value, bool deletes) const {
+        return std::ranges::any_of(set_cookies_, [&](const http::SetCookie& cookie) {
+            return cookie.deletes == deletes && cookie.name == name.second && cookie.value.size() == value.size() &&
+                   CRYPTO_memcmp(cookie.value.data(), value.data(), value.size()) == 0;
+        });
     }
 
     bool was_deleted(const CredentialName& name) const {
@@ -134,9 +165,11 @@ class CredentialComparison {
                });
     }
 
-    /// A response can delete a cookie by making it empty, in which case the client still sends it.
+    /// A response can delete a cookie with an empty or meaningless value, in which case the client still sends it.
     bool is_cleared(const CredentialName& name, std::span<const std::string> values) const {
-        return was_deleted(name) && std::ranges::all_of(values, http::is_empty_cookie_value);
+        return was_deleted(name) && std::ranges::all_of(values, [&](const std::string& value) {
+                   return http::is_empty_cookie_value(value) || was_set(name, value, true);
+               });
     }
 
     /// Returns true if a secret in `presented` identifies the caller without the cookie `deleted`. Every value in
@@ -145,11 +178,13 @@ class CredentialComparison {
         const auto is_secret = [](const CredentialName& name) {
             return classify_name(name.first, name.second) == NameClass::secret;
         };
+        const bool may_be_secret = is_secret(deleted) || bound_.long_values.contains(deleted);
         return std::ranges::any_of(presented, [&](const auto& item) {
             const auto& [name, values] = item;
             if (!is_secret(name) || is_cleared(name, values)) return false;
             const bool is_short = name.first == CredentialKind::cookie && values[0].size() < secret_cookie_bytes_min;
-            return !is_short || !is_secret(deleted);
+            // A short cookie that only the response set, such as "authenticated=0", proves nothing.
+            return !is_short || (!may_be_secret && bound_.digests.contains(name));
         });
     }
 
@@ -167,14 +202,15 @@ std::string bind_credentials(const CredentialSource& source, CredentialSet set,
     auto credentials = read_credentials(source, {source.policy, set});
     combine_excess(credentials);
     for (const auto& [name, values] : credentials) {
-        out.append({static_cast<char>(name.first), static_cast<char>(name.second.size())});
+        const int flags = static_cast<int>(name.first) | (values[0].size() >= long_value_bytes_min ? long_flag : 0);
+        out.append({static_cast<char>(flags), static_cast<char>(name.second.size())});
         out.append(name.second).append(value_digest(source.key, name.second, values));
     }
     return out;
 }
 
 std::optional<std::string> differing_credential(const CredentialSource& source, const Record& record,
-                                                std::int64_t now_seconds) {
+                                                std::int64_t now_seconds, RecordUse use) {
     const auto bound = parse_binding(record.fingerprint.credentials);
     if (!bound) return "unreadable record";
     // The fingerprint is compared with the record's settings, which may differ from the route's.
@@ -182,11 +218,27 @@ std::optional<std::string> differing_credential(const CredentialSource& source, 
     const CredentialFilter filter{source.policy, bound->set, fingerprint ? *fingerprint : source.policy.fingerprint};
     auto presented = read_credentials(source, filter);
     combine_excess(presented);
-    const CredentialComparison comparison(source.key, *bound,
-                                          record.response ? http::read_set_cookies(record.response->fields, now_seconds)
-                                                          : std::vector<http::SetCookie>());
-    const auto* name = comparison.find_difference(presented, filter);
+    const CredentialComparison comparison(source.key, *bound, recorded_cookies(record, *bound, now_seconds));
+    const auto* name = comparison.find_difference(presented, filter, use);
     return name == nullptr ? std::nullopt : std::optional(printable_name(*name));
+}
+
+bool has_same_caller(std::string_view key, const Record& earlier, const Record& later, std::int64_t now_seconds) {
+    const auto before = parse_binding(earlier.fingerprint.credentials);
+    const auto after = parse_binding(later.fingerprint.credentials);
+    if (!before || !after || before->set != after->set) return false;
+    const auto cookies = recorded_cookies(earlier, *before, now_seconds);
+    const auto is_kept = [&](const auto& item) { return after->digests.contains(item.first); };
+    const auto is_known = [&](const auto& item) {
+        const auto found = before->digests.find(item.first);
+        if (found != before->digests.end() && digests_equal(found->second, item.second)) return true;
+        return std::ranges::any_of(cookies, [&](const http::SetCookie& cookie) {
+            const std::array values{std::string(cookie.value)};
+            return !cookie.deletes && item.first == CredentialName(CredentialKind::cookie, cookie.name) &&
+                   digests_equal(item.second, value_digest(key, cookie.name, values));
+        });
+    };
+    return std::ranges::all_of(before->digests, is_kept) && std::ranges::all_of(after->digests, is_known);
 }
 
 ScopePrefix record_owner(const Record& record) {

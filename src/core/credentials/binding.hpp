@@ -17,13 +17,22 @@ namespace oncegate::core {
 std::string bind_credentials(const CredentialSource& source, CredentialSet set,
                              const std::optional<ScopePrefix>& owner = std::nullopt);
 
+enum class RecordUse : std::uint8_t {
+    retry,
+    status,  ///< The request asks only for the record's state, so it may omit headers that are not recognized.
+};
+
 /// Returns nullopt if the request may use `record`. Otherwise it returns the name of a value that differs, such as
 /// "cookie:session", which is printable and is meant only for the operator.
 ///
 /// A cookie also matches the value that the recorded response set. A cookie that the response deleted, or that has
 /// expired at the Unix time `now_seconds`, may be absent if another secret matches.
 std::optional<std::string> differing_credential(const CredentialSource& source, const Record& record,
-                                                std::int64_t now_seconds);
+                                                std::int64_t now_seconds, RecordUse use = RecordUse::retry);
+
+/// Returns true if the request of `later` had the credentials of the request of `earlier`, apart from cookies that the
+/// response of `earlier` set. Both records must belong to `key`.
+bool has_same_caller(std::string_view key, const Record& earlier, const Record& later, std::int64_t now_seconds);
 
 /// Returns the prefix of the full scope of the request that created `record`.
 ScopePrefix record_owner(const Record& record);

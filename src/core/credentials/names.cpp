@@ -17,7 +17,8 @@ using NamePatterns = std::span<const std::string_view>;
 
 // The policy reference describes these lists. A pattern may start and end with `*`.
 
-/// An omission from this list causes a 409, but a pattern that matches an identity leaks a response.
+/// An omission from this list causes a 409, but a pattern that matches an identity leaks a response. A pattern such as
+/// "*-date" also matches the bare word.
 // clang-format off
 constexpr auto varying_headers = std::to_array<std::string_view>({
     // Framing and connections
@@ -28,24 +29,26 @@ constexpr auto varying_headers = std::to_array<std::string_view>({
     "accept", "accept-encoding", "accept-language", "accept-charset", "grpc-accept-encoding", "*user-agent", "prefer",
     "cache-control", "pragma", "if-match", "if-none-match", "if-modified-since", "if-unmodified-since", "if-range",
     "range", "origin", "referer", "dnt", "sec-gpc", "save-data", "upgrade-insecure-requests", "sec-fetch-*",
-    "sec-ch-ua*", "*csrf-token", "*csrftoken", "*xsrf-token", "*captcha-token", "*-nonce",
+    "sec-ch-*", "rtt", "downlink", "ect", "*csrf-token", "*csrftoken", "*xsrf-token", "*captcha-token", "*-nonce",
     // Tracing
-    "traceparent", "tracestate", "baggage", "b3", "x-b3-traceid", "x-b3-spanid", "x-b3-parentspanid", "x-b3-sampled",
+    "traceparent", "tracestate", "baggage", "b3", "*-traceid", "*-spanid", "x-b3-parentspanid", "x-b3-sampled",
     "x-b3-flags", "*-trace", "*-trace-id", "*-traceparent", "*-trace-context", "*-span-id", "*-span-context",
     "x-datadog-parent-id", "x-datadog-sampling-priority", "x-datadog-tags", "x-datadog-origin", "newrelic", "sw8",
-    "x-dynatrace", "grpc-trace-bin", "grpc-tags-bin", "request-id", "*-request-id", "*-requestid", "*-req-id",
-    "correlation-id", "*-correlation-id", "*-invocation-id", "*-telemetry", "*idempotency-key",
+    "x-dynatrace", "grpc-trace-bin", "grpc-tags-bin", "*-request-id", "*-requestid", "*-req-id", "ms-cv",
+    "*-correlation-id", "*-correlationid", "*-invocation-id", "*-telemetry", "*idempotency-key", "x-goog-api-client",
+    "x-instana-t", "x-instana-s", "x-newrelic-transaction",
     // Dates, deadlines and retry counts
-    "date", "*-date", "*-timestamp", "*-first-sent", "*-request-start", "*-queue-start", "*-timeout", "*-timeout-ms",
-    "*-deadline", "*-retry", "*-retry-count", "*-retry-num", "*-retry-reason", "*-retries", "*-attempt", "*-attempts",
-    "*-attempt-count", "amz-sdk-request",
+    "*-date", "*-time", "*-timestamp", "*-first-sent", "*-request-start", "*-queue-start", "*-timeout",
+    "*-timeout-ms", "*-deadline", "*-retry", "*-retry-count", "*-retry-num", "*-retry-reason", "*-retries", "*-attempt",
+    "*-attempts", "*-attempt-count", "*-attempt-number", "amz-sdk-request",
     // CDNs and gateways
     "via", "cdn-loop", "forwarded", "x-forwarded-for", "x-forwarded-proto", "x-forwarded-port", "x-forwarded-scheme",
     "x-forwarded-server", "x-forwarded-ssl", "x-original-forwarded-for", "x-real-ip", "*-client-ip", "*-connecting-ip",
     "x-unique-id", "x-varnish", "x-timer", "fastly-ff", "cf-ray", "cf-ipcountry", "cf-visitor", "x-amz-cf-id",
     "cloudfront-viewer-address", "x-azure-ref", "x-azure-clientip", "x-azure-socketip", "x-azure-requestchain",
     "x-arr-log-id", "x-vercel-id", "x-envoy-external-address", "x-envoy-internal", "x-scheme",
-    "x-forwarded-protocol"});
+    "x-forwarded-protocol", "*-client-port", "*-connecting-ipv6", "x-vercel-forwarded-for", "rndr-id",
+    "akamai-origin-hop"});
 // clang-format on
 constexpr auto secret_headers = std::to_array<std::string_view>(
     {"*authorization", "*authentication", "*auth", "*key", "*token", "*secret", "*password", "*jwt", "*session",
@@ -61,6 +64,9 @@ constexpr auto tenant_headers = std::to_array<std::string_view>(
 constexpr auto secret_parameters =
     std::to_array<std::string_view>({"key", "*api-key", "*apikey", "access-key", "subscription-key", "token",
                                      "access-token", "api-token", "auth-token", "private-token", "client-secret"});
+/// With those that are named like a credential header, these are the parameters of a signed URL or a login.
+constexpr auto signing_parameters =
+    std::to_array<std::string_view>({"*signature", "*sig", "*credential", "sid", "user"});
 /// Cookies of load balancers, bot filters, analytics and CSRF protection. These patterns are case-sensitive.
 constexpr auto varying_cookies = std::to_array<std::string_view>(
     {"AWSALB*",      "AWSELB",        "AWSELBCORS", "GCLB",    "ARRAffinity*", "ApplicationGatewayAffinity*",
@@ -97,7 +103,10 @@ bool is_listed(NamePatterns patterns, std::string_view name) {
 
 NameClass classify_header(std::string_view folded) {
     if (folded == "authorization") return NameClass::secret;  // The most common case needs no search.
-    if (is_listed(varying_headers, folded)) return NameClass::varying;
+    const auto matches = [&](std::string_view pattern) {
+        return pattern_matches(pattern, folded) || (pattern.starts_with("*-") && pattern.substr(2) == folded);
+    };
+    if (std::ranges::any_of(varying_headers, matches)) return NameClass::varying;
     if (is_listed(secret_headers, folded)) return NameClass::secret;
     return is_listed(identifier_headers, folded) ? NameClass::identifier : NameClass::unknown;
 }
@@ -113,7 +122,10 @@ NameClass classify_name(CredentialKind kind, std::string_view name) {
             if (is_listed(secret_cookies, folded)) return NameClass::secret;
             return is_listed(identifier_cookies, folded) ? NameClass::identifier : NameClass::unknown;
         case CredentialKind::query:
-            return is_listed(secret_parameters, folded) ? NameClass::secret : NameClass::varying;
+            if (is_listed(secret_parameters, folded)) return NameClass::secret;
+            return is_listed(signing_parameters, folded) || classify_header(folded) > NameClass::unknown
+                       ? NameClass::unknown
+                       : NameClass::varying;
         case CredentialKind::client_cert: return NameClass::secret;
     }
     std::abort();

@@ -16,7 +16,8 @@ enum class NameClass : std::uint8_t {
     secret,      ///< a password, token or session
 };
 
-/// Classifies a name. Query parameters other than secrets are `varying`, because the fingerprint compares the query.
+/// Classifies a name. A query parameter is `varying` unless its name suggests a credential, because the fingerprint
+/// decides whether the query may change.
 NameClass classify_name(CredentialKind kind, std::string_view name);
 
 /// Returns true if a header may select the account for which an authenticated caller acts.

@@ -30,10 +30,12 @@ bool has_verified_identity(const Policy& policy, const std::vector<ScopeValue>& 
     return false;
 }
 
-bool fingerprint_compares(const FingerprintRule& rule, std::string_view header) {
+bool fingerprint_compares(const FingerprintRule& rule, CredentialKind kind, std::string_view name) {
     return !rule.off && std::ranges::any_of(rule.include, [&](const FingerprintPart& part) {
-        if (part.kind == FingerprintPart::Kind::operation) return is_operation_header(header);
-        return part.kind == FingerprintPart::Kind::header && base::iequals(part.name, header);
+        if (kind != CredentialKind::header)
+            return kind == CredentialKind::query && part.kind == FingerprintPart::Kind::query;
+        if (part.kind == FingerprintPart::Kind::operation) return is_operation_header(name);
+        return part.kind == FingerprintPart::Kind::header && base::iequals(part.name, name);
     });
 }
 
@@ -137,8 +139,8 @@ bool CredentialFilter::compares(CredentialKind kind, std::string_view name) cons
     if (name_class == NameClass::varying) return false;
     if (name_class != NameClass::unknown && set != CredentialSet::tenant) return true;
     const bool is_in_set = set == CredentialSet::all || (is_header && selects_tenant(policy, name));
-    // If the fingerprint compares the header, another value is reported as a reused key.
-    return is_in_set && !(is_header && fingerprint_compares(fingerprint, name));
+    // If the fingerprint compares the value, another one is reported as a reused key.
+    return is_in_set && !fingerprint_compares(fingerprint, kind, name);
 }
 
 CredentialValues read_credentials(const CredentialSource& source, const CredentialFilter& filter) {

@@ -77,8 +77,11 @@ std::string claimed_caller(std::string_view authorization) {
     if (auto caller = token_caller(rest.empty() ? scheme : rest)) return std::move(*caller);
     if (base::is_token(scheme) && !rest.empty()) {
         if (const auto id = signer_id(scheme, rest)) return fmt::format("{}:{}", base::to_lower(scheme), *id);
-    } else if (authorization.find("signature=") != std::string_view::npos) {
-        return "signed:";
+    } else {
+        const auto text = base::to_lower(authorization);
+        for (const auto* parameter : {"signature=", "signature: ", "sig=", "sig%3d"}) {
+            if (text.find(parameter) != std::string::npos) return "signed:";
+        }
     }
     for (const std::string_view known : {"Bearer", "Basic", "Token"}) {
         if (base::iequals(scheme, known) && !rest.empty()) return fmt::format("{} {}", known, rest);

@@ -67,7 +67,7 @@ Task<void> send_key_status(Engine& engine, proxy::RequestContext& request) {
         record = std::move(*found);
         break;
     }
-    if (record && !check_credentials(request, **identity, *record))
+    if (record && !check_credentials(request, **identity, *record, core::RecordUse::status))
         co_return co_await request.reject(proxy::rejection(core::ProblemKind::credentials_mismatch));
 
     request.info.outcome = telemetry::Outcome::passthrough;

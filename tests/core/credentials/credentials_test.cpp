@@ -110,7 +110,8 @@ TEST_CASE("with a guessable key, every header is compared unless it is known to 
         CHECK(differs(name) == "header:" + base::to_lower(name));
     for (const auto* name : {"Content-Length", "Accept-Encoding", "User-Agent", "traceparent", "X-Amzn-Trace-Id",
                              "X-Request-ID", "X-Amz-Date", "grpc-timeout", "x-stainless-retry-count", "CF-Ray",
-                             "X-CB-Retry-Attempt", "X-Stripe-Client-Telemetry", "X-Forwarded-For", "X-Amz-Target"})
+                             "X-CB-Retry-Attempt", "X-Stripe-Client-Telemetry", "X-Forwarded-For", "X-Amz-Target",
+                             "Trace-Id", "X-TraceId", "Timestamp", "Retry-Count", "Client-IP"})
         CHECK(differs(name).empty());
     CHECK(difference(header("X-Who", "a"), post({}), CredentialSet::all) == "header:x-who");
     CHECK(difference(post({}), header("X-Who", "a"), CredentialSet::all) == "header:x-who");
@@ -161,6 +162,36 @@ TEST_CASE("a deleted cookie may be absent only if another secret matches") {
     CHECK_FALSE(matches("session", cookies("session=a; authenticated=1"), cookies("authenticated=1")));
     for (const auto& [name, proves] : {std::pair("Authorization", true), std::pair("X-User-Id", false)})
         CHECK(matches("session", post({{"Cookie", "session=a"}, {name, "b"}}), header(name, "b")) == proves);
+}
+
+TEST_CASE("cookies that a logout sets for every caller do not grant a replay") {
+    const std::string secret(32, 's');
+    const auto matches = [&](const std::string& first, const std::string& retry) {
+        return difference(cookies(first), cookies(retry), CredentialSet::all, {},
+                          {{"Set-Cookie", "shop=; Max-Age=0"},
+                           {"Set-Cookie", "authenticated=0"},
+                           {"Set-Cookie", "jwt=loggedout"}})
+            .empty();
+    };
+    CHECK_FALSE(matches("shop=a", "authenticated=0"));
+    for (const auto* flag : {"authenticated=0", "authenticated=1"})
+        CHECK_FALSE(matches("authenticated=1; shop=" + secret, flag));
+    CHECK_FALSE(matches("jwt=" + secret, "jwt=loggedout"));
+    CHECK(matches("jwt=" + secret, "jwt=" + secret));
+    CHECK(matches("jwt=" + secret + "; sid=" + secret, "jwt=loggedout; sid=" + secret));
+}
+
+TEST_CASE("with a guessable key, a signed URL is a credential if the fingerprint omits the query") {
+    Policy policy;
+    policy.fingerprint.off = true;
+    for (const std::string name : {"X-Amz-Signature", "X-Amz-Credential", "sig", "auth", "jwt", "user_id"}) {
+        const auto first = post({}, "/?" + name + "=a");
+        const auto other = post({}, "/?" + name + "=b");
+        CHECK(difference(first, other, CredentialSet::all, policy) == "query:" + name);
+        CHECK(same(first, other, policy));
+        CHECK(difference(first, other, CredentialSet::all).empty());
+    }
+    CHECK(difference(post({}, "/?t=1"), post({}, "/?t=2"), CredentialSet::all, policy).empty());
 }
 
 TEST_CASE("a record has a bounded size, compares every value and names none of them") {
@@ -288,7 +319,9 @@ TEST_CASE("the caller excludes the parts of Authorization that change between re
     CHECK(claimed_caller("hmac app:c2ln:nonce:1700000000") == "hmac:app");
     CHECK(claimed_caller("EG1-HMAC-SHA256 client_token=a;nonce=1;signature=b") == "eg1-hmac-sha256:");
     CHECK(claimed_caller("Custom ts=1, sig=2") == "custom:");
-    CHECK(claimed_caller("q-ak=a&q-signature=1") == "signed:");
+    for (const auto* value : {"q-ak=a&q-signature=1", "KeyId=a,Signature=1", "V2-HMAC-SHA256, Signature: 1",
+                              "type=master&sig=1", "type%3Dmaster%26sig%3D1"})
+        CHECK(claimed_caller(value) == "signed:");
     for (const std::string value : {"Bearer sk_1", "Bearer SG.a.b", "Basic YTpiYw==", "Token token=a",
                                     "jwt:https://a.b.c#d", "Bearer 1:a", "ApiKey abc==", "hmac:app", "signed:", ""})
         CHECK(claimed_caller(value) == value);
