@@ -14,7 +14,7 @@
 namespace oncegate::store {
 
 struct Migration {
-    int version;  ///< consecutive, starting at 8; lower numbers belong to development builds
+    int version;  ///< consecutive, starting at 9; lower numbers belong to development builds
     std::string_view name;
     std::string_view sql;
 };

@@ -6,9 +6,9 @@
 namespace oncegate::store::migrations_test {
 namespace {
 
-TEST_CASE("the migrations of each backend are numbered from 8") {
+TEST_CASE("the migrations of each backend are numbered from 9") {
     for (const auto migrations : {postgres_migrations(), sqlite_migrations()}) {
-        int expected = 8;
+        int expected = 9;
         for (const auto& migration : migrations) {
             CHECK(migration.version == expected++);
             CHECK_FALSE(migration.name.empty());

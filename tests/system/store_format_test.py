@@ -25,11 +25,11 @@ NEW_STORE = r"set store\.url to a new"
 NEWER_RELEASE = "upgrade to a newer oncegate release"
 
 # The older schema keeps the current tables, so that the proxy's statements would succeed on it.
-OLDER = "UPDATE schema_migrations SET version = 7"
+OLDER = "UPDATE schema_migrations SET version = 8"
 NEWER = "UPDATE schema_migrations SET version = version + 2"
-# Many migration tools use this table name, and another application can be at version 8 too.
+# Many migration tools use this table name, and another application can be at version 9 too.
 OTHER_MIGRATIONS = ("CREATE TABLE schema_migrations (version bigint, name text, applied_at text);"
-                    "INSERT INTO schema_migrations VALUES (8, 'orders', '')")
+                    "INSERT INTO schema_migrations VALUES (9, 'orders', '')")
 OTHER_TABLES = "CREATE TABLE orders (id integer); INSERT INTO orders VALUES (1)"
 
 

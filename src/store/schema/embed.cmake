@@ -1,12 +1,12 @@
 # Generates a source file that embeds the migrations from this directory in oncegate_store.
-# Files are named NNN_name.DIALECT.sql and numbered consecutively from 008 within each dialect.
+# Files are named NNN_name.DIALECT.sql and numbered consecutively from 009 within each dialect.
 
 file(GLOB migration_files CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/*.sql)
 list(SORT migration_files)
 
 foreach(dialect postgres sqlite)
   set(entries_${dialect} "")
-  set(expected_${dialect} 8)
+  set(expected_${dialect} 9)
 endforeach()
 
 foreach(file ${migration_files})

@@ -1,6 +1,6 @@
 #pragma once
 // Reads and writes the SQLite record table according to the rules in store/transitions. All functions run inside the
-// caller's transaction. Triggers delete a record's stored request and checkpoint with it (schema/008_baseline).
+// caller's transaction. Triggers delete a record's stored request and checkpoint with it (schema/009_baseline).
 
 #include <cstddef>
 #include <cstdint>

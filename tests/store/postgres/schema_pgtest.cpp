@@ -113,7 +113,7 @@ TEST_CASE("no attempt starts on an open connection after an incompatible schema 
 
 TEST_CASE("a new connection writes nothing to a schema that was never checked") {
     const auto sut = make_store(Kind::postgres);
-    store_query("UPDATE " + sut->schema() + ".schema_migrations SET version = 7");
+    store_query("UPDATE " + sut->schema() + ".schema_migrations SET version = 8");
     const auto database = sut->open();
     Client client(*database);
     CHECK(client.reap(10).has_error());
