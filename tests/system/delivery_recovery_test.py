@@ -128,6 +128,27 @@ class EqualValues(EqualValuesCase):
         for upstream in upstreams:  # The proxies poll their queues at the same time, which shortens the test.
             self.assert_received(upstream, ["open", "open", "paid"])
 
+    def test_newer_event_does_not_overtake_an_event_that_waits_for_a_successful_delivery(self):
+        gate = Gate()
+        upstream, proxy = self.setup_pair(policy=self.POLICY, server={"threads": 1})
+        upstream.respond_once(gate, response_bytes(200))
+        for number in range(12):
+            self.assertEqual(proxy.post(f"e{number}", b'{"id":1,"version":%d}' % (number // 2)).status, 202)
+        gate.set()
+        self.assert_deliveries(proxy, "delivered", 12)
+
+    def test_waiting_events_do_not_poll_the_store(self):
+        """Each event needs one lookup per step, however long the first delivery takes."""
+        gate = Gate()
+        upstream, proxy = self.setup_pair(policy=self.POLICY, server={"threads": 1})
+        upstream.respond_once(gate, self.UNAVAILABLE)
+        names = [f"event{number}" for number in range(30)]
+        self.send_events([proxy], names)
+        gate.set()
+        self.assert_received(upstream, names[:1] + names)
+        lookups = proxy.metric("oncegate_store_duration_seconds_count", operation="find_earlier_request")
+        self.assertTrue(len(names) <= lookups <= 8 * len(names), lookups)
+
     def test_dead_letter_neither_blocks_nor_follows_a_later_event(self):
         upstream, proxy = self.setup_pair(policy={**HOLD, **ORDER})
         upstream.respond_once(response_bytes(400))

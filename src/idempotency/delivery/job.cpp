@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <limits>
+
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/execute.hpp"
@@ -22,12 +24,18 @@ using EntityLock = store::LockEntity::Status;
 constexpr std::size_t max_concurrent_deliveries = 32;
 constexpr milliseconds lock_backoff_min{20};
 constexpr milliseconds lock_backoff_max{500};
-/// How long a message waits in memory for one earlier message. Waiting longer could fill the backlog, or keep an entity
-/// lock from a previous attempt, and so prevent the delivery of the earlier message.
-constexpr milliseconds earlier_wait_max{1'000};
-constexpr milliseconds earlier_poll_max{100};
-/// The longest time for which a waiting message is returned to the queue. An operator may remove the earlier message.
-constexpr milliseconds earlier_delay_max{30'000};
+/// A message that waits for an earlier one is normally made due by wake_next(). It also becomes due after a delay in
+/// this range, because a process can crash before that call and an operator can remove the earlier message.
+constexpr milliseconds waiting_delay_min{5'000};
+constexpr milliseconds waiting_delay_max{30'000};
+/// The stored reason distinguishes a waiting message from one whose retry is delayed after a failure.
+constexpr const char* waiting_reason = "waiting for an earlier message with the same sequence value";
+
+core::RecordId entity_of(const store::StoredRequest& request) {
+    core::RecordId id{};
+    std::copy_n(request.entity.begin(), id.size(), id.begin());
+    return id;
+}
 
 /// Builds a Reschedule command. If `delay` is nullopt, the command marks the request as a dead letter.
 store::Reschedule reschedule(const store::FencingToken& token, std::optional<milliseconds> delay, std::string reason) {
@@ -38,6 +46,18 @@ store::Reschedule reschedule(const store::FencingToken& token, std::optional<mil
     command.after = delay;
     command.reason = std::move(reason);
     return command;
+}
+
+Task<void> return_to_queue(Engine& engine, QueuedRequest message, milliseconds delay, const char* reason) {
+    const auto claim = std::move(message.claim);
+    const store::MarkUnknown unsent{claim.token, reason};
+    // An error can be ignored, because the record also enters the `unknown` state when its lease expires.
+    co_await engine.store.mark_unknown(unsent);
+    auto command = reschedule(claim.token, delay, unsent.reason);
+    command.tries = message.count_if_unsent;
+    command.unless_dead_lettered = true;
+    // After an error, the request keeps its previous due time.
+    co_await engine.store.execute(command);
 }
 
 }  // namespace
@@ -65,8 +85,11 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
     if (is_retry) allowed = co_await may_send_again(engine_.store, policy_, token_.id);
     if (!allowed) co_return co_await requeue(engine_, std::move(message_));
     if (message_.request->entity.empty()) co_return co_await send(queues);
-    const auto delay = co_await wait_for_earlier();
-    if (delay) co_return co_await requeue(engine_, std::move(message_), *delay);
+    if (is_retry) {
+        // Many waiting messages can become due together, and they must not compete with the first one for the lock.
+        const auto earlier = co_await find_earlier();
+        if (earlier && *earlier && !(*earlier)->dead_lettered) co_return co_await wait_in_queue();
+    }
 
     // A retry may still hold the lock from its previous attempt. It would cause a deadlock if it queued behind a
     // message that waits for this lock.
@@ -83,13 +106,11 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
 Task<void> DeliveryJob::send_in_order(async::KeyedSemaphore& queues, std::optional<EntityLock> lock) {
     if (!lock) co_return co_await requeue(engine_, std::move(message_));
     if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
-    if (follows_dead_letter_) {
-        // mark_sending() may have set the mark only for the duration of an attempt, which has ended by now.
-        const auto earlier = co_await find_earlier();
-        if (!earlier || (*earlier && !(*earlier)->dead_lettered))
-            co_return co_await requeue(engine_, std::move(message_));
-        follows_dead_letter_ = earlier->has_value();
-    }
+    // Only the result under the lock is reliable, because mark_sending() can mark a message for one attempt.
+    const auto earlier = co_await find_earlier();
+    if (!earlier) co_return co_await requeue(engine_, std::move(message_));
+    if (*earlier && !(*earlier)->dead_lettered) co_return co_await wait_in_queue();
+    follows_dead_letter_ = earlier->has_value();
     co_await send(queues);
 }
 
@@ -98,40 +119,13 @@ Task<store::StoreResult<store::FindEarlierRequest::Output>> DeliveryJob::find_ea
     co_return co_await timed(request_, "find_earlier_request", engine_.store.execute(command));
 }
 
-/// Waits until no earlier message with the same entity and sequence value is queued. Returns nullopt if that happens,
-/// and otherwise the delay with which to return this message to the queue.
-Task<std::optional<milliseconds>> DeliveryJob::wait_for_earlier() {
-    Timer timer(engine_.executor);
-    store::DeliveryStatus first;
-    auto deadline = start_;
-    for (auto pause = lock_backoff_min; !engine_.draining.is_set(); pause = std::min(pause * 2, earlier_poll_max)) {
-        const auto earlier = co_await find_earlier();
-        if (!earlier) co_return milliseconds(0);
-        if (!*earlier || (*earlier)->dead_lettered) {
-            follows_dead_letter_ = earlier->has_value();
-            co_return std::nullopt;
-        }
-        const auto now = std::chrono::steady_clock::now();
-        if ((*earlier)->id != first.id) deadline = now + earlier_wait_max;
-        first = **earlier;
-        if (now >= deadline) break;
-        timer.expires_after(pause);
-        co_await engine_.draining.wait(timer);
-    }
-    // All messages that wait for the same retry become due with it, and then follow it without further delays.
-    const auto record = co_await lookup(request_, engine_.store, first.id);
-    if (!record || !*record || (*record)->state != core::State::unknown) co_return earlier_wait_max;
-    // The due time is too late if an attempt is just starting or ending, so the delay is limited to this message's age.
-    const auto now_ms = (*record)->now_ms;
-    const milliseconds delay(std::min(first.due_ms - now_ms, now_ms - token_.created_ms));
-    co_return std::clamp(delay, earlier_wait_max, earlier_delay_max);
+Task<void> DeliveryJob::wait_in_queue() {
+    const milliseconds age(std::chrono::system_clock::now().time_since_epoch() / milliseconds(1) - token_.created_ms);
+    const auto delay = std::clamp(age, waiting_delay_min, waiting_delay_max);
+    return return_to_queue(engine_, std::move(message_), delay, waiting_reason);
 }
 
-core::RecordId DeliveryJob::entity() const {
-    core::RecordId id{};
-    std::copy_n(message_.request->entity.begin(), id.size(), id.begin());
-    return id;
-}
+core::RecordId DeliveryJob::entity() const { return entity_of(*message_.request); }
 
 /// Requests the store's lock on the message's entity (its `order.entity` value). Returns nullopt on a store error.
 Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity() {
@@ -240,17 +234,25 @@ Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core:
     co_return !(*status)->dead_lettered;
 }
 
-Task<void> requeue(Engine& engine, QueuedRequest message, milliseconds delay) {
-    const auto claim = std::move(message.claim);
-    const store::MarkUnknown unsent{
-        claim.token, "the request was returned to the delivery queue before this attempt was sent to the upstream"};
-    // An error can be ignored, because the record also enters the `unknown` state when its lease expires.
-    co_await engine.store.mark_unknown(unsent);
-    auto command = reschedule(claim.token, delay, unsent.reason);
-    command.tries = message.count_if_unsent;
+Task<void> requeue(Engine& engine, QueuedRequest message) {
+    return return_to_queue(
+        engine, std::move(message), milliseconds(0),
+        "the request was returned to the delivery queue before this attempt was sent to the upstream");
+}
+
+Task<bool> wake_next(store::Store& store, const store::StoredRequest& request) {
+    const store::FindEarlierRequest find{entity_of(request), request.sequence,
+                                         std::numeric_limits<std::int64_t>::max()};
+    const auto first = co_await store.execute(find);
+    if (!first || !*first || (*first)->dead_lettered || (*first)->reason != waiting_reason) co_return false;
+    const store::Lookup lookup{(*first)->id};
+    const auto record = co_await store.lookup(lookup);
+    if (!record || !*record || (*record)->state != core::State::unknown) co_return false;
+    store::Reschedule command{lookup.id, (*record)->created_ms, milliseconds(0), "no earlier message is queued"};
+    command.attempt = (*record)->attempt;
     command.unless_dead_lettered = true;
-    // After an error, the request keeps its previous due time.
-    co_await engine.store.execute(command);
+    const auto written = co_await store.execute(command);
+    co_return written.has_value() && *written == store::WriteResult::applied;
 }
 
 }  // namespace oncegate::idempotency

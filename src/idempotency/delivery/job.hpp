@@ -23,7 +23,7 @@ class DeliveryJob {
  private:
     core::RecordId entity() const;
     Task<store::StoreResult<store::FindEarlierRequest::Output>> find_earlier();
-    Task<std::optional<std::chrono::milliseconds>> wait_for_earlier();
+    Task<void> wait_in_queue();
     Task<std::optional<store::LockEntity::Status>> try_lock_entity();
     Task<std::optional<store::LockEntity::Status>> lock_entity();
     Task<void> send_in_order(async::KeyedSemaphore& queues, std::optional<store::LockEntity::Status> lock);
@@ -51,8 +51,12 @@ class DeliveryJob {
 /// owns the claim.
 Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core::RecordId id);
 
-/// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it after
-/// `delay`.
-Task<void> requeue(Engine& engine, QueuedRequest message, std::chrono::milliseconds delay = {});
+/// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it.
+Task<void> requeue(Engine& engine, QueuedRequest message);
+
+/// Makes the first message with the entity and sequence value of `request` due if it still waits for an earlier one,
+/// and returns true in that case. Call this after every job for an ordered message, even if the job only began to wait,
+/// because the earlier message may have finished at the same time.
+Task<bool> wake_next(store::Store& store, const store::StoredRequest& request);
 
 }  // namespace oncegate::idempotency

@@ -95,7 +95,9 @@ Task<void> DeliveryScheduler::run(milliseconds interval) {
         polling = polling || std::ranges::any_of(config_->config().routes, stores_requests);
         // An instance whose routes are refused or unchecked could dead-letter the requests of a renamed route.
         const bool is_open = std::ranges::all_of(*config_->snapshot().gates(), &proxy::RouteGate::is_open);
+        poll_again_ = false;
         if (polling && is_open) co_await dequeue_due();
+        if (poll_again_) continue;
         timer_.expires_at(polling ? std::chrono::steady_clock::now() + interval : Timer::time_point::max());
         co_await timer_.async_wait(as_result);
     }
@@ -134,8 +136,18 @@ Task<void> DeliveryScheduler::deliver_new(QueuedRequest message) {
     const auto index = find_delivery_route(config->config(), message.route);
     if (!index || backlog(routes[*index]).is_full()) co_return co_await requeue(engine_, std::move(message));
     const BacklogEntry entry(backlog(routes[*index]), message.request->body.size());
-    DeliveryJob job(engine_, process_, *config, *index, std::move(message));
+    co_await run_job(*config, *index, std::move(message));
+}
+
+Task<void> DeliveryScheduler::run_job(const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message) {
+    const auto request = message.request;
+    DeliveryJob job(engine_, process_, config, route, std::move(message));
     co_await job.run(queues_);
+    if (request->entity.empty()) co_return;
+    const bool is_due = co_await wake_next(engine_.store, *request);
+    if (!is_due) co_return;
+    poll_again_ = true;
+    timer_.cancel();
 }
 
 /// Processes a dequeued request. After a store error, the request is due again when its visibility timeout expires.
@@ -159,8 +171,7 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
             if (!allowed) co_return;
             auto message = co_await take_over(route, due, **record);
             if (!message) co_return;
-            DeliveryJob job(engine_, process_, *config, *index, std::move(*message));
-            co_return co_await job.run(queues_);
+            co_return co_await run_job(*config, *index, std::move(*message));
         }
         case core::DueAction::Kind::wait: co_return co_await defer(due, action.pause);
         case core::DueAction::Kind::drop: {

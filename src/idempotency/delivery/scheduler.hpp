@@ -35,6 +35,7 @@ class DeliveryScheduler final : public DeliveryQueue {
     Backlog& backlog(const config::Route& route) { return backlogs_[config_->config().upstreams[route.upstream].name]; }
     Task<void> dequeue_due();
     Task<void> deliver_new(QueuedRequest message);
+    Task<void> run_job(const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message);
     Task<void> deliver_due(store::DueRequest due);
     Task<std::optional<QueuedRequest>> take_over(const config::Route& route, store::DueRequest& due,
                                                  const core::Record& record);
@@ -51,6 +52,7 @@ class DeliveryScheduler final : public DeliveryQueue {
     /// The due time at which the next scan of the queue starts. Requests that were due earlier have been skipped
     /// because their upstream's backlog is full.
     std::int64_t scan_from_ms_ = 0;
+    bool poll_again_ = false;  ///< A request was made due after the current poll started.
 };
 
 }  // namespace oncegate::idempotency
