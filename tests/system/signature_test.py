@@ -265,10 +265,13 @@ class EventIds(SignatureCase):
 
     def test_unsigned_id_cannot_be_removed(self):
         self.start(ASYNC)
-        for scheme, name in (("github", "x-github-delivery"), ("shopify", "x-shopify-webhook-id"),
-                             ("hmac", "webhook-id")):
+        for scheme, name in (("github", "x-github-delivery"), ("shopify", "x-shopify-webhook-id")):
             self.assert_problem(self.send(scheme, without(sign(scheme), name)), "key-missing")
         self.assertEqual(self.receiver.hits(), 0)
+
+    def test_signed_api_call_still_requires_its_key(self):
+        self.start(IETF)
+        self.assert_problem(self.send("hmac", without(sign("hmac"), "webhook-id")), "key-missing")
 
     def test_signed_content_identifies_redeliveries_and_captured_copies(self):
         self.start({**ASYNC, "key": {"from": "signed_content"}})
@@ -296,6 +299,17 @@ class EventIds(SignatureCase):
         self.assertEqual([send('{"event_id":"Ev1"}').body for _ in range(2)], [b"", b""])
         self.assert_delivered("hook")
         self.assertEqual(self.receiver.hits(), 5)
+
+        custom = {"scheme": "hmac", "header": "X-Slack-Signature", "prefix": "v0=",
+                  "timestamp_header": "X-Slack-Request-Timestamp", "payload": "v0:{timestamp}:{body}"}
+        no_preset = {**ASYNC, "preset": "ietf", "unknown_outcome": "retry"}
+        for signature, policy, source in (({"scheme": "slack"}, no_preset, None), (custom, no_preset, "json:/event_id"),
+                                          (custom, ASYNC, "json:/event_id"), (custom, ASYNC, "header:X-Event-Id")):
+            with self.subTest(signature["scheme"], policy=policy, source=source):
+                self.start_route(signature, {**policy, "key": {"from": source, "syntax": "bare"} if source else {}})
+                self.assert_executed(send('{"type":"url_verification","challenge":"3eZ"}'))
+                response = send('{"event_id":"Ev1"}', **{"X-Event-Id": "Ev1"})
+                self.assertEqual((response.status, response.body), (200, b""))
 
     def test_hmac_settings_can_describe_svix_and_paddle(self):
         svix = {"header": "svix-signature", "separator": " ", "prefix": "v1,", "encoding": "base64",
@@ -355,7 +369,7 @@ class Check(SignatureCase):
         self.assertEqual(self.check({**ASYNC, "key": {"from": "json:/id"}}), (0, ""))
         for policy, signature, text in ((ASYNC, None, "without authentication"), ({"ttl": "9m"}, {}, "twice"),
                                         ({"key": {"from": "signed_content"}}, {}, "json:/event_id"),
-                                        ({}, {"tolerance": "5m"}, "has no effect")):
+                                        ({}, {"tolerance": "5m"}, "has no effect"), ({}, {}, "key is not signed")):
             code, messages = self.check(policy, signature)
             self.assertEqual(code, 0, messages)
             self.assertRegex(messages, f"warning: .*{text}")

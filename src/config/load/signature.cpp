@@ -88,14 +88,20 @@ void ignore_credentials_and_host(ResolvedPolicy& resolved) {
     }
 }
 
-/// A request without a key is forwarded without deduplication. That is safe only if a captured request expires soon and
-/// its key cannot be removed.
+/// A request without an event ID, such as a handshake, is forwarded without deduplication. That is safe only if a
+/// captured request expires soon. The key of a signed API call remains required.
 void apply_event_id_defaults(const SignatureRule& rule, ResolvedPolicy& resolved) {
-    auto& key = resolved.policy.key;
-    if (rule.event_id && resolved.policy.preset == "webhook" && !resolved.is_explicit("key.from"))
+    auto& policy = resolved.policy;
+    auto& key = policy.key;
+    if (policy.preset != "webhook" && policy.preset != "ietf") return;
+    if (rule.event_id && !resolved.is_explicit("key.from")) {
         key.from = {{*rule.event_id}};
-    if (!resolved.is_explicit("key.required") && !(rule.signs_timestamp() && core::signs_key(rule, key)))
-        key.required = Required::yes;
+        if (!resolved.is_explicit("key.syntax")) key.syntax = core::KeySyntax::bare;
+    }
+    const bool receives_events = policy.preset == "webhook" || !rule.is_custom() ||
+                                 policy.delivery == core::Delivery::async || core::reads_body(key);
+    if (!resolved.is_explicit("key.required"))
+        key.required = receives_events && rule.signs_timestamp() ? Required::no : Required::yes;
 }
 
 bool allows_missing_key(const core::KeyRule& key) {
@@ -176,7 +182,9 @@ void warn_about_senders(const Server& server, const Route& route, std::vector<st
     if (!route.signature) return;
     const auto& rule = *route.signature;
     if (allows_missing_key(policy.key) && !core::signs_key(rule, policy.key))
-        warn("the key is not signed, so removing it from a captured event skips deduplication; set key.required: true");
+        warn(
+            "the key is not signed, and a request without it is neither queued nor deduplicated; set key.from to a "
+            "signed event ID, or set key.required: true");
     // For example, Stripe changes pending_webhooks and Paddle changes notification_id.
     if (rule.event_id && rule.event_id->kind == core::KeyLocation::Kind::json && policy.key.from.size() == 1 &&
         core::uses_signed_content(policy.key))

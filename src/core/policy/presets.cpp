@@ -64,7 +64,8 @@ void aws_client_token(Policy& policy) {
 /// Event brokers such as Pub/Sub issue a new token and other headers for a redelivery. Rejecting it would lose the
 /// event if the outcome of the first delivery is unknown.
 void allow_new_sender_token(Policy& policy) {
-    policy.credentials.ignore = {{CredentialPart::Kind::header, "Authorization"}};
+    policy.credentials.ignore = {{CredentialPart::Kind::header, "Authorization"},
+                                 {CredentialPart::Kind::header, "*Client-Cert-Info"}};
     policy.credentials.largest_set = CredentialSet::recognized;
     policy.credentials.for_events = true;
 }
