@@ -7,7 +7,6 @@
 #include "core/record/attempt_token.hpp"
 #include "http/grpc.hpp"
 #include "http/routing/rewrite.hpp"
-#include "idempotency/redirect.hpp"
 #include "idempotency/response/late_reader.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/date.hpp"
@@ -121,7 +120,7 @@ Task<Reply> Execution::receive(const http::ResponseHead& received) {
     const bool streaming = is_streaming(head);
     std::optional<std::chrono::steady_clock::time_point> buffer_until;
     // A client can follow a redirect as soon as it has the head, so the key must be released before that.
-    if (!upstream_.stream().declared_length() && !repeats_request(head.status))
+    if (!upstream_.stream().declared_length() && !repeats_request(request_.head(), head))
         buffer_until = std::chrono::steady_clock::now() + max_buffering_time;
     std::string body;
     auto part = upstream_.read_available();

@@ -300,7 +300,7 @@ class Handler {
         auto reply = co_await execution.forward(upstream_head(), body_.to_forward());
         const auto* response = std::get_if<FirstResponse>(&reply);
         const auto disposition = recorder.result().disposition;
-        if (response != nullptr && repeats_request(response->head.status) &&
+        if (response != nullptr && repeats_request(request_.head(), response->head) &&
             (disposition == core::Disposition::release || disposition == core::Disposition::unknown)) {
             auto operation = PendingClaim(request_.route, identity_.id).operation(fingerprint_);
             operation.summary = summarize(request_, identity_, body_);

@@ -4,11 +4,14 @@
 
 #include "config/coverage.hpp"
 #include "core/record/scope.hpp"
+#include "idempotency/response/recording.hpp"
 #include "idempotency/store_call.hpp"
 
 namespace oncegate::idempotency {
 
 namespace {
+
+constexpr std::chrono::milliseconds settle_interval{20};
 
 /// The result keeps the scope prefix of `id`, so that erasing the scope also erases the redirect.
 core::RecordId redirect_id(core::RecordId id, const base::Digest& fingerprint) {
@@ -19,6 +22,22 @@ core::RecordId redirect_id(core::RecordId id, const base::Digest& fingerprint) {
     constexpr auto prefix = sizeof(core::ScopePrefix);
     std::copy_n(hash.finish().begin(), id.size() - prefix, id.begin() + prefix);
     return id;
+}
+
+/// Repeats `claim` while another request is recording the same redirect, for at most the store's timeout. If that
+/// request has failed, its record stays in flight until it is abandoned or its lease expires.
+Task<store::StoreResult<store::ClaimOutcome>> claim_when_settled(Engine& engine, const proxy::RequestContext& request,
+                                                                 const store::Claim& claim, bool takes_key) {
+    const auto deadline = std::chrono::steady_clock::now() + request.config().store.timeout;
+    Timer timer(engine.executor);
+    for (;;) {
+        auto outcome = co_await timed(request, "claim", engine.store.claim(claim));
+        const auto* old = outcome && !takes_key ? std::get_if<core::Record>(&*outcome) : nullptr;
+        if (old == nullptr || old->state != core::State::in_flight || std::chrono::steady_clock::now() >= deadline)
+            co_return outcome;
+        timer.expires_after(settle_interval);
+        co_await timer.async_wait(use_task);
+    }
 }
 
 }  // namespace
@@ -36,15 +55,15 @@ Task<bool> record_redirect(Engine& engine, const proxy::RequestContext& request,
         claim.tombstone = {};
         claim.reject_tombstone = false;
     }
-    auto outcome = co_await timed(request, "claim", store.claim(claim));
+    auto outcome = co_await claim_when_settled(engine, request, claim, takes_key);
     if (const auto* old = outcome && !takes_key ? std::get_if<core::Record>(&*outcome) : nullptr) {
         const bool is_current = old->response && old->fingerprint == claim.fingerprint &&
                                 old->response->fields.find("Location") == location;
-        if (is_current || old->state == core::State::in_flight) co_return true;
+        if (is_current || old->state == core::State::in_flight) co_return is_current;
         const store::Delete removal{claim.id, "replaced by a later redirect", false, old->created_ms};
         const auto removed = co_await timed(request, "delete", store.delete_record(removal));
         if (!removed) co_return false;
-        outcome = co_await timed(request, "claim", store.claim(claim));
+        outcome = co_await claim_when_settled(engine, request, claim, takes_key);
     }
     if (!outcome) {
         if (outcome.error().certainty == store::StoreError::Certainty::uncertain)
@@ -55,7 +74,13 @@ Task<bool> record_redirect(Engine& engine, const proxy::RequestContext& request,
     if (granted == nullptr) co_return true;
     store::Complete completion;
     completion.token = {claim.id, claim.owner, granted->attempt, granted->created_ms, false};
-    completion.response = std::move(redirect);
+    completion.response = redirect;
+    if (response_storability(*request.route.policy, redirect->fields) != core::Storability::replayable) {
+        auto location_only = std::make_shared<core::StoredResponse>();
+        location_only->status = redirect->status;
+        location_only->fields.add("Location", *location);
+        completion.response = std::move(location_only);
+    }
     const auto written = co_await timed(request, "complete", store.complete(completion));
     if (!written) engine.finalizer.abandon_claim(claim.id, claim.owner);
     co_return written.has_value();

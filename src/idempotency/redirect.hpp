@@ -7,9 +7,6 @@
 
 namespace oncegate::idempotency {
 
-/// Returns true for the statuses after which a client repeats the method and the body (RFC 9110, section 15.4).
-inline bool repeats_request(int status) { return status == 307 || status == 308; }
-
 /// Stores `redirect` as a completed record. `claim` must be a new claim for the request that received the redirect.
 /// Returns false if the store failed.
 ///

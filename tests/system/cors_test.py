@@ -297,6 +297,21 @@ class WithoutCorsSection(CorsCase):
         for origin in (EVIL, "null"):
             self.assert_allows(self.post(proxy, origin, key=""), None)
 
+    def test_application_that_needs_a_list_of_headers_or_refuses_every_list(self):
+        """[R100] The first application copies the list into its response, and fails without one."""
+        for needs_list in (True, False):
+            def respond(request, needs_list=needs_list):
+                names = request.get("Access-Control-Request-Headers")
+                if bool(names) != needs_list:
+                    return response_bytes(500 if needs_list else 403)
+                return response_bytes(204, b"", [(ALLOW_HEADERS[0], request.get("Origin")),
+                                                 (ALLOW_HEADERS[2], names or "")])
+
+            _, proxy = self.setup_pair(respond)
+            allowed = self.preflight(proxy, headers="idempotency-key").get(ALLOW_HEADERS[2])
+            self.assertIn("idempotency-key", split_list(allowed or ""))
+            self.assert_allows(self.post(proxy, BACK_OFFICE, key=""), BACK_OFFICE, None)
+
     def test_wildcard_is_never_combined_with_credentials(self):
         """[R100]"""
         _, proxy = self.setup_pair(response_bytes(200, b"", [(ALLOW_HEADERS[0], "*"), (ALLOW_HEADERS[3], "true")]))
@@ -382,12 +397,14 @@ class WithoutCorsSection(CorsCase):
             self.assert_allows(unknown, None)
 
     def test_other_requests_cause_no_preflight(self):
-        """[R100] These are requests from the same origin, without an origin, and without a key."""
+        """[R100] These are requests from the same origin, without an origin, from a form, and without a key."""
         upstream, proxy = self.setup_pair(application(), policy={"key": {"required": False}})
         responses = [self.post(proxy, "http://api.example.com", "a"), proxy.post("b"),
                      self.post(proxy, key="c", fields=[("Sec-Fetch-Site", "same-origin")]),
+                     self.post(proxy, key="d", fields=[("Sec-Fetch-Mode", "navigate")]),
                      proxy.request("POST", "/pay", [("Origin", SHOP)], b"{}")]
-        self.assertEqual(self.methods(upstream), ["POST"] * 4)
+        self.assertEqual(self.methods(upstream), ["POST"] * 5)
+        del responses[3]
         self.assertEqual({response.get("Access-Control-Expose-Headers") for response in responses}, {"X-Order"})
 
     def test_preflight_needs_no_route_of_its_own_unless_the_route_authorizes(self):

@@ -209,6 +209,14 @@ class SchemeAndHost(SystemCase):
                                                          ("X-Original-URL", f"https://{host}/")])
         self.assertRegex(proxy.stderr_text(), r"127\.0\.0\.1.*server\.trusted_proxies")
 
+    def test_response_is_not_replayed_for_another_forwarded_host(self):
+        _, proxy = self.setup_pair()
+        for name, value in (("X-Forwarded-Host", "{host}"), ("Forwarded", "for={client};host={host}")):
+            first, retry, other = (proxy.post(name, fields=[(name, value.format(client=client, host=host))])
+                                   for client, host in (("_a", "a.example"), ("_b", "a.example"), ("_a", "b.example")))
+            self.assert_replay_of(first, retry)
+            self.assert_problem(other, "credentials-mismatch")
+
     def test_refresh_accepts_a_location_with_the_forwarded_host(self):
         upstream, proxy = self.setup_pair(response_bytes(200, b"current"), policy={"replay": {"mode": "refresh"}})
         upstream.respond_once(response_bytes(201, b"created", [("Location", "https://shop.example:8443/items/1")]))

@@ -14,7 +14,8 @@ import uuid
 
 import yaml
 
-from harness.cases import SystemCase, on_both_stores
+from harness.cases import OnPostgres, SystemCase, on_both_stores
+from harness.client import keyed
 from harness.http import response_bytes
 from harness.programs import Gunicorn
 from harness.proxy_command import ProxyCommand
@@ -132,6 +133,26 @@ class Redirects(RedirectCase):
             self.assert_once_then_replayed(proxy, "/pay?a=1", "/pay?a=1&region=eu", status=308)
             self.assert_once_then_replayed(proxy, "/pay/a", "/pay/b?c", "/pay/d", "/pay/d/")
 
+    def test_301_that_corrects_the_slashes(self):
+        """Browsers repeat a PATCH after a 301. A 301 to a POST, or to another path, may follow an execution."""
+        upstream, proxy = self.setup_pair()
+        for method, location, is_repeated in (("PATCH", "/pay/1/", True), ("PATCH", "https://a.example/pay/1/", True),
+                                              ("PATCH", "/pay/2", False), ("POST", "/pay/1/", False)):
+            with self.subTest(method=method, location=location):
+                key = str(uuid.uuid4())
+                upstream.respond_once(redirect(location, 301))
+                responses = [proxy.request(method, target, keyed(key), b"{}") for target in ("/pay/1", "/pay/1/") * 2]
+                self.assertEqual([response.status for response in responses], [301, 201 if is_repeated else 400] * 2)
+                self.assertEqual(upstream.hits(key), 2 if is_repeated else 1)
+
+    def test_only_the_location_of_a_no_store_redirect_is_stored(self):
+        upstream, proxy = self.setup_pair(policy={"record": {"respect_no_store": True}})
+        fields = [("Location", "/pay/"), ("Cache-Control", "no-store"), ("X-Token", "secret")]
+        upstream.respond_once(response_bytes(307, b"secret", fields))
+        retry = [proxy.post("k", target=target) for target in ("/pay", "/pay/", "/pay")][2]
+        self.assertEqual((retry.status, retry.get("Location")), (307, "/pay/"))
+        self.assertNotIn(b"secret", retry.raw)
+
     def test_different_request_is_rejected(self):
         proxy = self.proxy(self.config(self.application()))
         self.redirects = {"/pay": redirect("/pay/"), "/pay/old": redirect("/pay/")}
@@ -183,6 +204,24 @@ class StoredRedirect(SystemCase):
             self.assertEqual((latest.get("Location"), latest.replayed), (location, False))
         proxy.post("k", target="/pay/b")
         self.assert_replay_of(latest, proxy.post("k"))
+
+
+class UnfinishedRedirect(OnPostgres, SystemCase):
+    def test_client_is_redirected_only_after_the_record_is_complete(self):
+        """The first update leaves the record in flight, as a crash between its two writes does."""
+        upstream, proxy = self.setup_pair(store={"timeout": "2s"})
+        for _ in range(3):
+            upstream.respond_once(redirect("/pay/"))
+        proxy.post("k")
+        proxy.stop()
+        self.sql("DELETE FROM responses",
+                 "UPDATE records SET state = 'in_flight', completed_ms = NULL, lease_until_ms = expires_ms")
+        proxy.restart()
+        self.assert_problem(proxy.post("k"), "store-unavailable")
+        self.sql("UPDATE records SET lease_until_ms = 1")
+        first = proxy.post("k")
+        self.assertEqual((first.status, proxy.post("k", target="/pay/").status), (307, 201))
+        self.assert_replay_of(first, proxy.post("k"))
 
 
 class TrailingSlash(SystemCase):

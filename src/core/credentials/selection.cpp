@@ -9,6 +9,7 @@
 #include "core/record/caller.hpp"
 #include "http/cookie.hpp"
 #include "http/form/urlencoded.hpp"
+#include "http/routing/forwarded.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::core {
@@ -76,6 +77,15 @@ void add_cookie_values(CredentialValues& out, const CredentialFilter& filter, co
         } else if (is_compared || (may_contain_cookie && compares_unnamed(filter, kind))) {
             out[{kind, std::string(combined_credentials)}].push_back(std::string(name).append("=").append(value));
         }
+    }
+}
+
+/// Adds the hosts in Forwarded to those in X-Forwarded-Host, because an upstream may select the tenant by either.
+void add_forwarded_hosts(CredentialValues& out, const CredentialFilter& filter, const http::Fields& fields) {
+    const auto elements = http::parse_forwarded(fields);
+    if (!elements || elements->empty() || !filter.compares(CredentialKind::header, "X-Forwarded-Host")) return;
+    for (const auto& element : *elements) {
+        if (!element.host.empty()) out[{CredentialKind::header, "x-forwarded-host"}].push_back(element.host);
     }
 }
 
@@ -152,6 +162,7 @@ CredentialValues read_credentials(const CredentialSource& source, const Credenti
             compares_only_access_key(source, filter.set, field) ? claimed_caller(field.value)
                                                                 : std::string(field.value));
     }
+    add_forwarded_hosts(values, filter, source.head.fields);
     add_cookie_values(values, filter, source.head.fields);
     add_query_values(values, filter, source.head.target);
     if (!source.client_cert.empty() && filter.compares(CredentialKind::client_cert, ""))

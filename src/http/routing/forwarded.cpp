@@ -19,7 +19,7 @@ bool take_element(std::string_view& rest, ForwardedElement& element) {
         auto value = token.empty() ? take_quoted_string(rest) : std::string(token);
         if (!value) return false;
         base::skip_ows(rest);
-        if (base::iequals(name, "host")) element.has_host = true;
+        if (base::iequals(name, "host")) element.host.append(element.host.empty() ? "" : ",").append(*value);
         if (!base::iequals(name, "for") && !base::iequals(name, "proto")) continue;
         auto& member = base::iequals(name, "for") ? element.node : element.proto;
         if (!member.empty() || value->empty()) return false;

@@ -14,7 +14,7 @@ namespace oncegate::http {
 struct ForwardedElement {
     std::string node;   ///< value of `for`, unquoted: "192.0.2.7", "[2001:db8::1]:4711", "unknown", "_hidden"
     std::string proto;  ///< value of `proto`, unquoted
-    bool has_host = false;
+    std::string host;   ///< value of `host`, unquoted; repeated values are separated by commas
 };
 
 /// Returns the elements of all Forwarded lines in order, or an empty list if the header is absent. Returns nullopt on

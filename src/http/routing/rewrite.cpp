@@ -171,8 +171,9 @@ class UpstreamFields {
         const auto elements = forwarded_.lines > 0 ? parse_forwarded(received_.fields) : std::nullopt;
         const bool has_host = preserve_host_.value_or(false);
         // The host in Forwarded is not copied. A peer that sets only X-Forwarded-* passes that header on unchecked.
-        const bool defers_to_forwarded = !has_host && !rule_.host && peer_.trust >= Peer::Trust::host && elements &&
-                                         std::ranges::any_of(*elements, &ForwardedElement::has_host);
+        const bool defers_to_forwarded =
+            !has_host && !rule_.host && peer_.trust >= Peer::Trust::host && elements &&
+            std::ranges::any_of(*elements, [](const ForwardedElement& element) { return !element.host.empty(); });
         const auto host = defers_to_forwarded ? std::string_view() : client_host(peer_, received_);
         if (!preserve_proto_.value_or(false)) out_.add("X-Forwarded-Proto", scheme);
         if (!has_host && !host.empty()) out_.add("X-Forwarded-Host", host);

@@ -5,7 +5,10 @@
 #include "http/field_list.hpp"
 #include "http/grpc.hpp"
 #include "http/retry_after.hpp"
+#include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
+#include "http/routing/route_table.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::idempotency {
 
@@ -16,6 +19,17 @@ core::Storability response_storability(const core::Policy& policy, const http::F
         if (base::iequals(directive, "no-store")) storability = core::Storability::no_store;
     });
     return storability;
+}
+
+bool repeats_request(const http::RequestHead& request, const http::ResponseHead& response) {
+    if (response.status != 301 || request.method == "POST") return response.status == 307 || response.status == 308;
+    const auto location = response.fields.find("Location").value_or("");
+    const auto path = http::split_target(request.target).path;
+    const std::vector hosts{std::string(http::target_authority(location).value_or(""))};
+    const auto target = http::local_target(location, path, hosts).value_or(std::string(path));
+    const auto new_path = http::split_target(target).path;
+    const auto with_slash = [](std::string_view text) { return http::normalise_path(std::string(text).append("/")); };
+    return new_path != path && with_slash(new_path) == with_slash(path);
 }
 
 http::Fields stored_fields(const core::Policy& policy, http::Fields fields) {
@@ -35,7 +49,7 @@ std::shared_ptr<core::StoredResponse> stored_head(const proxy::RequestContext& r
 
 ResponseOutcome::ResponseOutcome(const proxy::RequestContext& request, const http::ResponseHead& received,
                                  std::optional<std::chrono::nanoseconds> delay)
-    : status_(received.status),
+    : status_(received.status == 301 && repeats_request(request.head(), received) ? 308 : received.status),
       storability_(response_storability(*request.route.policy, received.fields)),
       outcome_field_(received.fields.combined("Idempotency-Outcome").value_or("")),
       retry_after_(http::retry_after(received.fields)),

@@ -9,6 +9,10 @@ namespace oncegate::idempotency {
 /// Returns whether `policy` allows a response with the header `fields` to be stored.
 core::Storability response_storability(const core::Policy& policy, const http::Fields& fields);
 
+/// Returns true if `response` asks the client to repeat `request` at another target: it is a 307, a 308, or a 301 that
+/// only corrects the slashes of the path. After a 301, clients change only POST to GET (RFC 9110, section 15.4.2).
+bool repeats_request(const http::RequestHead& request, const http::ResponseHead& response);
+
 /// Returns the stored form of headers or trailers, which omits the fields in `record.exclude_headers`.
 http::Fields stored_fields(const core::Policy& policy, http::Fields fields);
 

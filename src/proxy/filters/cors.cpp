@@ -17,6 +17,7 @@ namespace oncegate::proxy {
 namespace {
 
 constexpr std::string_view requested_headers_field = "Access-Control-Request-Headers";
+constexpr std::string_view allowed_headers_field = "Access-Control-Allow-Headers";
 constexpr std::uint64_t max_own_preflights = 32;
 constexpr codec::Timeout own_preflight_timeout{2000};
 constexpr std::size_t max_preflight_body = 1U << 20;
@@ -150,6 +151,21 @@ Task<SubrequestResult> exchange(const RequestContext& request, http::RequestHead
     co_return response;
 }
 
+/// Like exchange(), for a preflight that the proxy has built or changed. If it lists no header, it first asks about
+/// Content-Type, because an upstream that copies the list into its response may fail without one.
+Task<SubrequestResult> ask_upstream(const RequestContext& request, http::RequestHead head,
+                                    telemetry::Timings& timings) {
+    if (!head.fields.contains(requested_headers_field)) {
+        auto with_list = head;
+        with_list.fields.add(requested_headers_field, "content-type");
+        auto response = co_await exchange(request, std::move(with_list), timings);
+        if (is_unavailable(response) || allows_origin(response->head, head)) co_return response;
+        const auto allowed = base::to_lower(response->head.fields.combined(allowed_headers_field).value_or(""));
+        if (allowed.find("content-type") != std::string::npos) co_return response;  // The origin was refused.
+    }
+    co_return co_await exchange(request, std::move(head), timings);
+}
+
 /// Removes the key headers from Access-Control-Request-Headers, and returns their names.
 std::string take_key_headers(http::Fields& fields, const core::KeyRule& rule) {
     std::string keys;
@@ -187,7 +203,9 @@ std::optional<http::CorsHeaders> cors_fields(ProcessContext& process, const Down
 }
 
 bool needs_own_preflight(ProcessContext& process, const Downstream& client, const config::Route& route) {
-    return foreign_origin(client, route) && !process.preflights.is_fresh(cache_key(client, route));
+    // A script can read a response only in the mode `cors`. A submitted form, for example, has the mode `navigate`.
+    return foreign_origin(client, route) && client.request().fields.find("Sec-Fetch-Mode").value_or("cors") == "cors" &&
+           !process.preflights.is_fresh(cache_key(client, route));
 }
 
 Task<void> send_own_preflight(const RequestContext& request) {
@@ -199,19 +217,23 @@ Task<void> send_own_preflight(const RequestContext& request) {
     convert_to_preflight(head, request.head().method);
     http::apply(preflight.route.request_headers, head.fields);
     telemetry::Timings timings;
-    auto sending = exchange(preflight, std::move(head), timings);
-    const auto response = co_await async::with_timeout(own_preflight_timeout, std::move(sending));
+    auto sending = ask_upstream(preflight, std::move(head), timings);
+    auto response = co_await async::with_timeout(own_preflight_timeout, std::move(sending));
 
     auto& cache = request.process.preflights;
     const auto key = cache_key(request.client, request.route);
     if (!response || is_unavailable(*response)) co_return cache.postpone(key);
-    cache.store(key, allows_origin((*response)->head, request.head()) ? (*response)->head.fields : http::Fields());
+    auto& result = (*response)->head;
+    // Many upstreams list only the requested headers, and the browser may have requested more.
+    if (const auto known = cache.find(key))
+        http::extend_list(result.fields, allowed_headers_field, known->combined(allowed_headers_field).value_or(""));
+    cache.store(key, allows_origin(result, request.head()) ? result.fields : http::Fields());
 }
 
 Task<void> forward_preflight(RequestContext& request, const config::Route& announced) {
     auto head = request.upstream_head();
     const auto key_headers = take_key_headers(head.fields, announced.policy->key);
-    auto response = co_await exchange(request, std::move(head), request.info.upstream);
+    auto response = co_await ask_upstream(request, std::move(head), request.info.upstream);
 
     auto& cache = request.process.preflights;
     const auto key = cache_key(request.client, announced);
@@ -226,7 +248,7 @@ Task<void> forward_preflight(RequestContext& request, const config::Route& annou
         cache.erase(key);  // The refusal may concern only a header, so it says nothing about other requests.
     }
     if (allows_origin(response->head, request.head())) {
-        http::extend_list(response->head.fields, "Access-Control-Allow-Headers", key_headers);
+        http::extend_list(response->head.fields, allowed_headers_field, key_headers);
         http::extend_list(response->head.fields, "Vary", "Origin, Access-Control-Request-Headers");
     }
     co_await request.client.send(std::move(response->head), response->body);

@@ -38,7 +38,7 @@ void PreflightCache::store(const base::Digest& key, const http::Fields& response
 
     const std::lock_guard lock(mutex_);
     auto& entry = touch(key);
-    // Many upstreams list only the requested headers, and the proxy's own preflight requests none.
+    // Many upstreams list only the requested headers, and a preflight may request none.
     if (!allowed_headers && !fields.empty()) allowed_headers = entry.fields.combined(allow_headers_field);
     if (allowed_headers && fields.text_bytes() + allowed_headers->size() <= max_entry_bytes)
         fields.add(allow_headers_field, *allowed_headers);
