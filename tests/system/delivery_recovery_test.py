@@ -33,7 +33,8 @@ class Recovery(DeliveryCase):
     def test_resent_dead_letter_is_delivered_with_its_new_headers(self):
         """[R57] The new copy is also used for later attempts, because the first signature may have expired."""
         for policy, failure in ((RETRY, CLOSE), (HOLD, response_bytes(503, b"", [("Retry-After", "0")]))):
-            upstream, proxy = self.setup_pair(failure, policy={**policy, "completer": {"attempts": 1}})
+            policy = {**policy, "completer": {"attempts": 1}, "credentials": {"ignore": ["header:X-Signature"]}}
+            upstream, proxy = self.setup_pair(failure, policy=policy)
             for count, signature in enumerate(("old", "new"), 1):
                 self.send(proxy, 1, fields=[("X-Signature", signature)])
                 self.assert_deliveries(proxy, "undelivered", count)
