@@ -30,7 +30,7 @@ class Completer(SystemCase):
         self.assertEqual(second.get("Idempotency-Key"), '"k"')
         wait_until(lambda: proxy.metric("oncegate_deliveries_total", route="pay", result="delivered") == 1,
                    "the request is delivered")
-        retry = proxy.request("POST", "/pay?a=1", keyed('"k"'), BODY)
+        retry = proxy.request("POST", "/pay?a=1", keyed('"k"', [("X-Custom", "1")]), BODY)
         self.assertEqual((retry.status, retry.body, retry.get("X-Order"), retry.replayed), (201, b"done", "7", True))
         self.assertEqual(upstream.hits(), 2)
 
