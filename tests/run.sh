@@ -85,8 +85,8 @@ install_dependencies() {
         install_missing systemd man-db adduser file
     fi
     install_build_packages catch2 curl ca-certificates openssl wrk nghttp2-client sqlite3 iproute2 procps shellcheck \
-        python3 python3-grpcio python3-psycopg python3-yaml python3-h2 gunicorn python3-uvicorn python3-django python3-flask \
-        python3-django-cors-headers zstd
+        python3 python3-grpcio python3-psycopg python3-yaml python3-h2 gunicorn python3-uvicorn python3-django \
+        python3-flask python3-django-cors-headers zstd
     if [ "$tier" != default ]; then install_missing clang-19 libclang-rt-19-dev; fi
     if [ "$tier" = full ]; then install_missing libhttp-parser-dev default-jdk-headless libjetty9-java; fi
     install_postgresql
@@ -131,6 +131,17 @@ create_template_cluster() {
         --no-sync >/dev/null
 }
 
+# Prints the end of each failed test's output from the ctest log $1. The first copy is among thousands of other lines,
+# and a CI service may keep only the end of the output.
+repeat_failures() {
+    awk '/^[0-9]+\/[0-9]+ Test: / { name = $0; count = 0 }
+         /^Output:$/ { count = 0 }
+         /^<end of output>$/ { end = count }
+         { lines[++count] = $0 }
+         /^Test (Failed|Fail Reason)/ { print name; for (i = end > 40 ? end - 39 : 3; i <= end; i++) print lines[i] }
+        ' "$1"
+}
+
 case $tier in
     default) presets=(release) ;;
     sanitize) presets=(release asan) ;;
@@ -156,4 +167,8 @@ printf 'subdirs(../%s)\n' "${presets[@]}" >build/suite/CTestTestfile.cmake
 export UBSAN_OPTIONS=print_stacktrace=1
 export TSAN_OPTIONS="suppressions='$PWD/tests/suppressions/threads.txt' halt_on_error=1 second_deadlock_stack=1"
 say "Testing ${presets[*]}"
-ctest --test-dir build/suite --output-on-failure --no-tests=error -j "$jobs" "${selection[@]}" </dev/null
+ctest --test-dir build/suite --output-on-failure --no-tests=error -j "$jobs" "${selection[@]}" </dev/null || {
+    status=$?
+    repeat_failures build/suite/Testing/Temporary/LastTest.log
+    exit "$status"
+}

@@ -156,10 +156,12 @@ bool check_credentials(proxy::RequestContext& request, const RequestIdentity& id
     request.info.differing_credential =
         core::differing_credential(identity.credentials(request), record, now, use).value_or(std::string());
     if (request.info.differing_credential.empty()) return true;
+    const bool may_be_ignored = !request.info.differing_credential.ends_with(":authorization");
     request.warn("credentials on route",
-                 fmt::format("a request differs from the first request with its key in {}; if that value identifies no "
-                             "caller, add it to credentials.ignore; key_hash {}",
-                             request.info.differing_credential, request.info.key_hash));
+                 fmt::format("a request differs from the first request with its key in {}{}; key_hash {}",
+                             request.info.differing_credential,
+                             may_be_ignored ? "; if that value identifies no caller, add it to credentials.ignore" : "",
+                             request.info.key_hash));
     return false;
 }
 

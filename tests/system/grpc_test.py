@@ -219,6 +219,9 @@ class KeyedCalls(GrpcCase):
         grpc.channel_ready_future(self.channel).result(DEFAULT_TIMEOUT)
         self.assertEqual(self.call("k", timeout=1).code, StatusCode.DEADLINE_EXCEEDED)
         gate.set()
+        # The admin API can show the record before the worker has the store's confirmation, and until then a retry is
+        # rejected as in flight. The access log line is written after that confirmation.
+        self.oncegate.access_log(1)
         self.wait_for_record("completed")
         self.assert_paid(self.call("k"))
         self.assertEqual([seconds is None or seconds > 3600 for seconds in deadlines], [True])
