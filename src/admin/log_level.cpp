@@ -8,6 +8,7 @@
 #include <utility>
 
 #include <fmt/format.h>
+#include "base/clock.hpp"
 #include "base/result.hpp"
 #include "config/units.hpp"
 
@@ -16,7 +17,6 @@ namespace oncegate::admin {
 namespace {
 
 namespace json = boost::json;
-using std::chrono::steady_clock;
 
 constexpr std::chrono::minutes default_duration{10};
 constexpr std::chrono::hours max_duration{24};
@@ -40,7 +40,7 @@ Result<void, Error> read_member(std::string_view name, const json::value& value,
         if (!duration) return Error{fmt::format("\"duration\" is invalid: {}.", duration.error().message)};
         if (duration->count() <= 0 || *duration > max_duration)
             return Error{"\"duration\" must be between 1ms and 24h."};
-        setting.until = steady_clock::now() + *duration;
+        setting.until = base::SteadyClock::now() + *duration;
     } else {
         return Error{fmt::format(
             "The body has an unknown member \"{}\". The valid members are \"level\", \"route\" and \"duration\".",
@@ -57,7 +57,7 @@ Task<Response> show_log(const Request& request) {
     json::object body{{"level", level_names[level]}, {"route", nullptr}, {"duration", nullptr}};
     if (!current.route.empty()) body["route"] = current.route;
     if (current.level || !current.route.empty()) {
-        const auto remaining = std::chrono::ceil<std::chrono::seconds>(current.until - steady_clock::now());
+        const auto remaining = std::chrono::ceil<std::chrono::seconds>(current.until - base::SteadyClock::now());
         body["duration"] = fmt::format("{}s", std::max<std::int64_t>(remaining.count(), 1));
     }
     co_return json_response(body);
@@ -69,7 +69,7 @@ Task<Response> change_log(const Request& request) {
     if (error) co_return problem(400, "The body is not valid JSON.");
     if (!body.is_object()) co_return problem(400, "The body must be a JSON object.");
     telemetry::LogOverride setting;
-    setting.until = steady_clock::now() + default_duration;
+    setting.until = base::SteadyClock::now() + default_duration;
     for (const auto& [name, value] : body.get_object()) {
         if (const auto result = read_member(name, value, *request.services.status.config(), setting); !result)
             co_return problem(400, result.error().message);

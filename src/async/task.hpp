@@ -11,14 +11,15 @@
 #include <boost/asio/use_awaitable.hpp>
 #include <chrono>
 
+#include "base/clock.hpp"
+
 namespace oncegate {
 
 namespace asio = boost::asio;
 using boost::system::error_code;
 
 using Executor = asio::io_context::executor_type;
-using Timer =
-    asio::basic_waitable_timer<std::chrono::steady_clock, asio::wait_traits<std::chrono::steady_clock>, Executor>;
+using Timer = asio::basic_waitable_timer<base::SteadyClock, asio::wait_traits<base::SteadyClock>, Executor>;
 
 /// A coroutine that starts when it is awaited and always runs on one event loop.
 template <class T>

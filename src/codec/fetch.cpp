@@ -2,11 +2,13 @@
 
 #include <cstdlib>
 
+#include "base/clock.hpp"
+
 namespace oncegate::codec {
 
 Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const http::RequestHead& head,
                                                   std::string_view body, FetchLimits limits) {
-    using Clock = std::chrono::steady_clock;
+    using Clock = base::SteadyClock;
     stream.start_request(head, body.size());
     const BodyPart request_body{body, true};
     co_await stream.write(request_body, limits.write_idle);  // The server may respond even if this fails.

@@ -9,6 +9,7 @@
 #include <optional>
 #include <unordered_map>
 
+#include "base/clock.hpp"
 #include "core/record/record.hpp"
 
 namespace oncegate::idempotency {
@@ -16,7 +17,7 @@ namespace oncegate::idempotency {
 /// A bounded table of recent request digests, shared by all workers. Evicts the oldest entries when full. Thread-safe.
 class DuplicateDetector {
  public:
-    using Clock = std::chrono::steady_clock;
+    using Clock = base::SteadyClock;
 
     /// Registers the new record `id` under `digest`, a hash of the request's scope and fingerprint. Returns the ID of a
     /// different record that was registered with the same digest within the last `window`, or nullopt.

@@ -1,11 +1,12 @@
 #include "idempotency/engine.hpp"
 
+#include "base/clock.hpp"
 #include "core/record/owner_token.hpp"
 
 namespace oncegate::idempotency {
 
 PendingClaim::PendingClaim(const config::Route& route, const core::RecordId& id)
-    : route_(route), id_(id), owner_(core::new_owner_token(std::chrono::system_clock::now())) {}
+    : route_(route), id_(id), owner_(core::new_owner_token(base::SystemClock::now())) {}
 
 store::Claim PendingClaim::operation(const core::Fingerprint& fingerprint) const {
     const auto& policy = *route_.policy;

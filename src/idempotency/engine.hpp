@@ -5,6 +5,7 @@
 
 #include "async/blocking_thread.hpp"
 #include "async/keyed_limiter.hpp"
+#include "base/clock.hpp"
 #include "idempotency/duplicate_detector.hpp"
 #include "idempotency/finalizer.hpp"
 
@@ -66,7 +67,7 @@ class PendingClaim {
     const config::Route& route_;
     core::RecordId id_;
     core::OwnerToken owner_;
-    std::chrono::steady_clock::time_point start_ = std::chrono::steady_clock::now();
+    std::chrono::steady_clock::time_point start_ = base::SteadyClock::now();
 };
 
 }  // namespace oncegate::idempotency

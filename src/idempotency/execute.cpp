@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "core/policy/grpc.hpp"
 #include "core/record/attempt_token.hpp"
@@ -66,10 +67,9 @@ Task<bool> Execution::confirm_lease() {
     if (claim.sequence) co_return claim.lease.never_expired();
     if (claim.lease.is_valid()) co_return true;
     const store::Renew renewal{token_, policy_.lease};
-    const auto valid_until = std::chrono::steady_clock::now() + policy_.lease - policy_.lease / 10;
+    const auto valid_until = base::SteadyClock::now() + policy_.lease - policy_.lease / 10;
     const auto renewed = co_await timed(request_, "renew", store_.renew(renewal));
-    co_return renewed.has_value() &&
-        *renewed == store::WriteResult::applied&& std::chrono::steady_clock::now() < valid_until;
+    co_return renewed.has_value() && *renewed == store::WriteResult::applied&& base::SteadyClock::now() < valid_until;
 }
 
 Task<Reply> Execution::record_unsent(std::string_view cause) {
@@ -121,7 +121,7 @@ Task<Reply> Execution::receive(const http::ResponseHead& received) {
     std::optional<std::chrono::steady_clock::time_point> buffer_until;
     // A client can follow a redirect as soon as it has the head, so the key must be released before that.
     if (!upstream_.stream().declared_length() && !repeats_request(request_.head(), head))
-        buffer_until = std::chrono::steady_clock::now() + max_buffering_time;
+        buffer_until = base::SteadyClock::now() + max_buffering_time;
     std::string body;
     auto part = upstream_.read_available();
     while (part) {
@@ -136,7 +136,7 @@ Task<Reply> Execution::receive(const http::ResponseHead& received) {
                                                std::move(trailers));
         }
         auto wait = codec::Timeout::max();
-        if (buffer_until) wait = std::chrono::ceil<codec::Timeout>(*buffer_until - std::chrono::steady_clock::now());
+        if (buffer_until) wait = std::chrono::ceil<codec::Timeout>(*buffer_until - base::SteadyClock::now());
         if (wait.count() <= 0) break;
         part = co_await upstream_.read_within(wait);
         if (part && part->data.empty() && !part->last) break;

@@ -1,6 +1,7 @@
 #include "idempotency/finalizer.hpp"
 
 #include "async/reservation.hpp"
+#include "base/clock.hpp"
 
 namespace oncegate::idempotency {
 
@@ -12,7 +13,7 @@ constexpr std::uint64_t max_pending_file_bytes = 4ULL << 30;
 
 class Backoff {
  public:
-    bool expired() const { return std::chrono::steady_clock::now() >= deadline_; }
+    bool expired() const { return base::SteadyClock::now() >= deadline_; }
 
     Task<void> wait() {
         Timer timer(co_await asio::this_coro::executor, delay_);
@@ -21,7 +22,7 @@ class Backoff {
     }
 
  private:
-    std::chrono::steady_clock::time_point deadline_ = std::chrono::steady_clock::now() + std::chrono::hours(1);
+    std::chrono::steady_clock::time_point deadline_ = base::SteadyClock::now() + std::chrono::hours(1);
     std::chrono::milliseconds delay_{100};
 };
 

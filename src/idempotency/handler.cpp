@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/assert.hpp"
+#include "base/clock.hpp"
 #include "config/units.hpp"
 #include "core/policy/grpc.hpp"
 #include "core/record/decide.hpp"
@@ -66,7 +67,7 @@ class Handler {
         fingerprint_ = std::move(*fingerprint);
         request_.info.fingerprint = request_.process.log_ids.hash_fingerprint(fingerprint_.digest);
         if (policy_.in_flight.action == core::InFlightRule::Action::wait)
-            wait_until_ = steady_clock::now() + policy_.in_flight.wait;
+            wait_until_ = base::SteadyClock::now() + policy_.in_flight.wait;
         // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
         if (!request_.gate().enter()) co_return reject(proxy::closed_route_rejection());
         auto credentials = co_await select_record(engine_.store, request_, body_, identity_);
@@ -260,7 +261,7 @@ class Handler {
         if (redirect && *redirect) {
             leave_single_flight();  // Duplicates must not receive the redirect as the record of the key.
             // The request may have cookies from the final response, which the redirect's record does not know.
-            const auto now = std::chrono::system_clock::now().time_since_epoch() / std::chrono::seconds(1);
+            const auto now = base::SystemClock::now().time_since_epoch() / std::chrono::seconds(1);
             const bool is_same_caller =
                 input.credentials_match && core::has_same_caller(identity_.key, **redirect, *existing_, now);
             existing_ = *redirect;
@@ -392,12 +393,12 @@ class Handler {
     Task<Next> poll_store() {
         leader_->mark_running();
         Timer timer(engine_.executor);
-        auto last_poll = steady_clock::now();
+        auto last_poll = base::SteadyClock::now();
         for (auto interval = min_poll_interval;; interval = std::min(interval * 2, max_poll_interval)) {
-            const auto earliest = steady_clock::now() + std::min(min_poll_interval, remaining_wait());
+            const auto earliest = base::SteadyClock::now() + std::min(min_poll_interval, remaining_wait());
             timer.expires_at(std::max(last_poll + std::min(interval, remaining_wait()), earliest));
             co_await engine_.draining.wait(timer);
-            last_poll = steady_clock::now();
+            last_poll = base::SteadyClock::now();
             auto found = co_await lookup(request_, engine_.store, identity_.id);
             if (!found) co_return reject(ProblemKind::store_unavailable);
             if (*found && (*found)->state == core::State::in_flight && remaining_wait() > milliseconds(0)) continue;
@@ -506,7 +507,7 @@ class Handler {
     /// shutdown, so that the client retries on another instance.
     milliseconds remaining_wait() const {
         if (engine_.draining.is_set()) return milliseconds(0);
-        return std::max(std::chrono::floor<milliseconds>(wait_until_ - steady_clock::now()), milliseconds(0));
+        return std::max(std::chrono::floor<milliseconds>(wait_until_ - base::SteadyClock::now()), milliseconds(0));
     }
 
     const core::Fingerprint& comparable_fingerprint() const { return recomputed_ ? *recomputed_ : fingerprint_; }

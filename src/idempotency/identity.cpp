@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "config/coverage.hpp"
 #include "config/units.hpp"
@@ -24,8 +25,7 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
     // Content-Encoding is not signed, so an attacker could add it to hide the key of a captured message.
     if (request.signed_payload && core::reads_body(rule) && !http::content_coding(request.head().fields).empty())
         return proxy::rejection(core::ProblemKind::key_missing, error.detail);
-    switch (
-        core::missing_key_action(rule, std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now()))) {
+    switch (core::missing_key_action(rule, std::chrono::floor<std::chrono::seconds>(base::SystemClock::now()))) {
         case core::MissingKeyAction::rejected: return proxy::rejection(core::ProblemKind::key_missing, error.detail);
         case core::MissingKeyAction::forwarded:
             if (request.signed_payload)
@@ -152,7 +152,7 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
 
 bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record,
                        core::RecordUse use) {
-    const auto now = std::chrono::system_clock::now().time_since_epoch() / std::chrono::seconds(1);
+    const auto now = base::SystemClock::now().time_since_epoch() / std::chrono::seconds(1);
     request.info.differing_credential =
         core::differing_credential(identity.credentials(request), record, now, use).value_or(std::string());
     if (request.info.differing_credential.empty()) return true;

@@ -9,6 +9,7 @@
 
 #include "async/task.hpp"
 #include "async/task_set.hpp"
+#include "base/clock.hpp"
 #include "store/store.hpp"
 
 namespace oncegate::idempotency {
@@ -51,7 +52,7 @@ class LeaseRenewer {
         std::uint64_t id_ = 0;
     };
 
-    using Clock = std::chrono::steady_clock;
+    using Clock = base::SteadyClock;
 
     /// Starts renewing the lease of `token`. `claimed_at` is the time at which the claim was submitted to the store.
     Guard keep(const store::FencingToken& token, std::chrono::milliseconds lease, Clock::time_point claimed_at);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/clock.hpp"
 #include "config/coverage.hpp"
 #include "core/record/scope.hpp"
 #include "idempotency/response/recording.hpp"
@@ -28,12 +29,12 @@ core::RecordId redirect_id(core::RecordId id, const base::Digest& fingerprint) {
 /// request has failed, its record stays in flight until it is abandoned or its lease expires.
 Task<store::StoreResult<store::ClaimOutcome>> claim_when_settled(Engine& engine, const proxy::RequestContext& request,
                                                                  const store::Claim& claim, bool takes_key) {
-    const auto deadline = std::chrono::steady_clock::now() + request.config().store.timeout;
+    const auto deadline = base::SteadyClock::now() + request.config().store.timeout;
     Timer timer(engine.executor);
     for (;;) {
         auto outcome = co_await timed(request, "claim", engine.store.claim(claim));
         const auto* old = outcome && !takes_key ? std::get_if<core::Record>(&*outcome) : nullptr;
-        if (old == nullptr || old->state != core::State::in_flight || std::chrono::steady_clock::now() >= deadline)
+        if (old == nullptr || old->state != core::State::in_flight || base::SteadyClock::now() >= deadline)
             co_return outcome;
         timer.expires_after(settle_interval);
         co_await timer.async_wait(use_task);

@@ -1,10 +1,10 @@
 #include "net/deadline.hpp"
 
-#include "async/coarse_clock.hpp"
+#include "base/clock.hpp"
 
 namespace oncegate::net {
 
-using clock = std::chrono::steady_clock;
+using clock = base::SteadyClock;
 
 namespace {
 
@@ -35,7 +35,7 @@ struct Deadline::State {
     }
 
     static void set(const std::shared_ptr<State>& self, milliseconds timeout) {
-        const auto now = async::coarse_now();
+        const auto now = base::SteadyClock::coarse_now();
         self->timeout = timeout;
         // A timeout that would overflow the clock disables the deadline.
         self->expires_at = timeout < std::chrono::duration_cast<milliseconds>(never - now) ? now + timeout : never;
@@ -69,7 +69,9 @@ void Deadline::extend() {
 
 void Deadline::clear() { state_->expires_at = never; }
 
-bool Deadline::expired() const { return state_->expires_at != never && async::coarse_now() >= state_->expires_at; }
+bool Deadline::expired() const {
+    return state_->expires_at != never && base::SteadyClock::coarse_now() >= state_->expires_at;
+}
 
 std::uint64_t Deadline::expirations() const { return state_->expirations; }
 

@@ -2,10 +2,12 @@
 
 #include <algorithm>
 
+#include "base/clock.hpp"
+
 namespace oncegate::net {
 
 Task<void> lingering_close(BufferedStream& connection, const LingerTimeouts& timeouts) {
-    using clock = std::chrono::steady_clock;
+    using clock = base::SteadyClock;
     constexpr std::size_t read_bytes = 16U << 10;
     connection.stream().shutdown_send();
     const auto start = clock::now();
@@ -20,7 +22,7 @@ Task<void> lingering_close(BufferedStream& connection, const LingerTimeouts& tim
 }
 
 Task<void> wait_until_delivered(BufferedStream& connection, milliseconds idle) {
-    using clock = std::chrono::steady_clock;
+    using clock = base::SteadyClock;
     constexpr std::size_t read_bytes = 16U << 10;
     constexpr milliseconds poll_interval{50};  // The kernel has no event for an empty send queue.
     auto& transport = connection.stream().transport();

@@ -18,13 +18,14 @@
 #include <utility>
 
 #include "async/one_shot.hpp"
+#include "base/clock.hpp"
 
 namespace oncegate::net {
 
 namespace {
 
 using asio::ip::tcp;
-using clock = std::chrono::steady_clock;
+using clock = base::SteadyClock;
 using ResolveResult = Result<Resolver::Addresses, error_code>;
 using Waiter = async::OneShot<error_code>;
 

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "async/task.hpp"
+#include "base/clock.hpp"
 #include "base/result.hpp"
 #include "net/stream.hpp"
 
@@ -22,7 +23,7 @@ bool is_ip_literal(const std::string& host);
 /// Resolves host names and caches the results. Use it only on the executor's thread.
 class Resolver {
  public:
-    using clock = std::chrono::steady_clock;
+    using clock = base::SteadyClock;
     using Addresses = std::vector<asio::ip::address>;
     using Callback = std::function<void(error_code, Addresses)>;
     /// A function that starts a lookup. It must invoke `callback` later on the executor, never synchronously.

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <map>
 
+#include "base/clock.hpp"
 #include "http/target.hpp"
 #include "telemetry/otlp/request_spans.hpp"
 
@@ -68,7 +69,7 @@ void log_request_end(ProcessContext& process, const config::Config& config, cons
     info.grpc_status = client.grpc_status();
     info.bytes_in = client.bytes_received();
     info.bytes_out = client.stream().bytes_sent();
-    info.total = std::chrono::steady_clock::now() - start;
+    info.total = base::SteadyClock::now() - start;
     process.access_log.write(info);
 
     if (process.log.watches(info.route)) process.log.detail(summarize(head, info));

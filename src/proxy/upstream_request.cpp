@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <boost/asio/experimental/awaitable_operators.hpp>
 
+#include "base/clock.hpp"
 #include "http/grpc.hpp"
 #include "http/routing/rewrite.hpp"
 
@@ -122,7 +123,7 @@ bool UpstreamRequest::needs_new_connection() {
 /// Waits before the next connection attempt. Returns false if the connect timeout has passed since the first failure.
 Task<bool> UpstreamRequest::back_off() {
     using namespace std::chrono_literals;
-    const auto now = std::chrono::steady_clock::now();
+    const auto now = base::SteadyClock::now();
     if (!first_retry_) first_retry_ = now;
     const auto elapsed = now - *first_retry_;
     if (elapsed >= request_.upstream().timeouts.connect) co_return false;
@@ -142,7 +143,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
     const auto write_idle = request_.server().timeouts.write_idle;
     is_body_repeatable_ = body.first.last || body.spool != nullptr;
     if (!body.trailers.empty()) stream().set_trailers(std::move(body.trailers));
-    sent_at_ = std::chrono::steady_clock::now();
+    sent_at_ = base::SteadyClock::now();
     if (body.first.last && body.first.data.size() <= max_inline_bytes) {
         co_await stream().write(body.first, write_idle);
     } else {
@@ -195,9 +196,9 @@ Task<void> UpstreamRequest::pump_body(RequestBody body) {
     std::uint64_t offset = 0;
     bool has_stalled = false;
     for (auto part = body.first; sending_;) {
-        const auto write_start = std::chrono::steady_clock::now();
+        const auto write_start = base::SteadyClock::now();
         co_await stream().write(part, request_.server().timeouts.write_idle);
-        const auto write_end = std::chrono::steady_clock::now();
+        const auto write_end = base::SteadyClock::now();
         has_stalled = has_stalled || write_end - write_start > core::max_refusal_delay;
         if (stream().write_failed()) break;
         if (part.last) {

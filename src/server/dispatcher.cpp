@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "async/reservation.hpp"
+#include "base/clock.hpp"
 #include "config/coverage.hpp"
 #include "config/load/forwarding.hpp"
 #include "config/preflight.hpp"
@@ -145,7 +146,7 @@ class ActiveRequest {
         const auto length = client_.stream().declared_length();
         return {client_.peer().trust >= http::Peer::Trust::host,
                 !length || *length > proxy::UpstreamRequest::max_inline_bytes,
-                std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now())};
+                std::chrono::floor<std::chrono::seconds>(base::SystemClock::now())};
     }
 
     proxy::Rejection variant_rejection(std::string reason) const {
@@ -248,7 +249,7 @@ class ActiveRequest {
         return body_ ? forward_buffered() : proxy::passthrough(*context_);
     }
 
-    std::chrono::steady_clock::time_point start_ = std::chrono::steady_clock::now();
+    std::chrono::steady_clock::time_point start_ = base::SteadyClock::now();
     idempotency::Engine& engine_;
     proxy::ProcessContext& process_;
     std::shared_ptr<proxy::WorkerConfig> worker_config_;

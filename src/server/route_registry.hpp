@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "async/semaphore.hpp"
+#include "base/clock.hpp"
 #include "config/record_identity.hpp"
 #include "proxy/config_snapshot.hpp"
 #include "store/store.hpp"
@@ -44,7 +45,7 @@ class RouteRegistry {
     const Result<void, Error>& status() const { return status_; }
 
  private:
-    using Clock = std::chrono::steady_clock;
+    using Clock = base::SteadyClock;
     using Listing = store::ListRoutes::Output;
     using Rows = std::map<std::string, store::StoredRoute>;  ///< by StoredRoute::id
 

@@ -9,6 +9,7 @@
 #include <optional>
 
 #include <fmt/format.h>
+#include "base/clock.hpp"
 #include "base/cpu_count.hpp"
 #include "config/load/server.hpp"
 #include "server/startup_summary.hpp"
@@ -167,7 +168,7 @@ Task<void> Server::handle_signals() {
             if (signal == SIGHUP) co_await reloader_.reload(*registry_);
             continue;
         }
-        const auto now = std::chrono::steady_clock::now();
+        const auto now = base::SteadyClock::now();
         if (!stop_requested_at) {
             stop_requested_at = now;
             admin_tasks_.spawn(drain());

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 
+#include "base/clock.hpp"
 #include "store/cache/cached_store.hpp"
 #include "store/encryption/encrypted_store.hpp"
 
@@ -12,7 +13,7 @@ namespace oncegate::server {
 namespace {
 
 using namespace std::chrono_literals;
-using Clock = std::chrono::steady_clock;
+using Clock = base::SteadyClock;
 using std::chrono::milliseconds;
 
 constexpr auto store_poll_interval = 1s;

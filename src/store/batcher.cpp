@@ -9,12 +9,13 @@
 #include <utility>
 #include <vector>
 
+#include "base/clock.hpp"
 #include "store/batch_plan.hpp"
 
 namespace oncegate::store {
 namespace {
 
-using Clock = std::chrono::steady_clock;
+using Clock = base::SteadyClock;
 
 /// After a batch, queued commands run for as long as that batch took, but at least this long. A command is never
 /// interrupted, so the last one may exceed the time.

@@ -7,6 +7,8 @@
 #include <boost/json/serialize.hpp>
 #include <utility>
 
+#include "base/clock.hpp"
+
 namespace oncegate::telemetry {
 
 Logger::Logger(const config::Log& options)
@@ -15,7 +17,7 @@ Logger::Logger(const config::Log& options)
 std::string Logger::format_line(Level level, std::string_view message, std::string_view audit) const {
     constexpr std::array<std::string_view, 4> level_names{"debug", "info", "warning", "error"};
     const auto name = level_names[static_cast<std::size_t>(level)];
-    const auto unix_ms = std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
+    const auto unix_ms = base::SystemClock::now().time_since_epoch() / std::chrono::milliseconds(1);
     const auto time = fmt::format("{:%FT%T}.{:03}Z", fmt::gmtime(unix_ms / 1000), unix_ms % 1000);
     if (!json_) return fmt::format("{} {} {}{}{}\n", time, name, message, audit.empty() ? "" : " ", audit);
     return fmt::format("{{\"time\":\"{}\",\"level\":\"{}\",\"message\":{}{}{}}}\n", time, name,
@@ -31,7 +33,7 @@ void Logger::log(Level level, std::string_view message) {
 void Logger::warn_throttled(std::string_view topic, std::string_view message) {
     std::unique_lock lock(mutex_);
     auto& state = topics_[std::string(topic)];
-    const auto now = std::chrono::steady_clock::now();
+    const auto now = base::SteadyClock::now();
     if (now - state.last < std::chrono::seconds(1)) {
         ++state.suppressed;
         return;
@@ -57,7 +59,7 @@ void Logger::set_override(LogOverride next) {
 
 LogOverride Logger::current_override() {
     const std::lock_guard lock(mutex_);
-    if (std::chrono::steady_clock::now() >= override_.until) overridden_ = false;
+    if (base::SteadyClock::now() >= override_.until) overridden_ = false;
     return overridden_ ? override_ : LogOverride();
 }
 

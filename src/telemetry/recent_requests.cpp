@@ -2,12 +2,14 @@
 
 #include <functional>
 
+#include "base/clock.hpp"
+
 namespace oncegate::telemetry {
 
 void RecentRequests::add(const RequestInfo& info) {
     if (info.key_hash.empty()) return;
     const auto hash = std::hash<std::string_view>()(info.key_hash);
-    const auto now = std::chrono::system_clock::now();
+    const auto now = base::SystemClock::now();
     auto& shard = shards_[hash % shards_.size()];
     const std::lock_guard lock(shard.mutex);
     shard.ring.push_back(

@@ -7,13 +7,14 @@
 #include <cstddef>
 #include <string_view>
 
+#include "base/clock.hpp"
 #include "base/endpoint.hpp"
 
 namespace oncegate::telemetry {
 
 /// The timing and result of one call to the store or to a server. The referenced data must outlive this object.
 struct Timing {
-    using Clock = std::chrono::steady_clock;
+    using Clock = base::SteadyClock;
     std::string_view operation;              ///< store operation or subrequest method; empty for a forwarded request
     std::string_view error;                  ///< why there was no response, or empty
     const base::Endpoint* server = nullptr;  ///< null for the store, or if no server was reached

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "async/task.hpp"
+#include "base/clock.hpp"
 #include "base/endpoint.hpp"
 #include "base/result.hpp"
 #include "net/resolver.hpp"
@@ -47,7 +48,7 @@ class Connector {
                                                                      std::string address = {});
 
  private:
-    using clock = std::chrono::steady_clock;
+    using clock = base::SteadyClock;
     using ConnectResult = Result<std::unique_ptr<net::Stream>, ConnectError>;
     Task<ConnectResult> open_tcp(const std::string& host, std::uint16_t port, std::chrono::milliseconds timeout);
     Task<ConnectResult> open_unix(const std::string& path, std::chrono::milliseconds timeout);

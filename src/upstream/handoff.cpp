@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "base/clock.hpp"
+
 namespace oncegate::upstream {
 
 namespace {
@@ -17,14 +19,14 @@ std::chrono::nanoseconds poll_interval(std::chrono::nanoseconds elapsed, std::in
 Task<HandoffResult> wait_until_read(PooledConnection& connection, HandoffTimeouts timeouts) {
     auto& socket = connection.connection().stream().transport();
     const auto& peer = *socket.peer_socket();
-    const auto start = std::chrono::steady_clock::now();
+    const auto start = base::SteadyClock::now();
     auto deadline = start + timeouts.read;
     auto& waits = connection.handoff_waits();
     const auto position = waits.started++;
     auto result = HandoffResult::ready;
     Timer timer(socket.executor());
     while (result == HandoffResult::ready && peer.has_unread(socket.bytes_written())) {
-        const auto now = std::chrono::steady_clock::now();
+        const auto now = base::SteadyClock::now();
         if (now < deadline) {
             timer.expires_at(std::min(deadline, now + poll_interval(now - start, position - waits.finished)));
             co_await timer.async_wait(use_task);

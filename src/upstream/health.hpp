@@ -12,6 +12,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/clock.hpp"
 #include "base/endpoint.hpp"
 
 namespace oncegate::upstream {
@@ -75,7 +76,7 @@ class HealthObserver {
 /// request path take no lock and need only relaxed atomic loads.
 class Health {
  public:
-    using clock = std::chrono::steady_clock;
+    using clock = base::SteadyClock;
     enum class Status : std::uint8_t { up, down };
 
     /// Each server is initially one healthy peer. `observer` may be null.

@@ -10,6 +10,7 @@
 
 #include "async/task_set.hpp"
 #include "async/with_timeout.hpp"
+#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "codec/fetch.hpp"
 #include "codec/http1/client_connection.hpp"
@@ -20,7 +21,7 @@ namespace oncegate::upstream {
 
 namespace {
 
-using clock = std::chrono::steady_clock;
+using clock = base::SteadyClock;
 
 using CheckResult = Result<void, Error>;
 

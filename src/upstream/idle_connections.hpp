@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "async/task.hpp"
+#include "base/clock.hpp"
 #include "net/buffered_stream.hpp"
 
 namespace oncegate::upstream {
@@ -35,7 +36,7 @@ inline bool is_local(net::BufferedStream& connection) {
 /// Holds open connections for reuse until they expire. Use it only on the executor's thread.
 class IdleConnections {
  public:
-    using clock = std::chrono::steady_clock;
+    using clock = base::SteadyClock;
 
     explicit IdleConnections(const Executor& executor);
     ~IdleConnections();

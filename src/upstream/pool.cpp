@@ -7,8 +7,8 @@
 #include <boost/asio/co_spawn.hpp>
 #include <utility>
 
-#include "async/coarse_clock.hpp"
 #include "async/semaphore.hpp"
+#include "base/clock.hpp"
 #include "net/tls/error.hpp"
 #include "upstream/connector.hpp"
 #include "upstream/http2_connections.hpp"
@@ -17,7 +17,7 @@ namespace oncegate::upstream {
 
 namespace {
 
-using clock = std::chrono::steady_clock;
+using clock = base::SteadyClock;
 
 /// The pool closes a connection this long before the server's idle timeout, so that no request is sent just as the
 /// server closes the connection.
@@ -304,7 +304,7 @@ std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose) 
     State& state = *state_;
     if (state.idle.size() == 0 && state.options.protocol == base::Protocol::http1) return std::nullopt;
     if (in_use() >= capacity()) return std::nullopt;
-    const auto now = async::coarse_now();
+    const auto now = base::SteadyClock::coarse_now();
     state.update_peers();
     const std::size_t index = state.preferred(now).value_or(state.round_robin_index(0));
     auto acquired = check_out(state.peers[index], now, reuse, purpose);
@@ -412,7 +412,7 @@ void PooledConnection::release(std::optional<std::chrono::seconds> server_idle) 
     if (state.is_shut_down || idle_timeout.count() <= 0 || peer.is_removed() || !idle.buffered().empty()) return;
     idle.stream().no_deadline();
     idle.trim();
-    const auto now = async::coarse_now();
+    const auto now = base::SteadyClock::coarse_now();
     state.idle.put(peer, std::unique_ptr<net::BufferedStream>(self.connection_.release()), now, now + idle_timeout);
 }
 

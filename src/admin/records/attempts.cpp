@@ -11,6 +11,7 @@
 #include "admin/api/json_body.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/supplied_response.hpp"
+#include "base/clock.hpp"
 #include "base/json/pointer.hpp"
 #include "base/json/writer.hpp"
 #include "base/text/utf8.hpp"
@@ -23,7 +24,7 @@ namespace json = boost::json;
 using core::Record;
 using core::State;
 using store::WriteResult;
-using Clock = std::chrono::steady_clock;
+using Clock = base::SteadyClock;
 
 namespace {
 

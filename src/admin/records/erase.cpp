@@ -11,6 +11,7 @@
 #include "admin/api/audit.hpp"
 #include "admin/records/lookup.hpp"
 #include "async/task_set.hpp"
+#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "core/credentials/binding.hpp"
 
@@ -79,7 +80,7 @@ Task<store::StoreResult<store::ListRecords::Page>> read_erase_page(store::Store&
 /// Erases the records of `target`. If the time limit is reached, `cursor` is the position to resume from.
 Task<EraseProgress> erase_matching(store::Store& store, const EraseTarget& target, std::string& cursor,
                                    const std::string& reason) {
-    const auto deadline = std::chrono::steady_clock::now() + erase_time_limit;
+    const auto deadline = base::SteadyClock::now() + erase_time_limit;
     const bool resumed = !cursor.empty();
     EraseProgress progress;
     for (std::size_t before = 0;; before = progress.erased) {
@@ -98,7 +99,7 @@ Task<EraseProgress> erase_matching(store::Store& store, const EraseTarget& targe
             if (failure) std::rethrow_exception(failure);  // The response must not report a complete erasure.
             if (progress.error) co_return progress;
             cursor = std::move(page->next);
-        } while (!cursor.empty() && std::chrono::steady_clock::now() < deadline);
+        } while (!cursor.empty() && base::SteadyClock::now() < deadline);
         // A scan can miss records that are updated concurrently, so it is repeated until it erases nothing. If a scan
         // spans several API requests, the client must repeat it instead.
         if (!cursor.empty() || resumed || progress.erased == before) co_return progress;

@@ -13,6 +13,7 @@
 #include "admin/records/filter.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
+#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "core/credentials/selection.hpp"
 
@@ -37,7 +38,7 @@ struct ListQuery {
 };
 
 Result<ListQuery, Response> read_list_query(const Request& request) {
-    const auto now = std::chrono::floor<std::chrono::milliseconds>(std::chrono::system_clock::now());
+    const auto now = std::chrono::floor<std::chrono::milliseconds>(base::SystemClock::now());
     ListQuery query;
     for (auto& [name, value] : query_parameters(request.head)) {
         if (name == "cursor") {
@@ -147,7 +148,7 @@ Task<Response> show(const Request& request, std::span<const core::RecordId> ids,
 Task<Response> list_records(const Request& request) {
     auto query = read_list_query(request);
     if (query.has_error()) co_return std::move(query).error();
-    const auto deadline = std::chrono::steady_clock::now() + search_time_limit;
+    const auto deadline = base::SteadyClock::now() + search_time_limit;
     std::vector<std::string> records;
     for (auto size = batch_size(*query);;) {
         std::string next;
@@ -161,7 +162,7 @@ Task<Response> list_records(const Request& request) {
         records.insert(records.end(), matches->begin(), matches->end());
         query->limit -= matches->size();
         query->cursor = std::move(next);
-        if (query->cursor.empty() || query->limit == 0 || std::chrono::steady_clock::now() >= deadline) break;
+        if (query->cursor.empty() || query->limit == 0 || base::SteadyClock::now() >= deadline) break;
     }
     const auto next = query->cursor.empty() ? "null" : boost::json::serialize(boost::json::string_view(query->cursor));
     co_return json_text_response(fmt::format(R"({{"records":[{}],"next":{}{}}})", fmt::join(records, ","), next,

@@ -12,6 +12,7 @@
 #include "admin/records/lookup.hpp"
 #include "admin/records/precondition.hpp"
 #include "admin/records/supplied_response.hpp"
+#include "base/clock.hpp"
 #include "core/record/owner_token.hpp"
 #include "core/record/retry_schedule.hpp"
 
@@ -131,7 +132,7 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
     const auto& record = target.record;
     store::Claim claim;
     claim.id = record.id;
-    claim.owner = core::new_owner_token(std::chrono::system_clock::now());
+    claim.owner = core::new_owner_token(base::SystemClock::now());
     claim.route = record.route;
     claim.fingerprint = record.fingerprint;
     claim.trace = record.trace;

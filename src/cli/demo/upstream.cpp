@@ -4,6 +4,7 @@
 #include <boost/asio/signal_set.hpp>
 
 #include "async/task_set.hpp"
+#include "base/clock.hpp"
 #include "cli/demo/payments.hpp"
 #include "cli/exit_code.hpp"
 #include "codec/http1/server_connection.hpp"
@@ -35,8 +36,8 @@ class DemoServer final : public codec::RequestHandler {
             body += part->data;
             last = part->last;
         }
-        auto response = payments_.handle(stream.request(), body,
-                                         std::chrono::system_clock::to_time_t(std::chrono::system_clock::now()));
+        auto response =
+            payments_.handle(stream.request(), body, std::chrono::system_clock::to_time_t(base::SystemClock::now()));
         Timer delay(co_await asio::this_coro::executor, response.delay);
         if (response.delay.count() > 0) co_await delay.async_wait(as_result);
         stream.start_response(std::move(response.head), response.body.size());

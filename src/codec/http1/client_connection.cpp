@@ -3,7 +3,7 @@
 #include <boost/asio/post.hpp>
 #include <charconv>
 
-#include "async/coarse_clock.hpp"
+#include "base/clock.hpp"
 #include "codec/http1/message_stream.hpp"
 #include "codec/http1/validate.hpp"
 #include "http/field_list.hpp"
@@ -90,14 +90,15 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
     void on_written(bool last) override {
         // If no part of the request was sent, data from the server cannot be its response.
         if (write_failed_ && send_state() == http::SendState::not_sent) cancel();
-        if (last || write_failed_) sent_at_ = async::coarse_now();
+        if (last || write_failed_) sent_at_ = base::SteadyClock::coarse_now();
         update_head_deadline();
     }
 
     void update_head_deadline() {
         if (!head_timeout_ || write_timeout_ || read_error_) return;
         if (!sent_at_) return connection_.stream().no_deadline();
-        connection_.stream().deadline(*head_timeout_ - std::chrono::floor<Timeout>(async::coarse_now() - *sent_at_));
+        connection_.stream().deadline(*head_timeout_ -
+                                      std::chrono::floor<Timeout>(base::SteadyClock::coarse_now() - *sent_at_));
     }
 
     StreamError head_error(const error_code& error) const {

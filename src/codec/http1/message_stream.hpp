@@ -4,7 +4,7 @@
 #include <algorithm>
 #include <boost/asio/post.hpp>
 
-#include "async/coarse_clock.hpp"
+#include "base/clock.hpp"
 #include "base/json/truncation.hpp"
 #include "codec/http1/parser.hpp"
 #include "codec/http1/serializer.hpp"
@@ -51,9 +51,9 @@ class MessageStream : public Interface {
             // sending chunk framing without any body data.
             if (!read_timeout_ || parser_->length())
                 set_read_timeout(min_rate_.next_timeout(idle, body_bytes_received()));
-            const auto wait_start = async::coarse_now();
+            const auto wait_start = base::SteadyClock::coarse_now();
             const auto filled = co_await connection_.fill(connection_.buffered().size() + max_read_bytes);
-            min_rate_.add_wait(async::coarse_now() - wait_start);
+            min_rate_.add_wait(base::SteadyClock::coarse_now() - wait_start);
             if (filled.error == asio::error::eof && unframed_body_ && !unframed_body_->is_truncated() && !read_error_) {
                 part = BodyPart{{}, true};
                 break;

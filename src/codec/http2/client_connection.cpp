@@ -4,9 +4,9 @@
 #include <charconv>
 #include <list>
 
-#include "async/coarse_clock.hpp"
 #include "async/event.hpp"
 #include "async/one_shot.hpp"
+#include "base/clock.hpp"
 #include "codec/http2/stream_base.hpp"
 #include "http/grpc.hpp"
 #include "http/status.hpp"
@@ -56,7 +56,7 @@ class ClientSession final : public Session {
 
     bool is_silent() const {
         const auto max_silence = rules.start == Start::immediate ? max_immediate_silence : max_queued_silence;
-        return async::coarse_now() - last_input_at_ > max_silence;
+        return base::SteadyClock::coarse_now() - last_input_at_ > max_silence;
     }
 
     /// Requires is_usable(). Concurrent callers share one PING frame.
@@ -64,7 +64,7 @@ class ClientSession final : public Session {
         using enum RequestStream::Ping;
         if (!pending_ping_) {
             pending_ping_ = std::make_shared<async::Event>();
-            ping_deadline_ = std::chrono::steady_clock::now() + ping_timeout;
+            ping_deadline_ = base::SteadyClock::now() + ping_timeout;
             ++pings_without_message_;
             nghttp2_submit_ping(native(), NGHTTP2_FLAG_NONE, nullptr);
             flush_soon();
@@ -136,7 +136,7 @@ class ClientSession final : public Session {
     }
 
     void on_input() override {
-        last_input_at_ = async::coarse_now();
+        last_input_at_ = base::SteadyClock::coarse_now();
         if (has_peer_settings()) started.set(true);
     }
 
@@ -197,7 +197,7 @@ class SentRequest final : SessionOwner, public MessageStream<RequestStream> {
         for (bool is_in_time = true;;) {
             const auto deadline = sent_at_ ? deadline_after(*sent_at_, timeout) : Clock::time_point::max();
             // A flood of informational responses must not extend the timeout.
-            const bool is_late = !is_in_time || async::coarse_now() > deadline;
+            const bool is_late = !is_in_time || base::SteadyClock::coarse_now() > deadline;
             if (is_head_ready() && (has_head_ || !is_late)) co_return take_head();
             if (read_error_) break;
             if (is_late) co_return StreamError{StreamError::Kind::timeout};
@@ -275,7 +275,7 @@ class SentRequest final : SessionOwner, public MessageStream<RequestStream> {
     void reject_locally() { abort(NGHTTP2_CANCEL); }
 
     void on_write_end() override {
-        if (!sent_at_) sent_at_ = async::coarse_now();
+        if (!sent_at_) sent_at_ = base::SteadyClock::coarse_now();
         // A head that is still queued must not be sent after the caller has been told that it was not.
         if (write_failed_ && !has_started_head_ && !is_closed()) reject_locally();
         if (!has_head_) wake(reader_);

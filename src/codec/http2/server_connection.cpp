@@ -6,6 +6,7 @@
 
 #include "async/child_task.hpp"
 #include "async/task_set.hpp"
+#include "base/clock.hpp"
 #include "codec/http2/stream_base.hpp"
 #include "codec/request_target.hpp"
 #include "http/grpc.hpp"
@@ -246,9 +247,9 @@ class ServerSession final : public Session {
         const auto& error = request->head_error();
         auto response = error ? handler_.reject(*request, *error) : handler_.handle(*request);
         co_await std::move(response);
-        const auto deadline = std::chrono::steady_clock::now() + discard_timeout;
+        const auto deadline = base::SteadyClock::now() + discard_timeout;
         for (std::uint64_t discarded = 0; request->should_discard() && discarded < max_discarded_body_bytes;) {
-            const auto remaining = std::chrono::ceil<Timeout>(deadline - std::chrono::steady_clock::now());
+            const auto remaining = std::chrono::ceil<Timeout>(deadline - base::SteadyClock::now());
             const auto part = co_await request->read(remaining, 1);
             if (part) discarded += part->data.size();
         }

@@ -4,7 +4,7 @@
 #include <boost/asio/post.hpp>
 
 #include "async/child_task.hpp"
-#include "async/coarse_clock.hpp"
+#include "base/clock.hpp"
 
 namespace oncegate::codec::http2 {
 
@@ -174,7 +174,7 @@ Session::Session(net::BufferedStream connection, Role role, Timeouts timeouts,
       writer_(executor_, std::rethrow_exception),
       self_(std::make_shared<Session*>(this)),
       credit_(max_credit),
-      credit_refilled_at_(async::coarse_now()) {
+      credit_refilled_at_(base::SteadyClock::coarse_now()) {
     const auto* callbacks = Callbacks::table();
     nghttp2_option* options = nullptr;
     if (nghttp2_option_new(&options) != 0) throw std::bad_alloc();
@@ -335,7 +335,7 @@ void Session::add_credit(int frames) { credit_ = std::min(credit_ + frames, max_
 bool Session::spend_credit(int frames) {
     credit_ -= frames;
     if (credit_ >= 0) return true;
-    const auto now = async::coarse_now();
+    const auto now = base::SteadyClock::coarse_now();
     const auto elapsed = std::chrono::floor<std::chrono::seconds>(now - std::exchange(credit_refilled_at_, now));
     add_credit(static_cast<int>(std::min<std::int64_t>(elapsed.count() * credit_per_second, max_credit)));
     return credit_ >= 0;

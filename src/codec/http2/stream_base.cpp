@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
-#include "async/coarse_clock.hpp"
+#include "base/clock.hpp"
 #include "http/known_fields.hpp"
 
 namespace oncegate::codec::http2 {
@@ -154,11 +154,11 @@ Task<ReadResult> StreamBase::read_body(Timeout idle, std::size_t min_bytes) {
         if (!is_in_time)
             co_return StreamError{StreamError::Kind::timeout, "The body was not received before the timeout expired.",
                                   408};
-        const auto start = async::coarse_now();
+        const auto start = base::SteadyClock::coarse_now();
         const auto received = bytes_received_;
         const bool was_woken = co_await wait(reader_, deadline_after(start, min_rate_.next_timeout(idle, received)));
         is_in_time = was_woken || bytes_received_ > received;
-        min_rate_.add_wait(async::coarse_now() - start);
+        min_rate_.add_wait(base::SteadyClock::coarse_now() - start);
     }
 }
 
@@ -224,7 +224,7 @@ bool StreamBase::is_written() const {
 Task<void> StreamBase::wait_written(Timeout idle) {
     while (!is_written()) {
         const auto sent = bytes_sent_;
-        co_await wait(writer_, deadline_after(async::coarse_now(), idle));
+        co_await wait(writer_, deadline_after(base::SteadyClock::coarse_now(), idle));
         if (!is_written() && bytes_sent_ == sent) on_write_error();
     }
 }

@@ -1,6 +1,7 @@
 #pragma once
 // Body reading and writing, shared by the server side and the client side of HTTP/2.
 
+#include "base/clock.hpp"
 #include "codec/http2/session.hpp"
 #include "codec/minimum_rate.hpp"
 
@@ -41,7 +42,7 @@ class StreamBase : public StreamListener {
     void abort(std::uint32_t error_code);
 
  protected:
-    using Clock = std::chrono::steady_clock;
+    using Clock = base::SteadyClock;
 
     /// `max_head_bytes` limits each incoming field section, as SETTINGS_MAX_HEADER_LIST_SIZE counts it.
     StreamBase(Session& session, std::int32_t id, std::size_t max_head_bytes);

@@ -4,6 +4,7 @@
 
 #include <limits>
 
+#include "base/clock.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/execute.hpp"
@@ -120,7 +121,7 @@ Task<store::StoreResult<store::FindEarlierRequest::Output>> DeliveryJob::find_ea
 }
 
 Task<void> DeliveryJob::wait_in_queue() {
-    const milliseconds age(std::chrono::system_clock::now().time_since_epoch() / milliseconds(1) - token_.created_ms);
+    const milliseconds age(base::SystemClock::now().time_since_epoch() / milliseconds(1) - token_.created_ms);
     const auto delay = std::clamp(age, waiting_delay_min, waiting_delay_max);
     return return_to_queue(engine_, std::move(message_), delay, waiting_reason);
 }

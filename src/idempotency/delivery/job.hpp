@@ -2,6 +2,7 @@
 // One background attempt to deliver a stored request.
 
 #include "async/keyed_semaphore.hpp"
+#include "base/clock.hpp"
 #include "idempotency/delivery/null_stream.hpp"
 #include "idempotency/recorder.hpp"
 #include "store/record_codec.hpp"
@@ -33,7 +34,7 @@ class DeliveryJob {
     Task<void> drop_superseded();
     void log(telemetry::Metrics::Delivery result);
 
-    std::chrono::steady_clock::time_point start_ = std::chrono::steady_clock::now();
+    std::chrono::steady_clock::time_point start_ = base::SteadyClock::now();
     Engine& engine_;
     QueuedRequest message_;
     store::FencingToken token_ = message_.claim.token;

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/clock.hpp"
 #include "core/record/owner_token.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/delivery/job.hpp"
@@ -48,7 +49,7 @@ Task<bool> restart_ttl(store::Store& store, core::RecordId id) {
     const auto& record = **found;
     store::Claim claim;
     claim.id = id;
-    claim.owner = core::new_owner_token(std::chrono::system_clock::now());
+    claim.owner = core::new_owner_token(base::SystemClock::now());
     claim.take_over_unknown = true;
     claim.previous = store::ended_attempt(record);
     claim.route = record.route;
@@ -98,7 +99,7 @@ Task<void> DeliveryScheduler::run(milliseconds interval) {
         poll_again_ = false;
         if (polling && is_open) co_await dequeue_due();
         if (poll_again_) continue;
-        timer_.expires_at(polling ? std::chrono::steady_clock::now() + interval : Timer::time_point::max());
+        timer_.expires_at(polling ? base::SteadyClock::now() + interval : Timer::time_point::max());
         co_await timer_.async_wait(as_result);
     }
 }

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <boost/asio/post.hpp>
 
+#include "base/clock.hpp"
+
 namespace oncegate::idempotency {
 
 namespace {
@@ -30,10 +32,10 @@ Task<void> ResponseRelay::push(std::string_view data, WhenFull when_full) {
             request_.client.stream().reset();
             break;
         }
-        const auto start = std::chrono::steady_clock::now();
+        const auto start = base::SteadyClock::now();
         space_available_.expires_at(aborts ? start + wait_budget_ : Timer::time_point::max());
         co_await space_available_.async_wait(as_result);
-        wait_budget_ -= std::chrono::steady_clock::now() - start;
+        wait_budget_ -= base::SteadyClock::now() - start;
     }
     // Let an idle sender run now, so that the data for a fast client never reaches a file.
     if (data_available_.cancel() > 0) co_await asio::post(data_available_.get_executor(), use_task);

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <vector>
 
+#include "base/clock.hpp"
 #include "base/jwt/verifier.hpp"
 
 namespace oncegate::proxy {
@@ -49,7 +50,7 @@ Task<JwtResult> verify_with_refresh(const RequestContext& request, std::string_v
         const bool current = std::ranges::all_of(providers, &RemoteKeys::is_current);
         std::vector<base::SharedTokenKeys> fetched;
         for (const auto* provider : providers) fetched.push_back(provider->keys());
-        const auto now = std::chrono::system_clock::to_time_t(std::chrono::system_clock::now());
+        const auto now = std::chrono::system_clock::to_time_t(base::SystemClock::now());
         auto claims = base::verify_token(token, rules, now, fetched);
         if (claims) co_return std::optional(std::move(*claims));
 

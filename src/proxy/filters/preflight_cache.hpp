@@ -7,6 +7,7 @@
 #include <mutex>
 #include <optional>
 
+#include "base/clock.hpp"
 #include "base/crypto/sha256.hpp"
 #include "http/message.hpp"
 
@@ -17,7 +18,7 @@ namespace oncegate::proxy {
 /// 2 hours, which is the longest time for which Chromium caches a preflight response.
 class PreflightCache {
  public:
-    using Clock = std::chrono::steady_clock;
+    using Clock = base::SteadyClock;
     static constexpr std::size_t max_entries = 4096;
 
     /// Returns the Access-Control-* fields of the last response, except Access-Control-Max-Age. They are empty if the

@@ -9,6 +9,7 @@
 #include <mutex>
 
 #include "async/reservation.hpp"
+#include "base/clock.hpp"
 #include "base/jwt/parser.hpp"
 #include "config/addresses.hpp"
 #include "upstream/fetch.hpp"
@@ -17,7 +18,7 @@ namespace oncegate::proxy {
 
 namespace {
 
-using KeyClock = std::chrono::steady_clock;
+using KeyClock = base::SteadyClock;
 using ProviderTls = std::shared_ptr<const net::TlsClient>;
 
 /// The timeout for connecting to the provider, and again for its response.

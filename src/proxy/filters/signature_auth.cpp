@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "core/signature/signature.hpp"
 
@@ -15,9 +16,7 @@ std::string scheme_of(const core::SignatureRule& rule) {
     return fmt::format("{} {}", base::to_lower(rule.header), core::payload_template(rule.payload));
 }
 
-std::chrono::sys_seconds signature_time() {
-    return std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now());
-}
+std::chrono::sys_seconds signature_time() { return std::chrono::floor<std::chrono::seconds>(base::SystemClock::now()); }
 
 Rejection invalid_signature(const RequestContext& request, const Error& error) {
     request.warn("signature on route", error.message);

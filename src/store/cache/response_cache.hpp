@@ -17,6 +17,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "base/clock.hpp"
 #include "store/batch_plan.hpp"
 #include "store/operation.hpp"
 
@@ -28,7 +29,7 @@ std::size_t cache_entry_size(const Record& record);
 /// A thread-safe, sharded LRU cache of finished records. Callers pass in the current time so that tests can control it.
 class ResponseCache {
  public:
-    using Clock = std::chrono::steady_clock;
+    using Clock = base::SteadyClock;
     using Instant = Clock::time_point;
 
     /// The time after which even a frequently used record is read from the store again. The store retains deletion

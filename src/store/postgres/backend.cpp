@@ -5,6 +5,7 @@
 #include <random>
 #include <utility>
 
+#include "base/clock.hpp"
 #include "store/postgres/batch.hpp"
 #include "store/postgres/client/connection.hpp"
 #include "store/postgres/client/stalled_connections.hpp"
@@ -39,7 +40,7 @@ class PgBackend final : public Backend, private QueryRunner {
     explicit PgBackend(std::shared_ptr<PgSetup> setup) : setup_(std::move(setup)) {}
 
     Task<std::vector<OperationResult>> apply(Batch batch) override {
-        const auto deadline = steady_clock::now() + setup_->timeout;
+        const auto deadline = base::SteadyClock::now() + setup_->timeout;
         const auto connected = co_await ensure_connected(deadline);
         if (!connected) co_return std::vector<OperationResult>(batch.size(), connected.error());
         PgBatch execution(batch, strategy_, connection_->is_distributed() ? Grouping::per_key : Grouping::combined);
@@ -69,7 +70,7 @@ class PgBackend final : public Backend, private QueryRunner {
 
     /// Runs the statements of a claim and its completion, and rolls them back.
     Task<StoreResult<CommandResult>> probe() {
-        const auto deadline = steady_clock::now() + setup_->timeout;
+        const auto deadline = base::SteadyClock::now() + setup_->timeout;
         for (int tries = 1;; ++tries) {
             Claim claim;
             claim.id = probe_id_;
@@ -90,9 +91,9 @@ class PgBackend final : public Backend, private QueryRunner {
     /// Runs a transaction of a command. It gets only half of store.timeout, because claims wait behind it. A timeout
     /// does not cause a failover; if the server is unresponsive, the next batch or probe detects that.
     Task<StoreResult<std::vector<PgResult>>> execute(PgTransaction transaction) override {
-        const auto connected = co_await ensure_connected(steady_clock::now() + setup_->timeout);
+        const auto connected = co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
         if (!connected) co_return connected.error();
-        co_return co_await execute_until(std::move(transaction), steady_clock::now() + setup_->timeout / 2,
+        co_return co_await execute_until(std::move(transaction), base::SteadyClock::now() + setup_->timeout / 2,
                                          OnTimeout::keep_server);
     }
 
@@ -142,7 +143,7 @@ class PgBackend final : public Backend, private QueryRunner {
         const bool server_changed = connection_ && connection_->server() != setup_->server;
         if (connection_ && (server_changed || !connection_->is_alive())) connection_.reset();
         if (connection_) co_return StoreResult<void>();
-        const auto now = steady_clock::now();
+        const auto now = base::SteadyClock::now();
         if (failures_ > 0 && now < retry_at_) co_return last_error_;
         if (stalled_.full()) {
             record_failure(not_applied(StoreError::Kind::unreachable,
@@ -184,7 +185,7 @@ class PgBackend final : public Backend, private QueryRunner {
     void record_failure(const StoreError& error) {
         ++failures_;
         last_error_ = not_applied(StoreError::Kind::unreachable, error.detail);
-        retry_at_ = steady_clock::now() + reconnect_delay;
+        retry_at_ = base::SteadyClock::now() + reconnect_delay;
     }
 
     std::shared_ptr<PgSetup> setup_;

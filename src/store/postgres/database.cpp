@@ -10,6 +10,7 @@
 #include <string_view>
 #include <utility>
 
+#include "base/clock.hpp"
 #include "store/migrations.hpp"
 #include "store/postgres/backend.hpp"
 #include "store/postgres/client/binary.hpp"
@@ -108,7 +109,7 @@ class BlockingPg {
         const bool sent = parameter == nullptr ? PQsendQuery(handle_.get(), sql.c_str()) == 1
                                                : PQsendQueryParams(handle_.get(), sql.c_str(), 1, nullptr, &parameter,
                                                                    nullptr, nullptr, 0) == 1;
-        const auto deadline = std::chrono::steady_clock::now() + limit;
+        const auto deadline = base::SteadyClock::now() + limit;
         PgResult last;
         bool failed = !sent;
         while (sent) {
@@ -127,13 +128,13 @@ class BlockingPg {
     /// Waits until a result is available. On timeout, closes the connection and returns false.
     bool wait_for_result(std::chrono::steady_clock::time_point deadline) {
         while (PQisBusy(handle_.get()) == 1) {
-            const auto remaining = std::chrono::ceil<milliseconds>(deadline - std::chrono::steady_clock::now());
+            const auto remaining = std::chrono::ceil<milliseconds>(deadline - base::SteadyClock::now());
             pollfd socket{PQsocket(handle_.get()), POLLIN, 0};
             const int ready = remaining.count() > 0
                                   ? ::poll(&socket, 1, static_cast<int>(std::min(remaining, poll_timeout_max).count()))
                                   : 0;
             if (ready < 0 && errno == EINTR) continue;
-            if (ready == 0 && std::chrono::steady_clock::now() < deadline) continue;
+            if (ready == 0 && base::SteadyClock::now() < deadline) continue;
             if (ready <= 0) {
                 if (first_error_.empty()) first_error_ = "timed out waiting for the database";
                 handle_.reset();

@@ -9,6 +9,7 @@
 #include <map>
 #include <utility>
 
+#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "store/postgres/rows.hpp"
 
@@ -118,7 +119,7 @@ std::vector<Record> read_listed(const ListRecords& command, const std::vector<Re
 }  // namespace
 
 Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const ListRecords& command) {
-    const auto deadline = std::chrono::steady_clock::now() + scan_time_max;
+    const auto deadline = base::SteadyClock::now() + scan_time_max;
     auto position = start_position(command);
     std::vector<RecordId> ids;
     auto rows = std::clamp(command.limit + 1, scan_rows_min, scan_rows_max);
@@ -144,7 +145,7 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
             if (command.listed_state(row.state, row.route, position.created_ms)) ids.push_back(position.id);
         }
         rows = std::min(2 * rows, scan_rows_max);
-    } while (has_more && ids.size() < command.limit && std::chrono::steady_clock::now() < deadline);
+    } while (has_more && ids.size() < command.limit && base::SteadyClock::now() < deadline);
 
     ListRecords::Page page;
     if (has_more) page.next = fmt::format("{}/{}", position.created_ms, base::to_hex(position.id));

@@ -7,6 +7,8 @@
 #include <chrono>
 #include <filesystem>
 
+#include "base/clock.hpp"
+
 namespace oncegate::store {
 namespace {
 
@@ -20,7 +22,7 @@ int apply_pragmas(SqliteConnection& connection, std::chrono::steady_clock::time_
             "PRAGMA synchronous = FULL;"
             "PRAGMA cache_size = -16384;"
             "PRAGMA journal_size_limit = 67108864;");
-        if ((code & 0xFF) != SQLITE_BUSY || std::chrono::steady_clock::now() >= deadline) return code;
+        if ((code & 0xFF) != SQLITE_BUSY || base::SteadyClock::now() >= deadline) return code;
         sqlite3_sleep(pause_ms);
     }
 }
@@ -105,7 +107,7 @@ StoreResult<void> SqliteConnection::set_up(milliseconds busy_timeout) {
     // SQLite silently opens the file read-only if it lacks write permission.
     if (sqlite3_db_readonly(handle_.get(), "main") == 1)
         return sqlite_error(SQLITE_READONLY, fmt::format("cannot use {}: no write permission", path_));
-    const int code = apply_pragmas(*this, std::chrono::steady_clock::now() + busy_timeout);
+    const int code = apply_pragmas(*this, base::SteadyClock::now() + busy_timeout);
     if (code != SQLITE_OK) return sqlite_error(code, "cannot use " + message());
     auto mode = prepare("PRAGMA journal_mode");
     if (!mode) return mode.error();

@@ -14,10 +14,12 @@
 #include <thread>
 #include <utility>
 
+#include "base/clock.hpp"
+
 namespace oncegate::store {
 namespace {
 
-using Clock = std::chrono::steady_clock;
+using Clock = base::SteadyClock;
 
 constexpr mode_t owner_only = 0600;
 constexpr std::chrono::milliseconds lock_retry_delay{20};

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/clock.hpp"
 #include "store/sqlite/schema.hpp"
 
 namespace oncegate::store {
@@ -62,7 +63,7 @@ Writer::~Writer() {
 }
 
 void Writer::submit(std::shared_ptr<WriterJob> job) {
-    job->submitted_at = std::chrono::steady_clock::now();
+    job->submitted_at = base::SteadyClock::now();
     {
         const std::lock_guard lock(mutex_);
         waiting_.push_back(std::move(job));
@@ -135,7 +136,7 @@ void Writer::shut_down() {
 /// Fails the jobs that have timed out. Their callers are no longer waiting, so a claim granted now would block its key
 /// without ever being used.
 void Writer::fail_timed_out(Group& group) const {
-    const auto now = std::chrono::steady_clock::now();
+    const auto now = base::SteadyClock::now();
     const StoreError error{StoreError::Kind::timeout, StoreError::Certainty::not_applied,
                            "store.timeout expired while waiting for the SQLite writer"};
     std::erase_if(group, [&](const auto& job) {
@@ -235,7 +236,7 @@ StoreResult<void> Writer::begin_writing(Group& group) {
 milliseconds Writer::lock_timeout(const Group& group) const {
     auto oldest = group.front()->submitted_at;
     for (const auto& job : group) oldest = std::min(oldest, job->submitted_at);
-    const auto age = std::chrono::steady_clock::now() - oldest;
+    const auto age = base::SteadyClock::now() - oldest;
     return std::max(milliseconds(0), std::chrono::duration_cast<milliseconds>(timeout_ * 3 / 4 - age));
 }
 

@@ -7,13 +7,13 @@
 #include <random>
 #include <utility>
 
+#include "base/clock.hpp"
 #include "http/retry_after.hpp"
 
 namespace oncegate::telemetry {
 
 namespace json = boost::json;
 using std::chrono::milliseconds;
-using std::chrono::steady_clock;
 
 namespace {
 
@@ -104,12 +104,12 @@ Task<void> SpanExporter::serve(config::Tracing collector) {
 
 Task<void> SpanExporter::deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch) {
     const auto body = export_request(batch.text, source_);
-    const auto deadline = steady_clock::now() + export_retry_timeout;
+    const auto deadline = base::SteadyClock::now() + export_retry_timeout;
     auto result = SendResult::retry;
     for (auto backoff = export_backoff_min;; backoff = std::min(backoff * 2, export_backoff_max)) {
         result = co_await send(pool, collector, body);
         const auto wait = std::max<milliseconds>(with_jitter(backoff), retry_after_);
-        if (result != SendResult::retry || !is_current(collector) || steady_clock::now() + wait > deadline) break;
+        if (result != SendResult::retry || !is_current(collector) || base::SteadyClock::now() + wait > deadline) break;
         co_await pause(wait);
     }
     (result == SendResult::accepted ? metrics_.spans_sent : metrics_.spans_dropped) += batch.spans;

@@ -4,6 +4,7 @@
 #include <array>
 #include <charconv>
 
+#include "base/clock.hpp"
 #include "http/authority.hpp"
 #include "http/target.hpp"
 #include "telemetry/otlp/encoder.hpp"
@@ -152,7 +153,7 @@ class SpanWriter {
 }  // namespace
 
 std::chrono::nanoseconds steady_epoch() {
-    return std::chrono::system_clock::now().time_since_epoch() - std::chrono::steady_clock::now().time_since_epoch();
+    return base::SystemClock::now().time_since_epoch() - base::SteadyClock::now().time_since_epoch();
 }
 
 std::size_t span_count(const RequestInfo& info) {

@@ -12,11 +12,10 @@
 #include <utility>
 
 #include "async/one_shot.hpp"
+#include "base/clock.hpp"
 
 namespace oncegate::store {
 namespace {
-
-using std::chrono::steady_clock;
 
 /// After a pooler has switched sessions this often, unnamed statements are cheaper than retries.
 constexpr unsigned session_switches_max = 3;
@@ -31,7 +30,7 @@ PgError read_pg_error(const PgResult& result) {
 }
 
 milliseconds time_remaining(PgDeadline deadline) {
-    return std::chrono::duration_cast<milliseconds>(deadline - steady_clock::now());
+    return std::chrono::duration_cast<milliseconds>(deadline - base::SteadyClock::now());
 }
 
 using Addresses = std::vector<std::string>;
@@ -297,7 +296,7 @@ Task<StoreResult<PgConnection>> PgConnection::connect(const std::vector<PgServer
     const auto targets = co_await resolve_all(servers, first, deadline);
     auto last_error = not_applied(StoreError::Kind::unreachable, "cannot resolve the database host name");
     for (std::size_t index = 0; index < targets.size(); ++index) {
-        const auto now = steady_clock::now();
+        const auto now = base::SteadyClock::now();
         if (now >= deadline) break;
         const auto attempt_timeout = (deadline - now) / static_cast<int>(targets.size() - index);
         auto connected = co_await connect_one(targets[index], schema, now + attempt_timeout);

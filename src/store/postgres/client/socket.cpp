@@ -5,6 +5,8 @@
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <utility>
 
+#include "base/clock.hpp"
+
 namespace oncegate::store {
 
 /// State shared with pending wait handlers, which may run after the PgSocket is destroyed. Each watched descriptor gets
@@ -72,7 +74,7 @@ Task<bool> PgSocket::wait(PgWait event, std::chrono::steady_clock::time_point de
                                      });
     }
     const auto ready = [&] { return (read && state->readable) || (write && state->writable); };
-    while (!ready() && std::chrono::steady_clock::now() < deadline) {
+    while (!ready() && base::SteadyClock::now() < deadline) {
         state->wake.expires_at(deadline);
         co_await state->wake.async_wait(as_result);
     }

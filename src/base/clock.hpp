@@ -1,0 +1,28 @@
+#pragma once
+// The program's only sources of time. The simulation in tests/simulation links its own definitions of these functions.
+
+#include <chrono>
+#include <cstdint>
+
+namespace oncegate::base {
+
+/// The monotonic clock. Its time points are those of std::chrono::steady_clock. Thread-safe.
+struct SteadyClock {
+    using time_point = std::chrono::steady_clock::time_point;
+    using duration = time_point::duration;
+
+    static time_point now() noexcept;
+    /// Returns the time with the resolution of the kernel tick (a few milliseconds). It is much cheaper than now(), is
+    /// never ahead of it, and is precise enough for request timeouts.
+    static time_point coarse_now() noexcept;
+};
+
+/// The wall clock, which can jump in both directions. Thread-safe.
+struct SystemClock {
+    static std::chrono::system_clock::time_point now() noexcept;
+};
+
+/// Returns the wall clock's time in milliseconds since the Unix epoch.
+inline std::int64_t unix_time_ms() { return SystemClock::now().time_since_epoch() / std::chrono::milliseconds(1); }
+
+}  // namespace oncegate::base
