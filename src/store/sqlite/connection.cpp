@@ -101,6 +101,14 @@ StoreResult<SqliteConnection> SqliteConnection::open_read_only(const std::string
     return connection;
 }
 
+StoreResult<SqliteConnection> SqliteConnection::open_in_memory() {
+    sqlite3* handle = nullptr;
+    const int code = sqlite3_open_v2(":memory:", &handle, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, nullptr);
+    SqliteConnection connection(handle, ":memory:");
+    if (code != SQLITE_OK) return sqlite_error(code, "cannot open " + connection.message());
+    return connection;
+}
+
 StoreResult<void> SqliteConnection::set_up(milliseconds busy_timeout) {
     sqlite3_extended_result_codes(handle_.get(), 1);
     set_busy_timeout(busy_timeout);

@@ -1,6 +1,6 @@
 #pragma once
-// RAII wrappers for an SQLite connection and its prepared statements, independent of the schema. Use a connection only
-// on the thread that opened it.
+// RAII wrappers for an SQLite connection and its prepared statements, independent of the schema. Only one thread may
+// use a connection at a time.
 
 #include <sqlite3.h>
 
@@ -98,6 +98,9 @@ class SqliteConnection {
     /// Opens an existing file for a short inspection. The connection never changes the database, its journal mode or
     /// its WAL, and creates no WAL.
     static StoreResult<SqliteConnection> open_read_only(const std::string& path, milliseconds busy_timeout);
+
+    /// Creates an empty database that only this connection can access.
+    static StoreResult<SqliteConnection> open_in_memory();
 
     /// Prevents the checkpoint that would otherwise write to the database file when the connection closes.
     void disable_checkpoint_on_close() {

@@ -1,7 +1,5 @@
 #include "store/sqlite/database.hpp"
 
-#include <fmt/format.h>
-
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <chrono>
 #include <utility>
@@ -12,35 +10,6 @@
 
 namespace oncegate::store {
 namespace {
-
-constexpr const char* versions_sql =
-    "CREATE TABLE IF NOT EXISTS schema_migrations (\n"
-    "    version    INTEGER NOT NULL PRIMARY KEY,\n"
-    "    name       TEXT    NOT NULL,\n"
-    "    applied_at INTEGER NOT NULL\n"
-    ") STRICT;\n";
-
-std::string record_migration_sql(const Migration& migration) {
-    return "INSERT INTO schema_migrations (version, name, applied_at) VALUES (" + std::to_string(migration.version) +
-           ", '" + std::string(migration.name) + "', strftime('%s', 'now') * 1000);\n";
-}
-
-/// Applies the missing migrations in one transaction. After an error, closing the connection rolls it back.
-StoreResult<void> run_migrations(SqliteConnection& connection, const std::string& path) {
-    if (const int code = connection.run("BEGIN IMMEDIATE"); code != SQLITE_OK) return connection.error(code);
-    const auto found = read_schema(connection);
-    if (!found) return found.error();
-    if (!needs_migration(*found, sqlite_migrations())) return check_sqlite_version(*found, path);
-    if (const int code = connection.run(versions_sql); code != SQLITE_OK) return connection.error(code);
-    for (const auto& migration : sqlite_migrations()) {
-        if (migration.version <= found->version) continue;
-        const auto sql = std::string(migration.sql) + record_migration_sql(migration);
-        if (const int code = connection.run(sql.c_str()); code != SQLITE_OK)
-            return sqlite_error(code, fmt::format("{}: {}", migration.name, connection.message()));
-    }
-    if (const int code = connection.run("COMMIT"); code != SQLITE_OK) return connection.error(code);
-    return {};
-}
 
 /// Passes the calls of one event loop to the writer thread and awaits their results.
 class SqliteBackend final : public Backend {
@@ -107,12 +76,7 @@ class SqliteDatabase final : public Database {
 
     std::string created_path() const override { return created_path_; }
 
-    std::string migration_sql() const override {
-        std::string sql = "BEGIN IMMEDIATE;\n" + std::string(versions_sql) + "\n";
-        for (const auto& migration : sqlite_migrations())
-            sql.append(migration.sql).append(record_migration_sql(migration)).append("\n");
-        return sql + "COMMIT;\n";
-    }
+    std::string migration_sql() const override { return sqlite_migration_sql(); }
 
     StoreResult<void> check_schema() override {
         const auto connection = open_checked(*file_, timeout_, timeout_);

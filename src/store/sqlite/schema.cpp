@@ -1,11 +1,25 @@
 #include "store/sqlite/schema.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <filesystem>
 #include <limits>
 
 namespace oncegate::store {
 namespace {
+
+constexpr const char* versions_sql =
+    "CREATE TABLE IF NOT EXISTS schema_migrations (\n"
+    "    version    INTEGER NOT NULL PRIMARY KEY,\n"
+    "    name       TEXT    NOT NULL,\n"
+    "    applied_at INTEGER NOT NULL\n"
+    ") STRICT;\n";
+
+std::string record_migration_sql(const Migration& migration) {
+    return "INSERT INTO schema_migrations (version, name, applied_at) VALUES (" + std::to_string(migration.version) +
+           ", '" + std::string(migration.name) + "', strftime('%s', 'now') * 1000);\n";
+}
 
 StoreResult<FoundSchema> read_file(const std::string& path, milliseconds timeout) {
     auto connection = SqliteConnection::open_read_only(path, timeout);
@@ -57,6 +71,29 @@ StoreResult<SqliteConnection> open_checked(SqliteFile& file, milliseconds lock_t
     if (!found) return found.error();
     if (const auto usable = check_sqlite_version(*found, file.path()); !usable) return usable.error();
     return SqliteConnection::open(file.path(), busy_timeout);
+}
+
+StoreResult<void> run_migrations(SqliteConnection& connection, const std::string& path) {
+    if (const int code = connection.run("BEGIN IMMEDIATE"); code != SQLITE_OK) return connection.error(code);
+    const auto found = read_schema(connection);
+    if (!found) return found.error();
+    if (!needs_migration(*found, sqlite_migrations())) return check_sqlite_version(*found, path);
+    if (const int code = connection.run(versions_sql); code != SQLITE_OK) return connection.error(code);
+    for (const auto& migration : sqlite_migrations()) {
+        if (migration.version <= found->version) continue;
+        const auto sql = std::string(migration.sql) + record_migration_sql(migration);
+        if (const int code = connection.run(sql.c_str()); code != SQLITE_OK)
+            return sqlite_error(code, fmt::format("{}: {}", migration.name, connection.message()));
+    }
+    if (const int code = connection.run("COMMIT"); code != SQLITE_OK) return connection.error(code);
+    return {};
+}
+
+std::string sqlite_migration_sql() {
+    std::string sql = "BEGIN IMMEDIATE;\n" + std::string(versions_sql) + "\n";
+    for (const auto& migration : sqlite_migrations())
+        sql.append(migration.sql).append(record_migration_sql(migration)).append("\n");
+    return sql + "COMMIT;\n";
 }
 
 }  // namespace oncegate::store

@@ -1,5 +1,5 @@
 #pragma once
-// Determines the format of an SQLite file before anything writes to it.
+// Determines the format of an SQLite file before anything writes to it, and migrates it.
 
 #include "store/migrations.hpp"
 #include "store/sqlite/connection.hpp"
@@ -19,5 +19,11 @@ StoreResult<FoundSchema> inspect_file(SqliteFile& file, milliseconds timeout);
 
 /// Acquires `file` and opens it for writing if this release can use its schema without a migration.
 StoreResult<SqliteConnection> open_checked(SqliteFile& file, milliseconds lock_timeout, milliseconds busy_timeout);
+
+/// Applies the missing migrations in one transaction. After an error, closing the connection rolls it back.
+StoreResult<void> run_migrations(SqliteConnection& connection, const std::string& path);
+
+/// Returns the SQL that run_migrations() would run on an empty database.
+std::string sqlite_migration_sql();
 
 }  // namespace oncegate::store

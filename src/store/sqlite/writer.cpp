@@ -98,10 +98,10 @@ void Writer::serve(Group& group) {
         const auto kind = file_->is_replaced() ? StoreError::Kind::incompatible : StoreError::Kind::unreachable;
         result = maybe_applied(kind, identity.error().message);
         close();
-    } else if (connection_ && result.error().kind == StoreError::Kind::incompatible) {
-        connection_->disable_checkpoint_on_close();
+    } else if (session_ && result.error().kind == StoreError::Kind::incompatible) {
+        connection().disable_checkpoint_on_close();
         close();
-    } else if (connection_ && connection_->error_class() == ErrorClass::fatal) {
+    } else if (session_ && connection().error_class() == ErrorClass::fatal) {
         close();
     }
     for (const auto& job : group) fail(*job, result.error());
@@ -148,30 +148,23 @@ void Writer::fail_timed_out(Group& group) const {
 }
 
 StoreResult<void> Writer::ensure_open() {
-    if (connection_) return {};
+    if (session_) return {};
     auto opened = open_checked(*file_, milliseconds(0), timeout_);
     if (!opened) return opened.error();
-    auto connection = std::make_unique<SqliteConnection>(std::move(*opened));
-    auto prepared = SqliteRecords::prepare(*connection);
-    if (!prepared) return prepared.error();
-    auto commands = SqliteCommands::prepare(*connection);
-    if (!commands) return commands.error();
-    auto data_version = connection->prepare("PRAGMA data_version");
+    auto session = SqliteSession::open(std::move(*opened));
+    if (!session) return session.error();
+    auto data_version = (*session)->connection().prepare("PRAGMA data_version");
     if (!data_version) return data_version.error();
-    connection_ = std::move(connection);
+    session_ = std::move(*session);
     data_version_.emplace(std::move(*data_version));
-    records_.emplace(std::move(*prepared));
-    commands_.emplace(std::move(*commands));
     return {};
 }
 
 /// Closes the connection. Closing the last connection checkpoints the WAL, even if the WAL file has been unlinked.
 void Writer::close() {
-    records_.reset();
-    commands_.reset();
     data_version_.reset();
     checked_data_version_.reset();
-    connection_.reset();
+    session_.reset();
     wal_identity_.reset();
 }
 
@@ -184,10 +177,10 @@ Result<void, Error> Writer::check_identity() const {
 /// Checks the schema again if another connection has committed since the last check.
 StoreResult<void> Writer::check_schema() {
     const auto version =
-        connection_->query_one(*data_version_, [](const SqliteStatement& row) { return row.integer(0); });
+        connection().query_one(*data_version_, [](const SqliteStatement& row) { return row.integer(0); });
     if (!version) return version.error();
     if (*version == checked_data_version_) return {};
-    const auto found = read_schema(*connection_);
+    const auto found = read_schema(connection());
     if (!found) return found.error();
     auto usable = check_sqlite_version(*found, file_->path());
     if (usable) checked_data_version_ = *version;
@@ -197,7 +190,7 @@ StoreResult<void> Writer::check_schema() {
 StoreResult<void> Writer::run_transaction(Group& group) {
     const bool read_only = std::all_of(group.begin(), group.end(), [](const auto& job) { return is_read_only(*job); });
     if (read_only) {
-        if (const int code = connection_->run("BEGIN"); code != SQLITE_OK) return connection_->error(code);
+        if (const int code = connection().run("BEGIN"); code != SQLITE_OK) return connection().error(code);
     } else if (auto started = begin_writing(group); !started) {
         return serve_reads(group, started.error()) == Served::none ? started : StoreResult<void>();
     }
@@ -205,31 +198,31 @@ StoreResult<void> Writer::run_transaction(Group& group) {
     // Read the clock while holding SQLite's write lock, so that timestamps follow the order of transactions.
     if (result) result = run_jobs(group, now_());
     if (result) {
-        result = commit();
+        result = session_->commit();
     } else {
-        connection_->run("ROLLBACK");
+        connection().run("ROLLBACK");
     }
     if (result) {
         if (!wal_identity_) wal_identity_ = file_identity(file_->path() + "-wal");
         return {};
     }
-    const bool can_read = !read_only && connection_->error_class() == ErrorClass::unwritable;
+    const bool can_read = !read_only && connection().error_class() == ErrorClass::unwritable;
     return can_read && serve_reads(group, result.error()) != Served::none ? StoreResult<void>() : result;
 }
 
 /// Starts a write transaction. BEGIN IMMEDIATE takes the write lock up front, because a later lock upgrade could fail.
 /// If another process holds the lock, a group that needs no writes, such as replays, is served without waiting.
 StoreResult<void> Writer::begin_writing(Group& group) {
-    connection_->set_busy_timeout(milliseconds(0));
-    int code = connection_->run("BEGIN IMMEDIATE");
-    connection_->set_busy_timeout(timeout_);
+    connection().set_busy_timeout(milliseconds(0));
+    int code = connection().run("BEGIN IMMEDIATE");
+    connection().set_busy_timeout(timeout_);
     if (code == SQLITE_OK) return {};
-    auto error = connection_->error(code);
-    if (connection_->error_class() != ErrorClass::busy || serve_reads(group, error) == Served::all) return error;
-    connection_->set_busy_timeout(lock_timeout(group));
-    code = connection_->run("BEGIN IMMEDIATE");
-    connection_->set_busy_timeout(timeout_);
-    return code == SQLITE_OK ? StoreResult<void>() : connection_->error(code);
+    auto error = connection().error(code);
+    if (connection().error_class() != ErrorClass::busy || serve_reads(group, error) == Served::all) return error;
+    connection().set_busy_timeout(lock_timeout(group));
+    code = connection().run("BEGIN IMMEDIATE");
+    connection().set_busy_timeout(timeout_);
+    return code == SQLITE_OK ? StoreResult<void>() : connection().error(code);
 }
 
 /// Returns how long the group can wait for the write lock and still finish before its oldest job times out.
@@ -243,27 +236,27 @@ milliseconds Writer::lock_timeout(const Group& group) const {
 /// Runs the group read-only when writing is impossible. Replays and lookups succeed, and the remaining work fails with
 /// `error`.
 Writer::Served Writer::serve_reads(Group& group, const StoreError& error) {
-    const auto error_class = connection_->error_class();
+    const auto error_class = connection().error_class();
     if (error_class != ErrorClass::busy && error_class != ErrorClass::unwritable) return Served::none;
-    const bool started = connection_->run("PRAGMA query_only = 1; BEGIN") == SQLITE_OK;
+    const bool started = connection().run("PRAGMA query_only = 1; BEGIN") == SQLITE_OK;
     const auto now_ms = now_();
     std::size_t served = 0;
     std::size_t failed = 0;
     for (const auto& job : group) {
         fail(*job, error);
         for (std::size_t index = 0; started && index < job->batch.size(); ++index) {
-            auto result = records_->apply(job->batch[index], now_ms);
+            auto result = session_->execute(job->batch[index], now_ms);
             const bool is_error = std::holds_alternative<StoreError>(result);
             ++(is_error ? failed : served);
             if (!is_error) job->results[index] = std::move(result);
         }
         if (!started || !job->command) continue;
-        auto command_result = commands_->run(*job->command, *records_, now_ms);
+        auto command_result = session_->execute(*job->command, now_ms);
         ++(command_result ? served : failed);
         if (command_result) job->command_result = std::move(command_result);
     }
-    if (started) connection_->run("ROLLBACK");
-    connection_->run("PRAGMA query_only = 0");
+    if (started) connection().run("ROLLBACK");
+    connection().run("PRAGMA query_only = 0");
     return failed == 0 ? Served::all : served == 0 ? Served::none : Served::some;
 }
 
@@ -276,8 +269,9 @@ StoreResult<void> Writer::run_jobs(Group& group, std::int64_t now_ms) {
 
 StoreResult<void> Writer::run_job(WriterJob& job, std::int64_t now_ms) {
     if (!job.command) return run_batch(job, now_ms);
-    job.command_result = commands_->run(*job.command, *records_, now_ms);
-    if (!job.command_result && aborts_transaction(job.command_result.error())) return job.command_result.error();
+    job.command_result = session_->execute(*job.command, now_ms);
+    if (!job.command_result && session_->aborts_transaction(job.command_result.error()))
+        return job.command_result.error();
     return {};
 }
 
@@ -285,28 +279,11 @@ StoreResult<void> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {
     job.results.clear();
     job.results.reserve(job.batch.size());
     for (const auto& operation : job.batch) {
-        job.results.push_back(records_->apply(operation, now_ms));
+        job.results.push_back(session_->execute(operation, now_ms));
         const auto* error = std::get_if<StoreError>(&job.results.back());
-        if (error != nullptr && aborts_transaction(*error)) return *error;
+        if (error != nullptr && session_->aborts_transaction(*error)) return *error;
     }
     return {};
-}
-
-/// Returns whether `error` requires the transaction to be rolled back.
-bool Writer::aborts_transaction(const StoreError& error) const {
-    const bool is_operation_error =
-        error.kind == StoreError::Kind::rejected || error.kind == StoreError::Kind::unreadable;
-    return !is_operation_error || !connection_->in_transaction();
-}
-
-StoreResult<void> Writer::commit() {
-    const int code = connection_->run("COMMIT");
-    if (code == SQLITE_OK) return {};
-    auto error = connection_->error(code);
-    // The commit may have reached the disk even though the WAL write or fsync failed.
-    if (error.kind != StoreError::Kind::timeout) error.certainty = StoreError::Certainty::uncertain;
-    if (connection_->in_transaction()) connection_->run("ROLLBACK");
-    return error;
 }
 
 }  // namespace oncegate::store

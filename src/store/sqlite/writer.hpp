@@ -14,11 +14,9 @@
 #include <vector>
 
 #include "store/backend.hpp"
-#include "store/sqlite/commands.hpp"
-#include "store/sqlite/connection.hpp"
 #include "store/sqlite/event_fd.hpp"
 #include "store/sqlite/file_lock.hpp"
-#include "store/sqlite/records.hpp"
+#include "store/sqlite/session.hpp"
 
 namespace oncegate::store {
 
@@ -63,8 +61,7 @@ class Writer {
     StoreResult<void> run_jobs(Group& group, std::int64_t now_ms);
     StoreResult<void> run_job(WriterJob& job, std::int64_t now_ms);
     StoreResult<void> run_batch(WriterJob& job, std::int64_t now_ms);
-    bool aborts_transaction(const StoreError& error) const;
-    StoreResult<void> commit();
+    SqliteConnection& connection() { return session_->connection(); }
     enum class Served : std::uint8_t { all, some, none };
     Served serve_reads(Group& group, const StoreError& error);
     milliseconds lock_timeout(const Group& group) const;
@@ -75,9 +72,7 @@ class Writer {
     const std::function<std::int64_t()> now_;
 
     // Only the writer thread uses these members. Prepared statements must be destroyed before the connection.
-    std::unique_ptr<SqliteConnection> connection_;
-    std::optional<SqliteRecords> records_;
-    std::optional<SqliteCommands> commands_;
+    std::unique_ptr<SqliteSession> session_;
     std::optional<SqliteStatement> data_version_;
     std::optional<std::int64_t> checked_data_version_;
     std::optional<FileIdentity> wal_identity_;  ///< the WAL file that this connection writes to

@@ -1,0 +1,76 @@
+#include "store/sqlite/session.hpp"
+
+#include "store/sqlite/schema.hpp"
+
+namespace oncegate::store {
+
+StoreResult<std::unique_ptr<SqliteSession>> SqliteSession::open(SqliteConnection connection) {
+    std::unique_ptr<SqliteSession> session(new SqliteSession(std::move(connection)));
+    auto records = SqliteRecords::prepare(session->connection_);
+    if (!records) return records.error();
+    auto commands = SqliteCommands::prepare(session->connection_);
+    if (!commands) return commands.error();
+    session->records_.emplace(std::move(*records));
+    session->commands_.emplace(std::move(*commands));
+    return session;
+}
+
+StoreResult<std::unique_ptr<SqliteSession>> SqliteSession::open_in_memory() {
+    auto connection = SqliteConnection::open_in_memory();
+    if (!connection) return connection.error();
+    if (const auto migrated = run_migrations(*connection, ":memory:"); !migrated) return migrated.error();
+    return open(std::move(*connection));
+}
+
+std::vector<OperationResult> SqliteSession::apply(const Batch& batch, std::int64_t now_ms) {
+    const auto fail_all = [&](const StoreError& error) {
+        connection_.run("ROLLBACK");
+        return std::vector<OperationResult>(batch.size(), error);
+    };
+    if (const int code = connection_.run("BEGIN IMMEDIATE"); code != SQLITE_OK)
+        return fail_all(connection_.error(code));
+    std::vector<OperationResult> results;
+    for (const auto& operation : batch) {
+        const auto* error = std::get_if<StoreError>(&results.emplace_back(execute(operation, now_ms)));
+        if (error != nullptr && aborts_transaction(*error)) return fail_all(*error);
+    }
+    if (const auto committed = commit(); !committed) return fail_all(committed.error());
+    return results;
+}
+
+StoreResult<CommandResult> SqliteSession::run(const Command& command, std::int64_t now_ms) {
+    if (const int code = connection_.run("BEGIN IMMEDIATE"); code != SQLITE_OK) return connection_.error(code);
+    auto result = execute(command, now_ms);
+    if (!result) {
+        connection_.run("ROLLBACK");
+    } else if (const auto committed = commit(); !committed) {
+        return committed.error();
+    }
+    return result;
+}
+
+OperationResult SqliteSession::execute(const Operation& operation, std::int64_t now_ms) {
+    return records_->apply(operation, now_ms);
+}
+
+StoreResult<CommandResult> SqliteSession::execute(const Command& command, std::int64_t now_ms) {
+    return commands_->run(command, *records_, now_ms);
+}
+
+bool SqliteSession::aborts_transaction(const StoreError& error) const {
+    const bool is_operation_error =
+        error.kind == StoreError::Kind::rejected || error.kind == StoreError::Kind::unreadable;
+    return !is_operation_error || !connection_.in_transaction();
+}
+
+StoreResult<void> SqliteSession::commit() {
+    const int code = connection_.run("COMMIT");
+    if (code == SQLITE_OK) return {};
+    auto error = connection_.error(code);
+    // The commit may have reached the disk even though the WAL write or fsync failed.
+    if (error.kind != StoreError::Kind::timeout) error.certainty = StoreError::Certainty::uncertain;
+    if (connection_.in_transaction()) connection_.run("ROLLBACK");
+    return error;
+}
+
+}  // namespace oncegate::store

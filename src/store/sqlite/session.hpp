@@ -1,0 +1,52 @@
+#pragma once
+// Runs store operations and commands synchronously on one SQLite connection. `now_ms` is the store's time in
+// milliseconds since the Unix epoch; a session never reads a clock. Only one thread may use a session at a time.
+
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "store/backend.hpp"
+#include "store/sqlite/commands.hpp"
+#include "store/sqlite/connection.hpp"
+#include "store/sqlite/records.hpp"
+
+namespace oncegate::store {
+
+class SqliteSession {
+ public:
+    /// Prepares all statements on `connection`. Fails if the schema is missing.
+    static StoreResult<std::unique_ptr<SqliteSession>> open(SqliteConnection connection);
+
+    /// Creates an empty database with the current schema, which exists only in the memory of this session.
+    static StoreResult<std::unique_ptr<SqliteSession>> open_in_memory();
+
+    /// Applies the batch in one transaction and returns one result per operation, as Backend::apply does.
+    std::vector<OperationResult> apply(const Batch& batch, std::int64_t now_ms);
+
+    /// Runs the command in one transaction.
+    StoreResult<CommandResult> run(const Command& command, std::int64_t now_ms);
+
+    /// Runs one call inside a transaction that the caller has begun, so that several batches can share a commit.
+    OperationResult execute(const Operation& operation, std::int64_t now_ms);
+    StoreResult<CommandResult> execute(const Command& command, std::int64_t now_ms);
+
+    /// Returns whether the caller must roll back after execute() returned `error`. Other errors affect only that call.
+    bool aborts_transaction(const StoreError& error) const;
+
+    /// Commits the current transaction, or rolls it back if that fails.
+    StoreResult<void> commit();
+
+    SqliteConnection& connection() { return connection_; }
+
+ private:
+    explicit SqliteSession(SqliteConnection connection) : connection_(std::move(connection)) {}
+
+    SqliteConnection connection_;
+    std::optional<SqliteRecords> records_;
+    std::optional<SqliteCommands> commands_;
+};
+
+}  // namespace oncegate::store
