@@ -130,7 +130,7 @@ routes:                                        # required; the first matching ro
         # Where to read the idempotency key. Other sources are query:NAME, json:/pointer, form:NAME and signed_content.
         # { any: [...] } uses the first source that is present, and { all: [...] } combines several into one key.
         from: header:Idempotency-Key
-        required: true                         # true | false | the date on which the key becomes required
+        required: true
         # `string` requires the key in double quotes, `bare` expects it unquoted, and `any` accepts both.
         syntax: string
         min_length: 1
@@ -158,7 +158,6 @@ routes:                                        # required; the first matching ro
         # While the original request is running, a duplicate gets 409 (`reject`) or waits for its response (`wait`).
         action: reject
         # wait: 5s                             # requires action: wait
-        # waiters: 100                         # maximum per key and process; requires action: wait
         retry_after: 1s
       # A caller with more concurrent requests gets 429. `auto` allows an identified caller half of the upstream's pool.
       max_in_flight_per_scope: auto            # auto | off | a number

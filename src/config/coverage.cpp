@@ -9,7 +9,6 @@
 #include "base/text/fold.hpp"
 #include "config/format.hpp"
 #include "config/load/forwarding.hpp"
-#include "config/policy/settings.hpp"
 #include "config/record_identity.hpp"
 #include "core/key/key.hpp"
 #include "core/key/source.hpp"
@@ -213,10 +212,10 @@ class BypassCheck {
         const auto& key = route.policy->key;
         const bool has_token = route.jwt && head_.fields.contains(route.jwt->header);
         if (has_policy && (is_counterpart || is_replaced(route, method)))
-            return (has_token && !selected_.jwt) ||
-                   (requires_key(route) && !requires_key(selected_) && !has_key_in_head(selected_.policy->key, head_));
+            return (has_token && !selected_.jwt) || (route.policy->key.required && !selected_.policy->key.required &&
+                                                     !has_key_in_head(selected_.policy->key, head_));
         // The body is not read yet, so it may contain a key.
-        return requires_key(route) || core::reads_body(key) || core::uses_signed_content(key) || has_token ||
+        return route.policy->key.required || core::reads_body(key) || core::uses_signed_content(key) || has_token ||
                has_key_in_head(key, head_);
     }
 
@@ -225,10 +224,6 @@ class BypassCheck {
         if (method != head_.method || !is_subtree(route) || (route.jwt && route.jwt != selected_.jwt)) return false;
         const auto found = table_.find(head_);
         return found && &config_.routes[*found] == &route;
-    }
-
-    bool requires_key(const Route& route) const {
-        return core::missing_key_action(route.policy->key, details_.now) == core::MissingKeyAction::rejected;
     }
 
     std::string explain(const Route& route, std::string_view method, std::string_view host) const {

@@ -1,7 +1,6 @@
 #pragma once
 // Detects requests that could reach a protected handler in the upstream without passing through its policy.
 
-#include <chrono>
 #include <optional>
 #include <string>
 #include <vector>
@@ -30,9 +29,8 @@ bool spells_out_variant(const Route& route, const Route& other);
 
 /// The facts about a request that are not in its head.
 struct RequestDetails {
-    bool is_trusted_peer = false;       ///< The upstream receives the peer's X-Forwarded-Host.
-    bool is_streamed = false;           ///< The body is large or of unknown length.
-    std::chrono::sys_seconds now = {};  ///< The current time, because `key.required` can be a date.
+    bool is_trusted_peer = false;  ///< The upstream receives the peer's X-Forwarded-Host.
+    bool is_streamed = false;      ///< The body is large or of unknown length.
 };
 
 /// Returns an explanation for the client if the request must be rejected. That is the case if some reading of its

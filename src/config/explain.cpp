@@ -198,15 +198,6 @@ std::string policy_text(const Route& route) {
     return table("policy:", rows);
 }
 
-/// Describes how a request without an idempotency key is handled. If `key.required` is a date, such requests are
-/// forwarded before that date and rejected from then on.
-std::string missing_key_text(const core::KeyRule& rule, const std::string& rejection) {
-    if (rule.required == core::KeyRule::Required::yes) return rejection;
-    if (rule.required == core::KeyRule::Required::no) return "none; forwarded without idempotency protection";
-    return fmt::format("none; forwarded without idempotency protection before {} (UTC), then {}",
-                       date_text(rule.required_from), rejection);
-}
-
 std::string key_text(const Route& route, const http::RequestHead& head) {
     const auto& policy = *route.policy;
     const auto key = core::read_key(policy.key, head);
@@ -222,7 +213,8 @@ std::string key_text(const Route& route, const http::RequestHead& head) {
                            ? "key: may be in the request body, which explain does not read; otherwise "
                            : "key: ";
     if (core::uses_signed_content(policy.key)) return text + "the hash of the signed content\n";
-    return fmt::format("{}{}\n", text, missing_key_text(policy.key, "rejected (400 key-missing): " + error.detail));
+    if (!policy.key.required) return text + "none; forwarded without idempotency protection\n";
+    return fmt::format("{}rejected (400 key-missing): {}\n", text, error.detail);
 }
 
 std::string credentials_text(const core::Policy& policy, const std::vector<core::ScopeValue>& scope,
@@ -290,7 +282,6 @@ std::string body_text(const core::FingerprintRule& rule) {
         case core::BodyComparison::bytes: return "the raw body";
         case core::BodyComparison::json:
             return fmt::format("the body as JSON{}, or the raw body if it is not valid JSON", ignored_text(rule, ""));
-        case core::BodyComparison::form: return "the form fields in order, or the raw body if it is not a valid form";
     }
     return {};
 }

@@ -63,7 +63,7 @@ bool inherits_cors(const Route& route, const http::RequestHead& head) {
             if (location.kind != core::KeyLocation::Kind::header || head.fields.contains(location.name)) return true;
         }
     }
-    return rule.required != core::KeyRule::Required::no;
+    return rule.required;
 }
 
 std::optional<std::size_t> keyed_preflight_route(const http::RouteTable& routes, const Config& config,

@@ -11,7 +11,7 @@
 
 #include "base/crypto/sha256.hpp"
 #include "base/text/ascii.hpp"
-#include "config/policy/settings.hpp"
+#include "config/format.hpp"
 #include "core/key/key.hpp"
 #include "core/key/syntax.hpp"
 #include "core/record/scope.hpp"

@@ -120,22 +120,4 @@ Result<void, Error> add_statuses(core::StatusSet& set, std::string_view text) {
     return {};
 }
 
-Result<std::chrono::sys_seconds, Error> parse_date(std::string_view text) {
-    const bool well_formed = text.size() == 10 && text[4] == '-' && text[7] == '-' && all_digits(text.substr(0, 4)) &&
-                             all_digits(text.substr(5, 2)) && all_digits(text.substr(8, 2));
-    if (well_formed) {
-        const std::chrono::year_month_day date{std::chrono::year(static_cast<int>(*to_number(text.substr(0, 4)))),
-                                               std::chrono::month(static_cast<unsigned>(*to_number(text.substr(5, 2)))),
-                                               std::chrono::day(static_cast<unsigned>(*to_number(text.substr(8, 2))))};
-        if (date.ok()) return std::chrono::sys_seconds(std::chrono::sys_days(date));
-    }
-    return Error{fmt::format("'{}' is not a valid date; use YYYY-MM-DD", text)};
-}
-
-std::string date_text(std::chrono::sys_seconds date) {
-    const std::chrono::year_month_day day(std::chrono::floor<std::chrono::days>(date));
-    return fmt::format("{:04}-{:02}-{:02}", static_cast<int>(day.year()), static_cast<unsigned>(day.month()),
-                       static_cast<unsigned>(day.day()));
-}
-
 }  // namespace oncegate::config

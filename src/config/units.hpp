@@ -1,6 +1,6 @@
 #pragma once
-// Parses and formats durations, sizes, integers, status codes and dates. Durations and sizes need an explicit unit, as
-// in `30s` or `64KiB`.
+// Parses and formats durations, sizes, integers and status codes. Durations and sizes need an explicit unit, as in
+// `30s` or `64KiB`.
 
 #include <chrono>
 #include <cstdint>
@@ -32,9 +32,5 @@ Result<std::uint64_t, Error> parse_integer(std::string_view text);
 /// Adds a status code (`404`), range (`500-599`) or class (`5xx`) to `set`. Fails if the text is malformed or includes
 /// a code outside 200 to 599.
 Result<void, Error> add_statuses(core::StatusSet& set, std::string_view text);
-
-/// Parses `YYYY-MM-DD` and returns midnight UTC at the start of that day.
-Result<std::chrono::sys_seconds, Error> parse_date(std::string_view text);
-std::string date_text(std::chrono::sys_seconds date);
 
 }  // namespace oncegate::config

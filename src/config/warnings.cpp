@@ -7,7 +7,6 @@
 #include "base/text/ascii.hpp"
 #include "config/load/signature.hpp"
 #include "config/overlap.hpp"
-#include "config/policy/settings.hpp"
 #include "config/units.hpp"
 
 namespace oncegate::config {

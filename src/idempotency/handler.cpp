@@ -333,7 +333,7 @@ class Handler {
     Task<Next> on(core::Wait) {
         waited_ = true;
         if (!follower_) co_return co_await poll_store();
-        if (!follower_->reserve(policy_.in_flight.waiters)) co_return reject(ProblemKind::in_flight);
+        if (!follower_->reserve(core::InFlightRule::max_waiters)) co_return reject(ProblemKind::in_flight);
         existing_ = co_await follower_->wait(remaining_wait(), &engine_.draining);
         co_return DecideAgain();
     }

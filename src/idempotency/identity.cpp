@@ -5,7 +5,6 @@
 #include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "config/coverage.hpp"
-#include "config/units.hpp"
 #include "core/key/key.hpp"
 #include "core/record/summary.hpp"
 #include "http/content_coding.hpp"
@@ -25,20 +24,10 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
     // Content-Encoding is not signed, so an attacker could add it to hide the key of a captured message.
     if (request.signed_payload && core::reads_body(rule) && !http::content_coding(request.head().fields).empty())
         return proxy::rejection(core::ProblemKind::key_missing, error.detail);
-    switch (core::missing_key_action(rule, std::chrono::floor<std::chrono::seconds>(base::SystemClock::now()))) {
-        case core::MissingKeyAction::rejected: return proxy::rejection(core::ProblemKind::key_missing, error.detail);
-        case core::MissingKeyAction::forwarded:
-            if (request.signed_payload)
-                request.warn("event ID on route",
-                             "forwarded a signed request without an event ID; it is neither queued nor deduplicated");
-            break;
-        case core::MissingKeyAction::deprecated:
-            request.warn(
-                "route",
-                fmt::format(
-                    "forwarded a request without an idempotency key; key.required rejects such requests starting on {}",
-                    config::date_text(rule.required_from)));
-            break;
+    if (rule.required) return proxy::rejection(core::ProblemKind::key_missing, error.detail);
+    if (request.signed_payload) {
+        request.warn("event ID on route",
+                     "forwarded a signed request without an event ID; it is neither queued nor deduplicated");
     }
     ++request.metrics().keyless;
     if (request.route.deduplicates(request.head().method) && config::has_key_header(request.head()))

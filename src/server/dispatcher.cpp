@@ -145,8 +145,7 @@ class ActiveRequest {
     config::RequestDetails details() const {
         const auto length = client_.stream().declared_length();
         return {client_.peer().trust >= http::Peer::Trust::host,
-                !length || *length > proxy::UpstreamRequest::max_inline_bytes,
-                std::chrono::floor<std::chrono::seconds>(base::SystemClock::now())};
+                !length || *length > proxy::UpstreamRequest::max_inline_bytes};
     }
 
     proxy::Rejection variant_rejection(std::string reason) const {

@@ -23,8 +23,7 @@ std::string route_summary(const config::Config& config, const config::Route& rou
                        fmt::join(route.enforced_methods, ", "), route.match.host,
                        route.match.path.value_or(http::PathPattern()).text(),
                        config::comma_separated(config.upstreams[route.upstream].servers, upstream::server_name),
-                       route.name, policy.key.required == core::KeyRule::Required::yes ? "required" : "optional",
-                       config::yaml_text(policy.key.from));
+                       route.name, policy.key.required ? "required" : "optional", config::yaml_text(policy.key.from));
 }
 
 std::string store_location(std::string_view url) {

@@ -22,7 +22,7 @@ struct Row {
     std::vector<std::vector<KeyLocation>> from;
     KeySyntax syntax;
     std::size_t max_length;
-    KeyRule::Required required;
+    bool required;
     StatusSet free_statuses;
     StatusSet unknown_statuses;
     int mismatch_status;
@@ -35,8 +35,8 @@ struct Row {
 
 const std::vector<Row>& table() {
     const auto key = std::vector<std::vector<KeyLocation>>{{header("Idempotency-Key")}};
-    const auto yes = KeyRule::Required::yes;
-    const auto no = KeyRule::Required::no;
+    const bool yes = true;
+    const bool no = false;
     const StatusSet gateway{502, 504};
     using Kind = KeyLocation::Kind;
     static const std::vector<Row> rows{

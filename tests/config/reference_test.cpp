@@ -64,8 +64,6 @@ const std::vector<std::pair<std::string, Settings>> prerequisites{
     {"routes[].jwt.",
      {{"routes[].jwt.keys", ONCEGATE_TEST_DATA "/config/files/some.txt"},
       {"routes[].idempotency.scope", "['jwt:sub']"}}},
-    {"routes[].idempotency.in_flight.waiters",
-     {{"routes[].idempotency.in_flight.action", "wait"}, {"routes[].idempotency.in_flight.wait", "5s"}}},
     {"routes[].idempotency.accepted",
      {{"routes[].idempotency.unknown_outcome", "retry"}, {"routes[].idempotency.delivery", "async"}}},
     {"routes[].idempotency.accepted.content_type", {{"routes[].idempotency.accepted.body", "'{}'"}}},
@@ -192,7 +190,6 @@ TEST_CASE("an incorrect default is detected") {
                                               {"store.cache.max_age", "3s"},
                                               {"upstreams.NAME.health.interval", "6s"},
                                               {"routes[].cors.max_age", "11m"},
-                                              {"routes[].idempotency.in_flight.waiters", "101"},
                                               {"routes[].idempotency.completer.attempts", "6"},
                                               {"tracing.sample", "0.5"}}) {
         CAPTURE(path);

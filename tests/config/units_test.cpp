@@ -92,17 +92,4 @@ TEST_CASE("a status list accepts final status codes, ranges and classes", "[R91]
     }
 }
 
-TEST_CASE("a date must be a valid calendar date in YYYY-MM-DD format") {
-    const auto date = parse_date("2027-01-31");
-    REQUIRE(date.has_value());
-    CHECK(date->time_since_epoch() == std::chrono::seconds(1'801'353'600));  // date -u -d 2027-01-31 +%s
-    CHECK(date_text(*date) == "2027-01-31");
-    CHECK(parse_date("2028-02-29").has_value());
-    for (const auto* text :
-         {"2027-02-29", "2027-13-01", "2027-1-31", "27-01-31", "2027/01/31", "2027-01-31T00:00:00Z", ""}) {
-        CAPTURE(text);
-        CHECK_FALSE(parse_date(text).has_value());
-    }
-}
-
 }  // namespace units_test

@@ -100,7 +100,7 @@ class AgreementWithCheck(unittest.TestCase):
             ("routes[].name", 7), ("routes[].match.headers", {"X-Version": 2, "X-Beta": True}),
             ("routes[].match.exact", "true"), (POLICY + "fingerprint.mismatch_status", "409"),
             ("server.listeners[].https_redirect", 8443), ("upstreams.NAME.max_keyed_streams", 100),
-            (POLICY + "scope", ["host?", "caller?", "header:X-Tenant?"]), (POLICY + "key.required", "2027-01-31"),
+            (POLICY + "scope", ["host?", "caller?", "header:X-Tenant?"]), (POLICY + "key.required", False),
             (POLICY + "record.free_statuses", [404, "405", "407-409", "3xx"]),
             (POLICY + "record.labels", {"order": "json:/order_id", "client_key": "key"}),
         ])
@@ -115,7 +115,7 @@ class AgreementWithCheck(unittest.TestCase):
             ("routes[].name", ["a"]), ("routes[].match.headers", {"X-Version": [2]}),
             ("policies", {"a": {"tll": "1h"}}),
             (POLICY + "scope", "route"), (POLICY + "scope", ["route?"]), (POLICY + "preset", "stripe"),
-            (POLICY + "key.from", "json:id"), (POLICY + "key.required", "soon"), (POLICY + "fingerprint", False),
+            (POLICY + "key.from", "json:id"), (POLICY + "key.required", "2027-01-31"), (POLICY + "fingerprint", False),
             (POLICY + "record.free_statuses", ["1xx"]), (POLICY + "record.labels", {"order": "body"}),
             (POLICY + "errors", {"no-route": {"body": "{}"}}), (POLICY + "errors", {"key-missing": {"text": "{}"}}),
         ])

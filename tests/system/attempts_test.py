@@ -1,7 +1,5 @@
-"""Tests attempt headers, the limit on waiting duplicates, and `key.required` with a start date."""
+"""Tests attempt headers, the limit on waiting duplicates, and optional keys."""
 
-import datetime
-import json
 import select
 import time
 import unittest
@@ -10,9 +8,10 @@ from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from harness.waiting import DEFAULT_TIMEOUT
 
 BODY = b'{"amount":100}'
+MAX_WAITERS = 100
 TOKEN_POLICY = {"expose_token": True, "unknown_outcome": "retry"}
 
 
@@ -58,12 +57,12 @@ class Tokens(SystemCase):
 
 class Waiters(SystemCase):
     def test_waiters_are_limited_per_key(self):
-        """[R58][R59] With `waiters: 2`, the third duplicate is rejected immediately. Other keys are unaffected."""
+        """[R58][R59] The first duplicate above the limit is rejected immediately. Other keys are unaffected."""
         gate = Gate()
-        upstream, proxy = self.setup_pair(policy={"in_flight": {"action": "wait", "wait": "15s", "waiters": 2}})
+        upstream, proxy = self.setup_pair(policy={"in_flight": {"action": "wait", "wait": "15s"}})
         upstream.respond_once(gate, response_bytes(201, b"first"))
         connections = []
-        for _ in range(4):
+        for _ in range(MAX_WAITERS + 2):
             connections.append(proxy.connect())
             self.addCleanup(connections[-1].close)
             connections[-1].send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
@@ -84,46 +83,34 @@ class Waiters(SystemCase):
     def test_timed_out_waiter_releases_its_slot(self):
         """[R59] The next duplicate waits for the full timeout instead of being rejected immediately."""
         gate = Gate()
-        upstream, proxy = self.setup_pair(policy={"in_flight": {"action": "wait", "wait": "300ms", "waiters": 1}})
+        upstream, proxy = self.setup_pair(policy={"in_flight": {"action": "wait", "wait": "300ms"}})
         upstream.respond_once(gate, response_bytes(201, b"first"))
         with proxy.connect() as first:
             first.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(1)
-            for _ in range(3):
-                start = time.monotonic()
-                self.assert_problem(proxy.post('"k"', BODY), "in-flight")
-                self.assertGreater(time.monotonic() - start, 0.28)
+            duplicates = [proxy.connect() for _ in range(MAX_WAITERS)]
+            for duplicate in duplicates:
+                self.addCleanup(duplicate.close)
+                duplicate.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
+            for duplicate in duplicates:
+                self.assert_problem(duplicate.receive(), "in-flight")
+            start = time.monotonic()
+            self.assert_problem(proxy.post('"k"', BODY), "in-flight")
+            self.assertGreater(time.monotonic() - start, 0.28)
             gate.set()
             self.assertEqual(first.receive().status, 201)
 
 
-class KeyRequiredFromDate(SystemCase):
-    def post_without_key(self, proxy):
-        return proxy.request("POST", "/pay", [("Content-Type", "application/json")], BODY)
-
-    def test_keyless_request_is_forwarded_before_the_date(self):
-        """[R4][R5] The proxy counts these requests and writes a rate-limited warning to the error log."""
-        future_date = (datetime.date.today() + datetime.timedelta(days=400)).isoformat()
-        upstream, proxy = self.setup_pair(policy={"key": {"required": future_date}})
-        start = time.monotonic()
-        for _ in range(50):
-            self.assertEqual(self.post_without_key(proxy).status, 201)
-        seconds = time.monotonic() - start
-        self.assertEqual((upstream.hits(), proxy.metric("oncegate_keyless_requests_total", route="pay")), (50, 50))
-        lines = wait_until(lambda: [line for line in proxy.stderr_text().splitlines() if "key.required" in line],
-                           "the warning is logged")
-        self.assertLess(len(lines), min(50, 3 + seconds), "expected at most one warning per second")
-        self.assertIn("pay", lines[0])
-        self.assertIn(json.loads(lines[0]).get("level"), ("warning", "warn"))
+class OptionalKey(SystemCase):
+    def test_keyless_requests_are_forwarded_and_counted(self):
+        """[R4][R5] A key is still validated and deduplicated if it is present."""
+        upstream, proxy = self.setup_pair(policy={"key": {"required": False}})
+        for _ in range(3):
+            self.assertEqual(proxy.request("POST", "/pay", [("Content-Type", "application/json")], BODY).status, 201)
+        self.assertEqual((upstream.hits(), proxy.metric("oncegate_keyless_requests_total", route="pay")), (3, 3))
         first = proxy.post('"k"', BODY)
         self.assert_replay_of(first, proxy.post('"k"', BODY))
         self.assert_problem(proxy.post('"a" b', BODY), "key-invalid")
-
-    def test_keyless_request_is_rejected_after_the_date(self):
-        """[R4] A date in the past is equivalent to `required: true`."""
-        upstream, proxy = self.setup_pair(policy={"key": {"required": "2020-02-29"}})
-        self.assert_problem(self.post_without_key(proxy), "key-missing")
-        self.assertEqual(upstream.hits(), 0)
 
 
 if __name__ == "__main__":

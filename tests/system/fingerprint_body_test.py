@@ -1,4 +1,4 @@
-"""Tests which request bodies are equivalent under `fingerprint.body: json` and `form`."""
+"""Tests which request bodies are equivalent under `fingerprint.body: json` and `auto`."""
 
 import json
 import unittest
@@ -156,16 +156,16 @@ class Forms(FingerprintCase):
     PARTS = [("amount", "100"), ("receipt", "r.png", "image/png", b"\x89PNG\r\n\x1a\n\0--x\r\n")]
 
     def test_multipart_boundary_is_ignored(self):
-        """[R46] Bodies that differ only in their boundary match with `body: form` but not with `body: bytes`."""
+        """[R46] Bodies that differ only in their boundary match with `body: auto` but not with `body: bytes`."""
         original, other = (multipart(boundary, *self.PARTS) for boundary in ("----WebKitFormBoundaryA1", "0123456789"))
-        self.start(body="form")
+        self.start(body="auto")
         self.assert_match(original, other)
         self.start(body="bytes")
         self.assertEqual(self.post_pair(original, other)[1].summary(), (422, "key-reused"))
 
     def test_different_parts_do_not_match(self):
         """[R46] The comparison covers values, names, file names, content types, and the order and number of parts."""
-        self.start(body="form")
+        self.start(body="auto")
         original = multipart("b1", *self.PARTS)
         amount, receipt = self.PARTS
         for parts in ([("amount", "101"), receipt], [("Amount", "100"), receipt],
@@ -177,7 +177,7 @@ class Forms(FingerprintCase):
 
     def test_escapes(self):
         """[R46] URL-encoded names and values are decoded before comparison."""
-        self.start(body="form")
+        self.start(body="auto")
         original = (FORM, b"a=1+b&c=%2B%7e&empty=")
         self.assert_match(original, (FORM, b"%61=1%20b&c=%2b~&empty"))
         for other in (b"a=1b&c=%2B%7e&empty=", b"c=%2B%7e&a=1+b&empty=", b"a=1+b&c=++&empty=", b"a=1+b&c=%2B%7e",
@@ -187,7 +187,7 @@ class Forms(FingerprintCase):
 
     def test_non_form_body_is_compared_as_bytes(self):
         """[R46] Covers a JSON body and a truncated multipart body."""
-        self.start(body="form")
+        self.start(body="auto")
         self.assert_match((JSON, b'{"a":1}'), (JSON, b'{"a":1}'))
         self.assert_mismatch((JSON, b'{"a":1}'), (JSON, b'{"a": 1}'))
         truncated = multipart("b1", ("a", "1"))[1][:-6]

@@ -62,7 +62,7 @@ class PolicyPage(SystemCase):
         [route] = page["routes"]
         self.assertEqual((route["route"], route["mode"], route["path"], route["methods"]),
                          ("pay", "enforce", "/pay/**", ["POST", "PATCH"]))
-        self.assertEqual(route["key"], {"from": [["header:Idempotency-Key"]], "required": True, "required_from": None,
+        self.assertEqual(route["key"], {"from": [["header:Idempotency-Key"]], "required": True,
                                         "syntax": "bare", "min_length": 8, "max_length": 64, "pattern": "[a-f0-9-]+",
                                         "reject_personal_data": False, "ignore_uuid_case": False})
         self.assertEqual(route["scope"], ["route", "header:Authorization"])

@@ -607,7 +607,6 @@ components:
           properties:
             from: {type: array, items: {$ref: "#/components/schemas/Strings"}}
             required: {type: boolean}
-            required_from: {type: [string, "null"], format: date}
             syntax: {type: string}
             min_length: {type: integer}
             max_length: {type: integer}

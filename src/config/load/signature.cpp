@@ -14,7 +14,6 @@ namespace oncegate::config {
 namespace {
 
 using core::SignatureRule;
-using Required = core::KeyRule::Required;
 
 void load_list_settings(Section& section, SignatureRule& rule, Diagnostics& errors) {
     section.read("separator", rule.separator, text);
@@ -100,13 +99,10 @@ void apply_event_id_defaults(const SignatureRule& rule, ResolvedPolicy& resolved
     }
     const bool receives_events = policy.preset == "webhook" || !rule.is_custom() ||
                                  policy.delivery == core::Delivery::async || core::reads_body(key);
-    if (!resolved.is_explicit("key.required"))
-        key.required = receives_events && rule.signs_timestamp() ? Required::no : Required::yes;
+    if (!resolved.is_explicit("key.required")) key.required = !(receives_events && rule.signs_timestamp());
 }
 
-bool allows_missing_key(const core::KeyRule& key) {
-    return key.required != Required::yes && !core::uses_signed_content(key);
-}
+bool allows_missing_key(const core::KeyRule& key) { return !key.required && !core::uses_signed_content(key); }
 
 bool requires_certificate(const Listener& listener) {
     return listener.tls && listener.tls->client_auth == base::ClientAuth::required;

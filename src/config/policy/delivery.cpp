@@ -70,7 +70,6 @@ void read_accepted(const Node& node, Diagnostics& errors, Policy& policy) {
     if (forbids_body && !response.body.empty())
         return errors.add(node, "a response with status {} cannot have a body", response.status);
     if (type != nullptr && response.body.empty()) return errors.add(*type, "has no effect unless accepted.body is set");
-    if (!response.body.empty() && response.content_type.empty()) response.content_type = "application/json";
     policy.accepted = std::move(response);
 }
 

@@ -118,24 +118,6 @@ void read_from(const Node& node, Diagnostics& errors, Policy& policy) {
     policy.key.from = std::move(from);
 }
 
-void read_required(const Node& node, Diagnostics& errors, Policy& policy) {
-    const auto value = text(node, errors);
-    if (!value) return;
-    if (node.style == Node::Style::plain && (*value == "true" || *value == "false")) {
-        policy.key.required = *value == "true" ? KeyRule::Required::yes : KeyRule::Required::no;
-    } else if (const auto date = parse_date(*value)) {
-        policy.key.required = KeyRule::Required::from_date;
-        policy.key.required_from = *date;
-    } else {
-        errors.add(node, "must be true, false or a date such as 2027-01-31, not '{}'", *value);
-    }
-}
-
-std::string show_required(const Policy& policy) {
-    if (policy.key.required == KeyRule::Required::from_date) return date_text(policy.key.required_from);
-    return policy.key.required == KeyRule::Required::yes ? "true" : "false";
-}
-
 void read_pattern(const Node& node, Diagnostics& errors, Policy& policy) {
     const auto value = text(node, errors);
     if (!value) return;
@@ -159,7 +141,7 @@ std::optional<KeyLocation> key_location(const Node& node, Diagnostics& errors) {
 std::vector<Setting> key_settings() {
     return {
         {"key.from", read_from, [](const Policy& p) { return yaml_text(p.key.from); }},
-        {"key.required", read_required, show_required},
+        field<&Policy::key, &KeyRule::required>("key.required", flag),
         field<&Policy::key, &KeyRule::syntax>("key.syntax", syntaxes),
         field<&Policy::key, &KeyRule::min_length>("key.min_length", Integer{}),
         field<&Policy::key, &KeyRule::max_length>("key.max_length", Integer{}),

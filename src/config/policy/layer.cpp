@@ -44,7 +44,6 @@ struct Rule {
 
 constexpr std::array rules{
     Rule{"in_flight.wait", "in_flight.action", rejects_duplicates},
-    Rule{"in_flight.waiters", "in_flight.action", rejects_duplicates},
     Rule{"in_flight.", "delivery", is_async},
     Rule{"replay.", "delivery", is_async},
     Rule{"ask", "unknown_outcome", never_probes},

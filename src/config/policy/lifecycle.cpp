@@ -93,7 +93,6 @@ std::vector<Setting> lifecycle_settings() {
     return {
         field<&Policy::in_flight, &InFlightRule::action>("in_flight.action", actions),
         shown_if(duplicates_wait, field<&Policy::in_flight, &InFlightRule::wait>("in_flight.wait", Duration{})),
-        shown_if(duplicates_wait, field<&Policy::in_flight, &InFlightRule::waiters>("in_flight.waiters", Integer{})),
         field<&Policy::in_flight, &InFlightRule::retry_after>("in_flight.retry_after", Duration{}),
         {"max_in_flight_per_scope", read_scope_limit, show_scope_limit},
         field<&Policy::lease>("lease", Duration{}),

@@ -2,7 +2,6 @@
 // Describes how each idempotency policy setting is parsed and formatted. The loader and `explain` iterate over these
 // descriptions instead of handling each setting separately. Each setting also needs a definition in schema/table.cpp.
 
-#include <algorithm>
 #include <functional>
 #include <string>
 #include <vector>
@@ -63,12 +62,6 @@ Setting field(std::string path, Reader reader) {
 inline Setting shown_if(bool (*applies)(const core::Policy&), Setting setting) {
     setting.show = [applies, show = setting.show](const core::Policy& p) { return applies(p) ? show(p) : ""; };
     return setting;
-}
-
-/// Returns true if any element of `parts` has the given `kind`, for example if a `scope` list has a header entry.
-template <class Part>
-bool has_kind(const std::vector<Part>& parts, typename Part::Kind kind) {
-    return std::ranges::find(parts, kind, &Part::kind) != parts.end();
 }
 
 }  // namespace oncegate::config

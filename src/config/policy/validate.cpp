@@ -61,10 +61,8 @@ void check_ignored_credentials(const ResolvedPolicy& resolved, Diagnostics& erro
 
 void check_in_flight(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& rule = resolved.policy.in_flight;
-    for (const auto* path : {"in_flight.wait", "in_flight.waiters"}) {
-        if (rule.action != InFlightRule::Action::reject || !resolved.is_explicit(path)) continue;
-        errors.add(resolved.node_for(path), "has no effect unless in_flight.action is 'wait'");
-    }
+    if (rule.action == InFlightRule::Action::reject && resolved.is_explicit("in_flight.wait"))
+        errors.add(resolved.node_for("in_flight.wait"), "has no effect unless in_flight.action is 'wait'");
     if (rule.action == InFlightRule::Action::wait && rule.wait.count() == 0 &&
         !resolved.is_explicit("in_flight.wait")) {
         errors.add(resolved.node_for("in_flight.action"),
@@ -125,11 +123,10 @@ void check_ignore(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
 }
 
-/// Reports `fingerprint.body: json` or `form` if the fingerprint does not include the body.
+/// Reports `fingerprint.body: json` if the fingerprint does not include the body.
 void check_body_comparison(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& rule = resolved.policy.fingerprint;
-    const bool names_format = rule.body == core::BodyComparison::json || rule.body == core::BodyComparison::form;
-    if (rule.off || !names_format || !resolved.is_explicit("fingerprint.body")) return;
+    if (rule.off || rule.body != core::BodyComparison::json || !resolved.is_explicit("fingerprint.body")) return;
     if (!rule.ignore.empty()) return;  // If `fingerprint.ignore` is set, check_ignore() reports the conflict instead.
     using Kind = core::FingerprintPart::Kind;
     if (has_kind(rule.include, Kind::body) || has_kind(rule.include, Kind::json)) return;

@@ -30,7 +30,6 @@ struct ValueType {
         size,
         status,
         free_status,  ///< A status that may have the suffix `?`.
-        date,
     };
     enum class Shape : std::uint8_t {
         single,

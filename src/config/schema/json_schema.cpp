@@ -70,7 +70,6 @@ Forms scalar_forms(const ValueType& type) {
             return {matching("0|[0-9]+([KMGT]i)?B"), json::object{{"const", 0}}};
         case Scalar::status: return {matching(status), in_range("integer", 200, 599)};
         case Scalar::free_status: return {matching(fmt::format("{}\\??", status)), in_range("integer", 200, 599)};
-        case Scalar::date: return {matching("[0-9]{4}-[0-9]{2}-[0-9]{2}")};
     }
     return {};
 }

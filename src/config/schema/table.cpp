@@ -105,7 +105,6 @@ constexpr ValueType boolean{.scalar = Scalar::boolean, .label = "boolean"};
 constexpr ValueType fraction{.scalar = Scalar::fraction, .label = "number (0–1)"};
 constexpr ValueType status{.scalar = Scalar::status};
 constexpr ValueType free_status{.scalar = Scalar::free_status};
-constexpr ValueType date{.scalar = Scalar::date};
 constexpr ValueType file_path = text("file path");
 constexpr ValueType header_names = list(text(), "list of header names");
 constexpr ValueType key_source = one_of("header:NAME query:NAME json:/POINTER form:NAME");
@@ -311,8 +310,7 @@ constexpr Definition key_from[] = {
 constexpr Definition key[] = {
     {"from", or_mapping(key_choice, key_from, "source or mapping"), value("header:Idempotency-Key"),
      "The part of the request that contains the idempotency key."},
-    {"required", with_keywords(date, "true false", "boolean or date"), value("true"),
-     "Whether to reject requests that have no idempotency key."},
+    {"required", boolean, value("true"), "Whether to reject requests that have no idempotency key."},
     {"syntax", one_of("string bare any"), value("string"),
      "Whether clients must enclose the idempotency key in double quotes."},
     {"min_length", integer(1, 4096), value("1"),
@@ -336,7 +334,7 @@ constexpr Definition fingerprint[] = {
     {"include", list(one_of("method path query header:NAME body json:/POINTER host operation"), "list"),
      value(R"([method, host, path, query, "header:Content-Type?", operation, body])"),
      "The request parts that must be equal in a retry."},
-    {"body", one_of("auto bytes json form"), value("auto"), "How to compare request bodies."},
+    {"body", one_of("auto bytes json"), value("auto"), "How to compare request bodies."},
     {"ignore", list(text(), "list of JSON Pointers"), value("[]"),
      "The values in a JSON request body to ignore when a retry is compared with the original request."},
     {"mismatch_status", one_of("422 400 409"), value("422"),
@@ -349,8 +347,6 @@ constexpr Definition in_flight[] = {
      "How to handle a duplicate that arrives while the original request is still running."},
     {"wait", duration(1ms, 1h), none,
      "How long a duplicate request waits for the original to finish before it is rejected with status 409."},
-    {"waiters", integer(1, 1'000'000), value("100"),
-     "The maximum number of duplicates that can wait for the same original request in one Oncegate process."},
     {"retry_after", duration(0s, 24h), value("1s"),
      "The `Retry-After` delay in the 409 response that a duplicate receives while the original request is running or "
      "its outcome is unknown."},

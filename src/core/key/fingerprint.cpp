@@ -91,8 +91,7 @@ class PartHasher {
 
     base::Digest hash_body() const {
         switch (rule_.body) {
-            case BodyComparison::automatic:
-            case BodyComparison::form: return content_digest(head_.fields, body_);
+            case BodyComparison::automatic: return content_digest(head_.fields, body_);
             case BodyComparison::bytes: return exact_digest(head_.fields, body_);
             case BodyComparison::json: return hash_json("");
         }

@@ -9,6 +9,7 @@
 #include <boost/url/grammar/vchars.hpp>
 #include "base/text/ascii.hpp"
 #include "core/key/fingerprint.hpp"
+#include "core/policy/enum_names.hpp"
 #include "http/form/urlencoded.hpp"
 
 namespace oncegate::core {
@@ -30,20 +31,9 @@ std::string unescape(std::string_view word) {
     return http::decode_urlencoded(word, word.size(), http::UrlencodedBytes::Plus::is_plus);
 }
 
-std::string_view comparison_name(BodyComparison comparison) {
-    switch (comparison) {
-        case BodyComparison::automatic: return "auto";
-        case BodyComparison::bytes: return "bytes";
-        case BodyComparison::json: return "json";
-        case BodyComparison::form: return "form";
-    }
-    std::abort();
-}
-
 std::optional<BodyComparison> parse_comparison(std::string_view word) {
-    for (const auto comparison :
-         {BodyComparison::automatic, BodyComparison::bytes, BodyComparison::json, BodyComparison::form}) {
-        if (word == comparison_name(comparison)) return comparison;
+    for (const auto comparison : {BodyComparison::automatic, BodyComparison::bytes, BodyComparison::json}) {
+        if (word == to_string(comparison)) return comparison;
     }
     return std::nullopt;
 }
@@ -89,7 +79,7 @@ std::string fingerprint_spec(const FingerprintRule& rule) {
     if (rule.off) return std::string(spec_off);
     std::string out(spec_version);
     out.reserve(79);  // enough for the default rule
-    out.append(" ").append(comparison_name(rule.body));
+    out.append(" ").append(to_string(rule.body));
     for (const auto& part : rule.include) append_part(out, part);
     for (const auto& pointer : rule.ignore) append_word(out, ignore_prefix, pointer);
     return out;

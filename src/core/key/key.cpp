@@ -121,16 +121,6 @@ bool uses_signed_content(const KeyRule& rule) {
     return !rule.from.empty() && rule.from.back() == KeyParts{{KeyLocation::Kind::signed_content, {}}};
 }
 
-MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_seconds now) {
-    switch (rule.required) {
-        case KeyRule::Required::yes: return MissingKeyAction::rejected;
-        case KeyRule::Required::no: return MissingKeyAction::forwarded;
-        case KeyRule::Required::from_date:
-            return now < rule.required_from ? MissingKeyAction::deprecated : MissingKeyAction::rejected;
-    }
-    std::abort();
-}
-
 KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::string_view body) {
     const bool head_only = reads_body(rule) && is_binary_event(rule, head);
     std::string decoded;
@@ -171,7 +161,7 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
     }
     if (content && !*content) return undecodable_body_error(content->error());
     // If the key is optional, reporting it as missing would forward the request without protection.
-    if (unusable && (rule.required != KeyRule::Required::yes || uses_signed_content(rule)))
+    if (unusable && (!rule.required || uses_signed_content(rule)))
         return KeyError{KeyError::Kind::invalid, notes + "See the route's key.from setting."};
     return missing_key_error(rule, notes);
 }

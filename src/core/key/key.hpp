@@ -1,7 +1,6 @@
 #pragma once
 // Reads and validates the idempotency key of a request. This happens before any store or upstream access.
 
-#include <chrono>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -20,16 +19,6 @@ bool reads_body(const KeyRule& rule);
 /// Returns true if `key.from` ends with `signed_content`. The caller of read_key() must then use the hash of the signed
 /// content in place of a missing key.
 bool uses_signed_content(const KeyRule& rule);
-
-/// How a request without a key is handled.
-enum class MissingKeyAction : std::uint8_t {
-    rejected,
-    forwarded,
-    deprecated,  ///< forwarded, but only until the date from which the key is required
-};
-
-/// Returns how to handle a request without a key. `now` is needed because `key.required` can be a start date.
-MissingKeyAction missing_key_action(const KeyRule& rule, std::chrono::sys_seconds now);
 
 /// Returns the key of a request. `head` must still include the hop-by-hop fields. `body` must be the complete body if
 /// reads_body(rule) is true. A compressed body is decompressed. If that fails and no key is found, the error is

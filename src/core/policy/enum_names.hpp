@@ -19,7 +19,7 @@ constexpr auto enum_names(CredentialPart::Kind) { return std::array{"header", "c
 constexpr auto enum_names(FingerprintPart::Kind) {
     return std::array{"method", "path", "query", "header", "body", "json", "host", "operation"};
 }
-constexpr auto enum_names(BodyComparison) { return std::array{"auto", "bytes", "json", "form"}; }
+constexpr auto enum_names(BodyComparison) { return std::array{"auto", "bytes", "json"}; }
 constexpr auto enum_names(InFlightRule::Action) { return std::array{"reject", "wait"}; }
 constexpr auto enum_names(UnknownOutcome) { return std::array{"hold", "ask", "retry", "fail"}; }
 constexpr auto enum_names(AcceptEncoding) { return std::array{"as-is", "identity"}; }

@@ -2,6 +2,7 @@
 // The fully resolved idempotency policy of a route, with the default of every option. The configuration loader fills
 // it in. deploy/docs/reference/policy.md describes the options.
 
+#include <algorithm>
 #include <bitset>
 #include <chrono>
 #include <cstdint>
@@ -70,13 +71,10 @@ struct KeyLocation {
 class KeyPattern;
 
 struct KeyRule {
-    enum class Required : std::uint8_t { yes, no, from_date };
-
     /// Alternatives in order of preference. Each lists one or more locations that must all be present.
     /// `header:N` is {{N}}, `{all: [a, b]}` is {{a, b}}, `{any: [a, b]}` is {{a}, {b}}.
     std::vector<std::vector<KeyLocation>> from{{KeyLocation{KeyLocation::Kind::header, "Idempotency-Key"}}};
-    Required required = Required::yes;
-    std::chrono::sys_seconds required_from{};  ///< used only with Required::from_date
+    bool required = true;
     KeySyntax syntax = KeySyntax::string;
     std::size_t min_length = 1;    ///< in characters of the parsed key
     std::size_t max_length = 255;  ///< in characters of the parsed key
@@ -108,6 +106,12 @@ struct ScopePart {
 
     friend bool operator==(const ScopePart&, const ScopePart&) = default;
 };
+
+/// Returns true if any element of `parts` has the given `kind`, for example if a `scope` list has a header entry.
+template <class Part>
+bool has_kind(const std::vector<Part>& parts, typename Part::Kind kind) {
+    return std::ranges::find(parts, kind, &Part::kind) != parts.end();
+}
 
 /// Records store the numeric values.
 enum class CredentialKind : std::uint8_t { header, cookie, query, client_cert };
@@ -152,8 +156,7 @@ struct FingerprintPart {
     friend bool operator==(const FingerprintPart&, const FingerprintPart&) = default;
 };
 
-/// `form` compares bodies in the same way as `automatic`.
-enum class BodyComparison : std::uint8_t { automatic, bytes, json, form };
+enum class BodyComparison : std::uint8_t { automatic, bytes, json };
 
 struct FingerprintRule {
     bool off = false;  ///< `fingerprint: off`: all requests with the same key match
@@ -171,9 +174,11 @@ struct FingerprintRule {
 
 struct InFlightRule {
     enum class Action : std::uint8_t { reject, wait };
+    /// With Action::wait: the maximum number of waiting requests per key and process.
+    static constexpr std::size_t max_waiters = 100;
+
     Action action = Action::reject;
-    milliseconds wait{0};       ///< with Action::wait: maximum time that a duplicate waits
-    std::size_t waiters = 100;  ///< with Action::wait: maximum waiting requests per key and process
+    milliseconds wait{0};  ///< with Action::wait: maximum time that a duplicate waits
     milliseconds retry_after{1000};
 };
 
@@ -241,7 +246,7 @@ enum class Delivery : std::uint8_t { sync, async };
 /// The fixed response that acknowledges a request queued for asynchronous delivery.
 struct AcceptedResponse {
     int status = 202;
-    std::string content_type;
+    std::string content_type = "application/json";  ///< sent only with a body
     std::string body;
 };
 

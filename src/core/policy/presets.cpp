@@ -74,7 +74,7 @@ void webhook(Policy& policy) {
     allow_new_sender_token(policy);
     policy.key.from = {{in_header("webhook-id")}};
     policy.key.syntax = KeySyntax::bare;
-    policy.key.required = KeyRule::Required::no;
+    policy.key.required = false;
     record_success_only(policy);
     policy.fingerprint.include = {{FingerprintPart::Kind::body, {}, false}};
     policy.ttl = 5 * day;

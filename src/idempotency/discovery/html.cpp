@@ -51,9 +51,7 @@ const std::vector<PolicyRow> policy_rows{
     {"Key location", {{"", "{/key/from}"}}},
     {"Key required", {{"", "Yes. A request without a key is rejected."}}, "/key/required"},
     {"Key required",
-     {{"/key/required_from", "Starting on {/key/required_from}. Until then, a"},
-      {"!/key/required_from", "No. A"},
-      {"", " request without a key is forwarded without duplicate protection."}},
+     {{"", "No. A request without a key is forwarded without duplicate protection."}},
      "!/key/required"},
     {"Key format",
      {{"/key/syntax=string", "A Structured Field String in double quotes (RFC 9651), such as \"8e03978e-40d5\"."},
@@ -153,8 +151,7 @@ const std::map<std::string_view, std::string_view> part_descriptions{
     {"operation", "the headers that select an operation (such as X-HTTP-Method-Override)"},
     {"body:auto", "the body (ignoring compression, multipart boundaries and form escaping)"},
     {"body:bytes", "the body (byte for byte)"},
-    {"body:json", "the body (compared as JSON, ignoring member order, whitespace and number formatting)"},
-    {"body:form", "the body (compared as form fields, ignoring escaping and multipart boundaries)"}};
+    {"body:json", "the body (compared as JSON, ignoring member order, whitespace and number formatting)"}};
 
 std::string describe_part(std::string_view part) {
     if (part.ends_with('?')) return describe_part(part.substr(0, part.size() - 1)) + " (optional)";

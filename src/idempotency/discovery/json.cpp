@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <boost/json/serialize.hpp>
 
-#include "config/units.hpp"
 #include "core/policy/enum_names.hpp"
 #include "core/policy/problem.hpp"
 #include "core/record/scope.hpp"
@@ -31,10 +30,8 @@ json::object key_json(const core::KeyRule& rule) {
     const auto name = [](const core::KeyLocation& location) {
         return fmt::format("{}{}{}", to_string(location.kind), location.name.empty() ? "" : ":", location.name);
     };
-    const bool has_date = rule.required == core::KeyRule::Required::from_date;
     return {{"from", to_json_array(rule.from, [&](const auto& locations) { return to_json_array(locations, name); })},
-            {"required", rule.required == core::KeyRule::Required::yes},
-            {"required_from", has_date ? json::value(config::date_text(rule.required_from)) : json::value()},
+            {"required", rule.required},
             {"syntax", to_string(rule.syntax)},
             {"min_length", rule.min_length},
             {"max_length", rule.max_length},

@@ -75,7 +75,7 @@ TEST_CASE("nested policy settings are inherited individually rather than as a wh
                                                "{ a: { key: { max_length: 40, required: false } } }"));
     CHECK(config.routes[0].policy->key.syntax == KeySyntax::any);
     CHECK(config.routes[0].policy->key.max_length == 40);
-    CHECK(config.routes[0].policy->key.required == KeyRule::Required::no);
+    CHECK_FALSE(config.routes[0].policy->key.required);
 }
 
 TEST_CASE("setting a fingerprint option overrides an inherited fingerprint: off") {
@@ -106,7 +106,7 @@ TEST_CASE("a fully specified policy is loaded") {
     CHECK(policy.key.from[0] == std::vector<KeyLocation>{{KeyLocation::Kind::header, "X-Id"}});
     CHECK(policy.key.from[1] ==
           std::vector<KeyLocation>{{KeyLocation::Kind::header, "A"}, {KeyLocation::Kind::header, "B"}});
-    CHECK(policy.key.required == KeyRule::Required::no);
+    CHECK_FALSE(policy.key.required);
     CHECK(policy.key.syntax == KeySyntax::bare);
     CHECK(policy.key.min_length == 8);
     CHECK(policy.key.max_length == 64);

@@ -129,7 +129,7 @@ TEST_CASE("fingerprint.ignore also applies inside members selected with json:/PO
 }
 
 TEST_CASE("form comparison ignores the multipart boundary and URL encoding", "[R46]") {
-    const auto rule = body_rule(BodyComparison::form);
+    const auto rule = body_rule(BodyComparison::automatic);
     const auto original = compute(rule, multipart("one", "5"), post("multipart/form-data; boundary=one"));
     CHECK(compute(rule, multipart("two", "5"), post("multipart/form-data; boundary=two")) == original);
     const auto other = compute(rule, multipart("two", "6"), post("multipart/form-data; boundary=two"));
@@ -150,7 +150,7 @@ TEST_CASE("the boundary is significant if a multipart body is compared as bytes"
 }
 
 TEST_CASE("form comparison falls back to bytes if the body is not a valid form", "[R46]") {
-    const auto rule = body_rule(BodyComparison::form);
+    const auto rule = body_rule(BodyComparison::automatic);
     CHECK(compute(rule, "{}") == compute(rule, "{}"));
     CHECK(differing_part(compute(rule, "{}"), compute(rule, "{ }")) == "body");
     const auto broken = post("multipart/form-data; boundary=one");
@@ -161,7 +161,7 @@ TEST_CASE("form comparison falls back to bytes if the body is not a valid form",
 TEST_CASE("the full request body is needed only for fingerprint rules that parse it", "[R42]") {
     CHECK_FALSE(reads_body(FingerprintRule{}, post().fields));
     CHECK(reads_body(body_rule(BodyComparison::json), post().fields));
-    CHECK(reads_body(body_rule(BodyComparison::form), post("multipart/form-data").fields));
+    CHECK(reads_body(body_rule(BodyComparison::automatic), post("multipart/form-data").fields));
     CHECK(reads_body(pointer_rule({"/a"}), post().fields));
     auto rule = body_rule(BodyComparison::json);
     rule.off = true;
@@ -189,10 +189,10 @@ TEST_CASE("fingerprint specs with JSON, form and pointer settings are unchanged 
     CHECK(parsed->ignore == rule.ignore);
     CHECK(fingerprint_spec(*parsed) == spec);
 
-    const auto form = parse_fingerprint_spec(fingerprint_spec(body_rule(BodyComparison::form)));
+    const auto form = parse_fingerprint_spec(fingerprint_spec(body_rule(BodyComparison::automatic)));
     REQUIRE(form);
-    CHECK(fingerprint_spec(*form) == "2 form method host path query header:content-type operation body");
-    CHECK(form->body == BodyComparison::form);
+    CHECK(fingerprint_spec(*form) == "2 auto method host path query header:content-type operation body");
+    CHECK(form->body == BodyComparison::automatic);
 }
 
 TEST_CASE("the JSON fingerprint settings stored with a record reproduce its fingerprint", "[R51]") {
@@ -226,7 +226,7 @@ TEST_CASE("a fingerprint mismatch reports which part of the request differs but 
     for (const std::string body : {R"({"card":"4000"})", "4000", ""}) {
         CHECK(differing_part(original, compute(rule, body)) == "body");
     }
-    CHECK(differing_part(original, compute(body_rule(BodyComparison::form), "x")).empty());
+    CHECK(differing_part(original, compute(body_rule(BodyComparison::automatic), "x")).empty());
 }
 
 }  // namespace key_fingerprint_body_test

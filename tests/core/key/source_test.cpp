@@ -110,7 +110,7 @@ TEST_CASE("the first alternative with a key is used, also if it is a JSON number
 
 TEST_CASE("an optional key that cannot be read is invalid", "[R8]") {
     auto rule = make_rule(Kind::json, "/id");
-    rule.required = GENERATE(KeyRule::Required::no, KeyRule::Required::from_date);
+    rule.required = false;
     for (const char* body : {R"({"id":true})", R"({"id":["x"]})", R"({"id":{}})", R"({"id":"x","a":1,"a":1})",
                              R"( {"id":"x","a":NaN})", "\xEF\xBB\xBF{\"id\":\"x\"}"}) {
         INFO(body);
@@ -123,7 +123,7 @@ TEST_CASE("an optional key that cannot be read is invalid", "[R8]") {
 TEST_CASE("an optional key is invalid if only a lenient parser finds it", "[R8]") {
     const auto read = [](Kind kind, const char* name, const Fields& fields, std::string_view body) {
         auto rule = make_rule(kind, name);
-        rule.required = KeyRule::Required::no;
+        rule.required = false;
         return outcome(read_key(rule, request("/?a_b[]=k", fields), body));
     };
     CHECK(read(Kind::header, "A-B", {{"a_b", "k"}}, "") == "invalid");
@@ -369,20 +369,6 @@ TEST_CASE("the error for personal data in a key reports its kind but not the key
         CHECK_FALSE(contains(key.error().detail, "4242"));
     }
     CHECK(outcome(read("8e03978e-40d5-43e8-bc93-6894a57f9324")) == "[8e03978e-40d5-43e8-bc93-6894a57f9324]");
-}
-
-TEST_CASE("a missing key is deprecated before the key.required date and rejected from then on", "[R4][R5]") {
-    using namespace std::chrono;
-    KeyRule rule;
-    rule.required = KeyRule::Required::from_date;
-    rule.required_from = sys_days(year(2027) / 1 / 31);
-    CHECK(missing_key_action(rule, rule.required_from - seconds(1)) == MissingKeyAction::deprecated);
-    CHECK(missing_key_action(rule, rule.required_from) == MissingKeyAction::rejected);
-    CHECK(missing_key_action(rule, rule.required_from + hours(1)) == MissingKeyAction::rejected);
-    rule.required = KeyRule::Required::yes;
-    CHECK(missing_key_action(rule, sys_seconds{}) == MissingKeyAction::rejected);
-    rule.required = KeyRule::Required::no;
-    CHECK(missing_key_action(rule, sys_days(year(2050) / 1 / 1)) == MissingKeyAction::forwarded);
 }
 
 }  // namespace key_source_test

@@ -56,7 +56,7 @@ TEST_CASE("the JSON policy discovery page lists the policy of keyed routes and o
     const auto expected = json::parse(R"({
         "route": "pay <all>", "mode": "enforce", "host": null, "path": "/**", "headers": [], "methods": ["POST"],
         "documentation": "http://a/.well-known/idempotency",
-        "key": {"from": [["header:Idempotency-Key"]], "required": true, "required_from": null, "syntax": "any",
+        "key": {"from": [["header:Idempotency-Key"]], "required": true, "syntax": "any",
                 "min_length": 1, "max_length": 255, "pattern": null, "reject_personal_data": false,
                 "ignore_uuid_case": false},
         "scope": ["route", "header:Authorization?"],
@@ -99,8 +99,7 @@ TEST_CASE("the policy discovery page lists all key sources and the date from whi
                     {{KeyLocation::Kind::json, "/id"}},
                     {{KeyLocation::Kind::query, "ClientToken"}},
                     {{KeyLocation::Kind::form, "token"}}};
-        key.required = KeyRule::Required::from_date;
-        key.required_from = std::chrono::sys_days(std::chrono::January / 31 / 2027);
+        key.required = false;
         key.reject_personal_data = true;
         key.pattern_text = "[a-z<]+";
     });
@@ -109,12 +108,11 @@ TEST_CASE("the policy discovery page lists all key sources and the date from whi
         key.at("from") ==
         json::parse(R"([["header:ce-source", "header:ce-id"], ["json:/id"], ["query:ClientToken"], ["form:token"]])"));
     CHECK(key.at("required").as_bool() == false);
-    CHECK(key.at("required_from").as_string() == "2027-01-31");
     CHECK(key.at("pattern").as_string() == "[a-z<]+");
     CHECK(key.at("reject_personal_data").as_bool());
     CHECK(html_contains(config,
                         "the header ce-source combined with the header ce-id or, if absent, the JSON body member /id"));
-    CHECK(html_contains(config, "Starting on 2027-01-31."));
+    CHECK(html_contains(config, "No. A request without a key is forwarded"));
     CHECK(html_contains(config, "match [a-z&lt;]+. Email addresses"));
 }
 
