@@ -10,6 +10,7 @@ namespace oncegate::base {
 struct SteadyClock {
     using time_point = std::chrono::steady_clock::time_point;
     using duration = time_point::duration;
+    using rep = duration::rep;
 
     static time_point now() noexcept;
     /// Returns the time with the resolution of the kernel tick (a few milliseconds). It is much cheaper than now(), is
