@@ -13,7 +13,7 @@ Task<store::StoreResult<store::WriteResult>> flush_pending(store::Store& store, 
             // If the temporary file is unreadable, the body can never be completed.
             if (body.bytes.read(body.offset + chunk.bytes.size(), part)) co_return store::WriteResult::stale;
         }
-        const auto result = co_await store.put_chunk(std::move(chunk));
+        const auto result = co_await store.execute(std::move(chunk));
         if (!result || *result == store::WriteResult::stale) co_return result;
     }
     co_return store::WriteResult::applied;
@@ -50,7 +50,7 @@ Task<void> ChunkWriter::finish(const proxy::RequestContext& request, core::Store
 Task<void> ChunkWriter::flush(const proxy::RequestContext& request) {
     if (buffer_.empty()) co_return;
     store::PutChunk chunk{token_, next_chunk_, buffer_};
-    const auto result = co_await timed(request, "put_chunk", store_.put_chunk(std::move(chunk)));
+    const auto result = co_await timed(request, "put_chunk", store_.execute(std::move(chunk)));
     if (!result) {
         pending_ = std::make_unique<PendingBody>();
         pending_->next_chunk = next_chunk_;

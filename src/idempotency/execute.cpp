@@ -68,7 +68,7 @@ Task<bool> Execution::confirm_lease() {
     if (claim.lease.is_valid()) co_return true;
     const store::Renew renewal{token_, policy_.lease};
     const auto valid_until = base::SteadyClock::now() + policy_.lease - policy_.lease / 10;
-    const auto renewed = co_await timed(request_, "renew", store_.renew(renewal));
+    const auto renewed = co_await timed(request_, "renew", store_.execute(renewal));
     co_return renewed.has_value() && *renewed == store::WriteResult::applied&& base::SteadyClock::now() < valid_until;
 }
 

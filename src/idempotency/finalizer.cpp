@@ -29,9 +29,7 @@ class Backoff {
 }  // namespace
 
 Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write) {
-    if (const auto* complete = std::get_if<store::Complete>(&write)) return store.complete(*complete);
-    if (const auto* release = std::get_if<store::Release>(&write)) return store.release(*release);
-    return store.mark_unknown(std::get<store::MarkUnknown>(write));
+    return std::visit([&store](const auto& call) { return store.execute(call); }, write);
 }
 
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id) {
@@ -91,8 +89,8 @@ Task<void> Finalizer::retry_release(core::RecordId id, core::OwnerToken owner) {
         co_await draining_.wait(timer);
         for (Backoff backoff; !backoff.expired();) {
             co_await backoff.wait();
-            auto result = co_await store_.release(first_attempt);
-            if (result && *result == store::WriteResult::stale) result = co_await store_.mark_unknown(takeover);
+            auto result = co_await store_.execute(first_attempt);
+            if (result && *result == store::WriteResult::stale) result = co_await store_.execute(takeover);
             if (result) break;
         }
         if (draining_.is_set()) co_return;

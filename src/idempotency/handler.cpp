@@ -167,7 +167,7 @@ class Handler {
         operation.take_over_unknown =
             existing_ || (policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async());
         if (existing_) operation.previous = store::ended_attempt(*existing_);
-        auto result = co_await timed(request_, "claim", engine_.store.claim(std::move(operation)));
+        auto result = co_await timed(request_, "claim", engine_.store.execute(std::move(operation)));
         // The registry may have cleared the mark before the record was created.
         const bool is_open = request_.gate().enter();
         if (!result) co_return claim_failed(result.error(), pending.owner());
@@ -177,7 +177,7 @@ class Handler {
                 // A reload has replaced the route's settings meanwhile, so a retry might not find this record.
                 const store::Release release{
                     {identity_.id, pending.owner(), granted->attempt, granted->created_ms, policy_.stores_requests()}};
-                co_await engine_.store.release(release);
+                co_await engine_.store.execute(release);
                 co_return reject(proxy::closed_route_rejection());
             }
             granted_ = *granted;

@@ -69,7 +69,7 @@ Task<void> LeaseRenewer::renew_one(std::uint64_t id) {
     if (initial == entries_.end()) co_return;
     const store::Renew renewal{initial->second.token, initial->second.lease};
     const auto requested_at = Clock::now();
-    const auto renewed = co_await store_.renew(renewal);
+    const auto renewed = co_await store_.execute(renewal);
 
     const auto entry = entries_.find(id);
     if (entry == entries_.end()) co_return;  // The attempt ended during the renewal.

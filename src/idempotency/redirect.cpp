@@ -32,7 +32,7 @@ Task<store::StoreResult<store::ClaimOutcome>> claim_when_settled(Engine& engine,
     const auto deadline = base::SteadyClock::now() + request.config().store.timeout;
     Timer timer(engine.executor);
     for (;;) {
-        auto outcome = co_await timed(request, "claim", engine.store.claim(claim));
+        auto outcome = co_await timed(request, "claim", engine.store.execute(claim));
         const auto* old = outcome && !takes_key ? std::get_if<core::Record>(&*outcome) : nullptr;
         if (old == nullptr || old->state != core::State::in_flight || base::SteadyClock::now() >= deadline)
             co_return outcome;
@@ -62,7 +62,7 @@ Task<bool> record_redirect(Engine& engine, const proxy::RequestContext& request,
                                 old->response->fields.find("Location") == location;
         if (is_current || old->state == core::State::in_flight) co_return is_current;
         const store::Delete removal{claim.id, "replaced by a later redirect", false, old->created_ms};
-        const auto removed = co_await timed(request, "delete", store.delete_record(removal));
+        const auto removed = co_await timed(request, "delete", store.execute(removal));
         if (!removed) co_return false;
         outcome = co_await claim_when_settled(engine, request, claim, takes_key);
     }
@@ -82,7 +82,7 @@ Task<bool> record_redirect(Engine& engine, const proxy::RequestContext& request,
         location_only->fields.add("Location", *location);
         completion.response = std::move(location_only);
     }
-    const auto written = co_await timed(request, "complete", store.complete(completion));
+    const auto written = co_await timed(request, "complete", store.execute(completion));
     if (!written) engine.finalizer.abandon_claim(claim.id, claim.owner);
     co_return written.has_value();
 }

@@ -16,13 +16,13 @@ Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, cons
     next.attempt = record.attempt;
     next.created_ms = record.created_ms;
     // The first chunk is read before the head is sent, so that a store error can still become a 503.
-    auto chunk = co_await timed(request, "get_chunk", store.get_chunk(next));
+    auto chunk = co_await timed(request, "get_chunk", store.execute(next));
     if (!chunk || !*chunk) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));
     request.client.start_response(std::move(head), record.response->body_bytes, std::move(trailers));
     while (++next.index < record.response->chunks) {
         co_await request.client.write(**chunk);
         if (request.client.disconnected()) co_return;
-        chunk = co_await timed(request, "get_chunk", store.get_chunk(next));
+        chunk = co_await timed(request, "get_chunk", store.execute(next));
         if (!chunk || !*chunk) co_return request.client.stream().reset();
     }
     co_await request.client.finish(**chunk);

@@ -24,7 +24,7 @@ Task<store::StoreResult<T>> timed(const proxy::RequestContext& request, std::str
 inline auto lookup(const proxy::RequestContext& request, store::Store& store, const core::RecordId& id) {
     store::Lookup operation;
     operation.id = id;
-    return timed(request, "lookup", store.lookup(operation));
+    return timed(request, "lookup", store.execute(operation));
 }
 
 inline auto get_checkpoint(const proxy::RequestContext& request, store::Store& store,

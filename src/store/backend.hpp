@@ -19,8 +19,8 @@
 
 namespace oncegate::store {
 
-/// A list of operations with at most one per record, as selected by take_batch().
-using Batch = std::vector<Operation>;
+/// Either batched calls with at most one per record, as selected by take_batch(), or a single call that is not batched.
+using Batch = std::vector<Call>;
 
 /// Counters of the database work that a backend has performed since its creation.
 struct BackendWork {
@@ -33,14 +33,10 @@ class Backend {
  public:
     virtual ~Backend() = default;
 
-    /// Applies the batch durably and returns one result per operation, in the same order. Never throws. If the
-    /// connection fails, each operation gets a StoreError and the next call reconnects. An error in a single operation,
+    /// Applies the batch durably and returns one result per call, in the same order. Never throws. If the
+    /// connection fails, each call gets a StoreError and the next batch reconnects. An error in a single call,
     /// such as a constraint violation or an oversized row, does not affect the others.
-    virtual Task<std::vector<OperationResult>> apply(Batch batch) = 0;
-
-    /// Runs a command and commits it durably, connecting first if necessary. The result holds the command's `Output`
-    /// type.
-    virtual Task<StoreResult<CommandResult>> run(Command command) = 0;
+    virtual Task<std::vector<CallResult>> apply(Batch batch) = 0;
 
     virtual BackendWork work() const { return {}; }
 

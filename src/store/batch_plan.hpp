@@ -9,7 +9,6 @@
 #include <unordered_set>
 #include <vector>
 
-#include "store/command.hpp"
 #include "store/operation.hpp"
 
 namespace oncegate::store {
@@ -21,10 +20,6 @@ struct BatchBounds {
     std::size_t operations = 128;
     std::size_t bytes = 4U << 20;
 };
-
-/// Returns the approximate size of an operation or command in bytes, for use with batch and queue limits.
-std::size_t estimated_size(const Operation& operation);
-std::size_t estimated_size(const Command& command);
 
 /// Removes the next batch from `queue` and returns it in queue order. Only the first operation for each ID is selected.
 /// IDs in `busy` are skipped, because another batch is still processing them. `Item` must have the members `id` and

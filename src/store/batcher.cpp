@@ -24,28 +24,23 @@ constexpr milliseconds command_time_min{5};
 /// A submitted call. The queue and the waiting coroutine share ownership, because either may be destroyed first.
 struct Pending {
     Pending(const Executor& executor, Call&& submitted)
-        : call(std::move(submitted)), finished(executor, Timer::time_point::max()) {
-        if (const auto* operation = std::get_if<Operation>(&call)) {
-            id = operation_id(*operation);
-            name = operation_name(*operation);
-            bytes = estimated_size(*operation);
-        } else {
-            const auto& command = std::get<Command>(call);
-            name = command_name(command);
-            bytes = estimated_size(command);
-        }
-    }
+        : call(std::move(submitted)),
+          is_batched(store::is_batched(call)),
+          id(is_batched ? record_id(call) : RecordId{}),
+          bytes(estimated_size(call)),
+          finished(executor, Timer::time_point::max()) {}
 
-    Call call;      ///< its contents are moved to the backend when it starts
-    RecordId id{};  ///< operations only
-    const char* name = "";
-    std::size_t bytes = 0;
+    Call call;  ///< its contents are moved to the backend when it starts
+    bool is_batched;
+    RecordId id;  ///< set only if the call is batched
+    std::size_t bytes;
     Clock::time_point queued_at;
     std::optional<CallResult> result;
     Timer finished;  ///< cancelled when `result` is set
 };
 
 using Queue = std::deque<std::shared_ptr<Pending>>;
+using Items = std::vector<std::shared_ptr<Pending>>;
 
 struct Connection {
     std::unique_ptr<Backend> backend;
@@ -97,9 +92,9 @@ void finish(Core& core, Pending& item, CallResult&& result) {
     if (error != nullptr) core.database.refuse_if_incompatible(*error);
     if (item.result) return;
     // Other commands do not count, because a slow cleanup or listing can fail while requests are still served.
-    if (error != nullptr && get_nested<Command, Probe>(item.call) != nullptr) core.reachable = false;
+    if (error != nullptr && std::holds_alternative<Probe>(item.call)) core.reachable = false;
     if (error != nullptr && core.observer) core.observer->on_error(*error);
-    if (core.observer) core.observer->operation_done(item.name, Clock::now() - item.queued_at);
+    if (core.observer) core.observer->operation_done(call_name(item.call), Clock::now() - item.queued_at);
     item.result.emplace(std::move(result));
     item.finished.cancel();
 }
@@ -126,7 +121,7 @@ void expire(Core& core) {
     }
     for (const auto& item : core.outstanding) {
         if (!is_timed_out(*item)) break;
-        if (!item->result && std::holds_alternative<Operation>(item->call)) core.reachable = false;
+        if (!item->result && item->is_batched) core.reachable = false;
         finish(core, *item,
                maybe_applied(StoreError::Kind::timeout, "store.timeout expired while the operation was running"));
     }
@@ -148,14 +143,14 @@ void arm_timeout(const std::shared_ptr<Core>& core) {
     });
 }
 
-void deliver_results(Core& core, const std::vector<std::shared_ptr<Pending>>& items,
-                     std::vector<OperationResult> results) {
-    core.reachable = true;
+void deliver_results(Core& core, const Items& items, std::vector<CallResult> results) {
+    const bool is_batched = items.front()->is_batched;
+    if (is_batched || !std::holds_alternative<StoreError>(results.front())) core.reachable = true;
     for (std::size_t index = 0; index < items.size(); ++index) {
-        core.busy.erase(items[index]->id);
+        if (is_batched) core.busy.erase(items[index]->id);
         const auto* error = std::get_if<StoreError>(&results[index]);
-        if (error != nullptr && is_connection_error(*error)) core.reachable = false;
-        std::visit([&](auto& result) { finish(core, *items[index], std::move(result)); }, results[index]);
+        if (is_batched && error != nullptr && is_connection_error(*error)) core.reachable = false;
+        finish(core, *items[index], std::move(results[index]));
     }
     pop_finished(core);
 }
@@ -183,12 +178,6 @@ void wake_backend(const std::shared_ptr<Core>& core) {
     asio::co_spawn(core->executor, run_worker(core, connection), [core](const std::exception_ptr&) {});
 }
 
-/// Accounts for a call that has left the queue to run.
-void mark_started(Core& core, const Pending& item, Clock::time_point now) {
-    if (core.observer) core.observer->operation_waited(now - item.queued_at);
-    core.queued_bytes -= item.bytes;
-}
-
 void report_work(Core& core, Connection& connection, std::size_t operations) {
     const auto work = connection.backend->work();
     const auto previous = std::exchange(connection.reported, work);
@@ -196,21 +185,33 @@ void report_work(Core& core, Connection& connection, std::size_t operations) {
     if (core.observer) core.observer->batch_done(operations, delta);
 }
 
-Task<void> run_batch(const std::shared_ptr<Core>& core, Connection& connection, Clock::time_point start) {
+Items take_operations(Core& core) {
     BatchBounds bounds;
-    bounds.operations = core->is_distributed() ? 1 : core->limits.batch_operations;
-    bounds.bytes = core->limits.batch_bytes;
-    const auto items = take_batch(core->operations, core->busy, bounds);
+    bounds.operations = core.is_distributed() ? 1 : core.limits.batch_operations;
+    bounds.bytes = core.limits.batch_bytes;
+    auto items = take_batch(core.operations, core.busy, bounds);
+    for (const auto& item : items) core.busy.insert(item->id);
+    return items;
+}
+
+Items take_command(Core& core) {
+    Items items{std::move(core.commands.front())};
+    core.commands.pop_front();
+    return items;
+}
+
+/// Runs calls that left the queue at the time `start`.
+Task<void> run_batch(const std::shared_ptr<Core>& core, Connection& connection, Items items, Clock::time_point start) {
     if (items.empty()) co_return;
     Batch batch;
     batch.reserve(items.size());
     for (const auto& item : items) {
-        mark_started(*core, *item, start);
-        core->busy.insert(item->id);
-        batch.push_back(std::get<Operation>(std::move(item->call)));
+        if (core->observer) core->observer->operation_waited(start - item->queued_at);
+        core->queued_bytes -= item->bytes;
+        batch.push_back(std::move(item->call));
     }
     if (has_work(*core)) wake_backend(core);
-    std::vector<OperationResult> results;
+    std::vector<CallResult> results;
     try {
         results = co_await connection.backend->apply(std::move(batch));
         if (results.size() != items.size())
@@ -219,24 +220,8 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, Connection& connection, 
     } catch (const std::exception& error) {
         results.assign(items.size(), maybe_applied(StoreError::Kind::unreachable, error.what()));
     }
-    report_work(*core, connection, items.size());
+    if (items.front()->is_batched) report_work(*core, connection, items.size());
     deliver_results(*core, items, std::move(results));
-}
-
-Task<void> run_command(const std::shared_ptr<Core>& core, Connection& connection) {
-    const auto item = std::move(core->commands.front());
-    core->commands.pop_front();
-    mark_started(*core, *item, Clock::now());
-    if (has_work(*core)) wake_backend(core);
-    try {
-        auto running = connection.backend->run(std::get<Command>(std::move(item->call)));
-        auto result = co_await std::move(running);
-        if (result) core->reachable = true;
-        finish(*core, *item, result ? CallResult(std::move(*result)) : CallResult(result.error()));
-    } catch (const std::exception& error) {
-        finish(*core, *item, maybe_applied(StoreError::Kind::unreachable, error.what()));
-    }
-    pop_finished(*core);
 }
 
 /// Runs batches and commands on one backend until no runnable work remains.
@@ -244,12 +229,12 @@ Task<void> run_worker(std::shared_ptr<Core> core, Connection& connection) {
     core->worker_starting = false;
     while (has_work(*core)) {
         const auto start = Clock::now();
-        co_await run_batch(core, connection, start);
+        co_await run_batch(core, connection, take_operations(*core), start);
         if (core->commands.empty()) continue;
         const auto now = Clock::now();
         const auto until = now + std::max<Clock::duration>(now - start, command_time_min);
         do {
-            co_await run_command(core, connection);
+            co_await run_batch(core, connection, take_command(*core), Clock::now());
         } while (!core->commands.empty() && Clock::now() < until);
     }
     core->idle.push_back(&connection);
@@ -295,7 +280,7 @@ class BatchedStore final : public Store {
         }
         item->queued_at = Clock::now();
         core_->queued_bytes += item->bytes;
-        (std::holds_alternative<Operation>(item->call) ? core_->operations : core_->commands).push_back(item);
+        (item->is_batched ? core_->operations : core_->commands).push_back(item);
         core_->outstanding.push_back(item);
         arm_timeout(core_);
         wake_backend(core_);

@@ -18,7 +18,7 @@ namespace oncegate::store {
 class StoreObserver {
  public:
     virtual ~StoreObserver() = default;
-    /// Called when an operation or command has a result. `operation` is from operation_name() or command_name().
+    /// Called when a call has a result. `operation` is the name of the call.
     virtual void operation_done(std::string_view operation, std::chrono::nanoseconds total_time) = 0;
     /// Called when an operation or command leaves the queue to run.
     virtual void operation_waited(std::chrono::nanoseconds queue_time) = 0;

@@ -8,6 +8,7 @@
 #include <limits>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <variant>
 #include <vector>
 
@@ -36,6 +37,8 @@ struct DequeueDue {
     std::int64_t from_ms = 0;                ///< the earliest due time, inclusive
     std::optional<std::int64_t> until_ms{};  ///< the latest due time, inclusive
     using Output = std::vector<DueRequest>;
+    static constexpr std::string_view name = "dequeue_due";
+    static constexpr bool is_batched = false;
 };
 
 /// Finds a value for DequeueDue::until_ms that limits how many stored requests a dequeue scans. Skips `offset` requests
@@ -45,6 +48,8 @@ struct FindScanBound {
     std::int64_t from_ms = 0;
     std::size_t offset = 1000;
     using Output = std::optional<std::int64_t>;
+    static constexpr std::string_view name = "find_scan_bound";
+    static constexpr bool is_batched = false;
 };
 
 /// Schedules the next delivery of a stored request after the delay `after`. If `after` is nullopt, the request becomes
@@ -69,6 +74,8 @@ struct Reschedule {
     /// The number of consecutive times that the request became due but its route was not in the configuration.
     std::uint32_t missing_route_count = 0;
     using Output = WriteResult;
+    static constexpr std::string_view name = "reschedule";
+    static constexpr bool is_batched = false;
 };
 
 /// Deletes a stored request whose record was finished elsewhere or no longer exists. Also succeeds if there is no such
@@ -77,6 +84,8 @@ struct DropRequest {
     RecordId id{};
     std::int64_t created_ms = 0;
     using Output = WriteResult;
+    static constexpr std::string_view name = "drop_request";
+    static constexpr bool is_batched = false;
 };
 
 /// The status of a stored request, as shown to operators.
@@ -95,6 +104,8 @@ struct DeliveryStatus {
 struct FindRequest {
     RecordId id{};
     using Output = std::optional<DeliveryStatus>;
+    static constexpr std::string_view name = "find_request";
+    static constexpr bool is_batched = false;
 };
 
 /// Lists dead letters in ID order, starting with the first ID greater than `after`.
@@ -102,6 +113,8 @@ struct ListDeadLetters {
     std::optional<RecordId> after;
     std::size_t limit = 100;
     using Output = std::vector<DeliveryStatus>;
+    static constexpr std::string_view name = "list_dead_letters";
+    static constexpr bool is_batched = false;
 };
 
 /// Finds the first stored request that has the same entity and sort key as a message and was created before it. Returns
@@ -111,6 +124,8 @@ struct FindEarlierRequest {
     std::string sequence;
     std::int64_t created_ms = 0;
     using Output = std::optional<DeliveryStatus>;
+    static constexpr std::string_view name = "find_earlier_request";
+    static constexpr bool is_batched = false;
 };
 
 /// Acquires the delivery lock of an entity, the object (such as one customer) whose messages the `order` setting keeps
@@ -128,6 +143,8 @@ struct LockEntity {
         superseded,  ///< the lock is free, and a newer message may have been delivered
     };
     using Output = Status;
+    static constexpr std::string_view name = "lock_entity";
+    static constexpr bool is_batched = false;
 };
 
 /// Raises the stored sort key of an entity, so that LockEntity rejects older messages for the duration of `retention`.
@@ -140,6 +157,8 @@ struct AdvanceSequence {
     /// If the stored sort key has this value, it is replaced even by a lower one. This undoes an earlier command.
     std::string replaces{};
     using Output = std::string;
+    static constexpr std::string_view name = "advance_sequence";
+    static constexpr bool is_batched = false;
 };
 
 /// The progress of an attempt, as reported by the upstream.
@@ -154,12 +173,16 @@ struct PutCheckpoint {
     FencingToken token;
     Checkpoint checkpoint;
     using Output = WriteResult;
+    static constexpr std::string_view name = "put_checkpoint";
+    static constexpr bool is_batched = false;
 };
 
 struct GetCheckpoint {
     RecordId id{};
     std::int64_t created_ms = 0;
     using Output = std::optional<Checkpoint>;
+    static constexpr std::string_view name = "get_checkpoint";
+    static constexpr bool is_batched = false;
 };
 
 /// Lists one page of records with their effective states and without response bodies, roughly newest first. The listing
@@ -194,6 +217,8 @@ struct ListRecords {
         std::string next;  ///< the cursor for the next page, or empty on the last page
     };
     using Output = Page;
+    static constexpr std::string_view name = "list_records";
+    static constexpr bool is_batched = false;
 };
 
 /// Limits on what one Reap deletes: the number of body chunks, and the total bytes of bodies that are not split into
@@ -219,6 +244,8 @@ struct Reap {
     /// of its key reports Claimed::after_expiry.
     milliseconds grace{0};
     using Output = Reaped;
+    static constexpr std::string_view name = "reap";
+    static constexpr bool is_batched = false;
 };
 
 /// The number of records in each effective state. A record whose stored request awaits delivery counts as in flight.
@@ -242,12 +269,16 @@ inline constexpr std::uint64_t exact_count_max = 50'000;
 /// Counts the records in each state. Returns nullopt if the backend does not support counting.
 struct CountRecords {
     using Output = std::optional<RecordCounts>;
+    static constexpr std::string_view name = "count_records";
+    static constexpr bool is_batched = false;
 };
 
 /// Returns the schema version and the invalidations (notices that a record was deleted), which the response cache uses
 /// to drop outdated entries. The list covers deletions that were committed within invalidation_window before the poll.
 struct PollInvalidations {
     using Output = Invalidations;
+    static constexpr std::string_view name = "poll_invalidations";
+    static constexpr bool is_batched = false;
 };
 
 /// One version of the settings from which a route derives its record IDs. server/route_registry maintains these rows.
@@ -283,6 +314,8 @@ struct ListRoutes {
         std::vector<StoredRoute> routes;
         std::vector<StoredInstance> instances;
     };
+    static constexpr std::string_view name = "list_routes";
+    static constexpr bool is_batched = false;
 };
 
 /// Changes route settings and instances in one transaction, in the order of the members. It can be repeated safely.
@@ -293,25 +326,16 @@ struct UpdateRoutes {
     /// The row is kept if its `last_used_ms` has increased or an instance serves it.
     std::optional<StoredRoute> delete_route;
     using Output = std::monostate;
+    static constexpr std::string_view name = "update_routes";
+    static constexpr bool is_batched = false;
 };
 
 /// Succeeds if the database could execute a claim. Connects first if necessary.
 struct Probe {
     using Output = std::monostate;
+    static constexpr std::string_view name = "probe";
+    static constexpr bool is_batched = false;
 };
-
-using Command = std::variant<DequeueDue, FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters,
-                             FindEarlierRequest, LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords,
-                             Reap, CountRecords, PollInvalidations, ListRoutes, UpdateRoutes, Probe>;
-
-/// Holds the `Output` type of the command that was run.
-using CommandResult =
-    std::variant<WriteResult, std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
-                 std::vector<DeliveryStatus>, LockEntity::Status, std::optional<Checkpoint>, ListRecords::Page,
-                 std::string, Reaped, std::optional<RecordCounts>, Invalidations, ListRoutes::Output, std::monostate>;
-
-/// Returns the metric label for a command, such as "dequeue_due".
-const char* command_name(const Command& command);
 
 /// Returns the names with a newline before and after each, so that SQL can test membership with a substring search.
 /// Names must not contain newlines.

@@ -1,6 +1,6 @@
 #pragma once
-// The store operations and their results. Each write by a claim's owner carries a fencing token and has no effect if
-// that attempt was superseded.
+// The store operations, which are the calls that concern one record and run in batches. Each write by a claim's owner
+// carries a fencing token and has no effect if that attempt was superseded.
 //
 // A key can be reused after its record expires or is deleted. The new record has the same ID and is distinguished by
 // its creation time.
@@ -11,6 +11,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -34,7 +35,7 @@ struct FencingToken {
     /// claim.
     std::uint32_t attempt = 1;
     /// The record's creation time, from Claimed::created_ms. The encryption layer uses it to bind a response to its
-    /// record in complete() and put_chunk(). Database backends ignore it.
+    /// record in Complete and PutChunk. Database backends ignore it.
     std::int64_t created_ms = 0;
     /// Whether the record has a StoredRequest, which must be deleted when the record is completed.
     bool stores_request = false;
@@ -105,11 +106,22 @@ struct StoredRequest {
     bool acknowledged = false;
 };
 
+struct Claimed {
+    std::uint32_t attempt = 1;    ///< 1 for a new record; each takeover increments it
+    bool took_over = false;       ///< the claim replaced an attempt with an unknown outcome
+    bool after_expiry = false;    ///< the claim replaced an expired record
+    std::int64_t created_ms = 0;  ///< the record's creation time, which a takeover does not change
+};
+
+/// A successful claim, or the existing record with its effective state at the time of the claim.
+using ClaimOutcome = std::variant<Claimed, Record>;
+
 /// Atomically claims a key or returns its existing record. The claim succeeds if there is no record, or if the record
 /// has expired and `reject_tombstone` does not apply. With `take_over_unknown`, it also succeeds for an `unknown`
 /// record with the same fingerprint.
 ///
-/// `owner` must be unique to this claim. Repeating the claim after an uncertain error returns the same attempt.
+/// The claim is committed before the call returns, so it survives any later crash. `owner` must be unique to this
+/// claim. Repeating the claim after an uncertain error returns the same attempt.
 struct Claim {
     RecordId id{};
     OwnerToken owner{};
@@ -131,17 +143,10 @@ struct Claim {
     /// An optional copy of the request for background delivery. It is stored if this claim starts the record's first
     /// attempt. A takeover stores it only if it is `acknowledged`, and keeps the delivery status of any earlier copy.
     std::shared_ptr<const StoredRequest> request;
+    using Output = ClaimOutcome;
+    static constexpr std::string_view name = "claim";
+    static constexpr bool is_batched = true;
 };
-
-struct Claimed {
-    std::uint32_t attempt = 1;    ///< 1 for a new record; each takeover increments it
-    bool took_over = false;       ///< the claim replaced an attempt with an unknown outcome
-    bool after_expiry = false;    ///< the claim replaced an expired record
-    std::int64_t created_ms = 0;  ///< the record's creation time, which a takeover does not change
-};
-
-/// A successful claim, or the existing record with its effective state at the time of the claim.
-using ClaimOutcome = std::variant<Claimed, Record>;
 
 enum class WriteResult : std::uint8_t {
     applied,    ///< the write succeeded, or an identical earlier write had already been applied
@@ -160,11 +165,17 @@ struct Complete {
     /// transaction as its own changes.
     enum class By : std::uint8_t { proxy, upstream };
     By by = By::proxy;
+    using Output = WriteResult;
+    static constexpr std::string_view name = "complete";
+    static constexpr bool is_batched = true;
 };
 
 /// Deletes the record so that the key can be claimed again. Also succeeds if there is no record.
 struct Release {
     FencingToken token;
+    using Output = WriteResult;
+    static constexpr std::string_view name = "release";
+    static constexpr bool is_batched = true;
 };
 
 /// Marks the outcome as unknown without waiting for the lease to expire.
@@ -175,12 +186,18 @@ struct MarkUnknown {
     /// for the outcome (`unknown_outcome: ask`). If the query is inconclusive, the earlier attempt may still be running
     /// and needs ownership to record its response. The next query also needs the time at which its lease ended.
     std::optional<EndedAttempt> restore_attempt = std::nullopt;
+    using Output = WriteResult;
+    static constexpr std::string_view name = "mark_unknown";
+    static constexpr bool is_batched = true;
 };
 
 /// Extends the lease to the store's current time plus `lease`.
 struct Renew {
     FencingToken token;
     milliseconds lease{60'000};
+    using Output = WriteResult;
+    static constexpr std::string_view name = "renew";
+    static constexpr bool is_batched = true;
 };
 
 /// Stores one chunk of a large response body while the body streams. If the attempt never completes, its chunks are
@@ -189,12 +206,18 @@ struct PutChunk {
     FencingToken token;
     std::uint32_t index = 0;
     std::string bytes;
+    using Output = WriteResult;
+    static constexpr std::string_view name = "put_chunk";
+    static constexpr bool is_batched = true;
 };
 
 /// Reads a record with its effective state. Returns nullopt if there is no row, or if the record and any tombstone have
 /// expired.
 struct Lookup {
     RecordId id{};
+    using Output = std::optional<Record>;
+    static constexpr std::string_view name = "lookup";
+    static constexpr bool is_batched = true;
 };
 
 /// Reads one body chunk of a completed record. Returns nullopt if the record no longer exists or does not match both
@@ -204,6 +227,9 @@ struct GetChunk {
     std::uint32_t attempt = 1;
     std::uint32_t index = 0;
     std::int64_t created_ms = 0;  ///< Record::created_ms
+    using Output = std::optional<std::string>;
+    static constexpr std::string_view name = "get_chunk";
+    static constexpr bool is_batched = true;
 };
 
 /// Deletes a record with its stored request and checkpoint on behalf of an operator. The result is stale if the record
@@ -219,14 +245,10 @@ struct Delete {
     bool unless_delivery_pending = false;
     /// If not 0, a record with another creation time is kept and the result is WriteResult::stale.
     std::int64_t created_ms = 0;
+    using Output = WriteResult;
+    static constexpr std::string_view name = "delete";
+    static constexpr bool is_batched = true;
 };
-
-using Operation = std::variant<Claim, Complete, Release, MarkUnknown, Renew, PutChunk, Lookup, GetChunk, Delete>;
-
-using OperationResult =
-    std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>, std::optional<std::string>>;
-
-const RecordId& operation_id(const Operation& operation);
 
 /// How long the store retains an invalidation (a notice that a record was deleted). The period is longer than any cache
 /// entry lives, with a margin for deletions whose commit is delayed.
@@ -249,12 +271,5 @@ struct Invalidations {
     bool too_many = false;             ///< invalidations_listed_max was exceeded, so any record may be invalid
     std::vector<Invalidation> listed;  ///< unordered
 };
-
-/// Returns the metric label for an operation, such as "claim" or "mark_unknown".
-const char* operation_name(const Operation& operation);
-
-/// Returns the record that a claim or lookup found, or null.
-inline Record* existing_record(ClaimOutcome& outcome) { return std::get_if<Record>(&outcome); }
-inline Record* existing_record(std::optional<Record>& found) { return found ? &*found : nullptr; }
 
 }  // namespace oncegate::store

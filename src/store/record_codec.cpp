@@ -4,8 +4,6 @@
 #include <concepts>
 #include <cstdint>
 
-#include "store/big_endian.hpp"
-
 namespace oncegate::store {
 namespace {
 

@@ -3,12 +3,16 @@
 // context's thread. An operation that fails with Certainty::uncertain may have been applied; after such a claim, the
 // caller must not forward the request. The conformance tests are in tests/store/conformance.
 
+#include <array>
+#include <cstddef>
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <type_traits>
 #include <utility>
 #include <variant>
+#include <vector>
 
 #include "async/task.hpp"
 #include "base/result.hpp"
@@ -17,31 +21,57 @@
 
 namespace oncegate::store {
 
-/// One unit of work for the store.
-using Call = std::variant<Operation, Command>;
+/// One unit of work for the store. Each alternative declares the type of its result (`Output`), its metric label
+/// (`name`), and whether it can share a batch with other calls (`is_batched`).
+using Call = std::variant<Claim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete, DequeueDue,
+                          FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters, FindEarlierRequest,
+                          LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords, Reap, CountRecords,
+                          PollInvalidations, ListRoutes, UpdateRoutes, Probe>;
 
-/// Holds the error of a call, the result of an operation or the result of a command.
-using CallResult = std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>,
-                                std::optional<std::string>, CommandResult>;
+/// Holds the error of a call or its `Output`.
+using CallResult =
+    std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>, std::optional<std::string>,
+                 std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
+                 std::vector<DeliveryStatus>, LockEntity::Status, std::optional<Checkpoint>, ListRecords::Page,
+                 std::string, Reaped, std::optional<RecordCounts>, Invalidations, ListRoutes::Output, std::monostate>;
 
-/// Returns the `T` that a Call or CallResult holds in its `Group` alternative, or null.
-template <class Group, class T, class Variant>
-T* get_nested(Variant& variant) {
-    return std::get_if<T>(std::get_if<Group>(&variant));
-}
+// Every keyed request moves these variants, so a rare call must not enlarge them.
+static_assert(sizeof(Call) == sizeof(std::variant<Claim>));
+static_assert(sizeof(CallResult) == sizeof(std::variant<ClaimOutcome>));
+
+/// The name of each call, in the order of the alternatives of Call.
+inline constexpr auto call_names = []<class... Calls>(std::type_identity<std::variant<Calls...>>) {
+    return std::array{Calls::name...};
+}(std::type_identity<Call>());
+
+inline std::string_view call_name(const Call& call) { return call_names[call.index()]; }
+
+bool is_batched(const Call& call);
+
+/// Returns the ID of the record that a batched call concerns. Throws std::logic_error for any other call.
+const RecordId& record_id(const Call& call);
+
+/// Returns the approximate size of a call in bytes, for use with batch and queue limits.
+std::size_t estimated_size(const Call& call);
 
 /// Returns the record that a claim or lookup found, or null.
 inline Record* existing_record(CallResult& result) {
-    if (auto* found = std::get_if<std::optional<Record>>(&result)) return existing_record(*found);
-    return get_nested<ClaimOutcome, Record>(result);
+    if (auto* found = std::get_if<std::optional<Record>>(&result)) return *found ? &**found : nullptr;
+    return std::get_if<Record>(std::get_if<ClaimOutcome>(&result));
 }
 
 class Store {
  public:
     virtual ~Store() = default;
 
-    /// Runs an operation or a command when the returned task is awaited. Moves from `call` before it returns. All calls
-    /// share one queue limit and one deadline, store.timeout. Callers use the typed functions below.
+    /// Runs a call and returns its output: `co_await store.execute(std::move(claim))`. All calls share one queue limit
+    /// and one deadline, store.timeout.
+    template <class C>
+    Task<StoreResult<typename C::Output>> execute(C call) {
+        return unwrap<typename C::Output>(submit(Call(std::move(call))));
+    }
+
+    /// Implements execute(). Moves from `call` before it returns, and runs it when the returned task is awaited.
     virtual Task<CallResult> submit(Call&& call) = 0;
 
     /// Returns a finished record from the cache, or null if the caller must query the store. The record is the same one
@@ -52,41 +82,12 @@ class Store {
     /// Probe does not change the value. Do not use it to decide how to handle a request.
     virtual bool reachable() const = 0;
 
-    /// Claims a key. The claim is committed synchronously before the call returns, so it survives any later crash.
-    Task<StoreResult<ClaimOutcome>> claim(Claim op) { return apply<ClaimOutcome>(std::move(op)); }
-    Task<StoreResult<WriteResult>> complete(Complete op) { return apply<WriteResult>(std::move(op)); }
-    Task<StoreResult<WriteResult>> release(Release op) { return apply<WriteResult>(op); }
-    Task<StoreResult<WriteResult>> mark_unknown(MarkUnknown op) { return apply<WriteResult>(std::move(op)); }
-    Task<StoreResult<WriteResult>> renew(Renew op) { return apply<WriteResult>(op); }
-    Task<StoreResult<WriteResult>> put_chunk(PutChunk op) { return apply<WriteResult>(std::move(op)); }
-    Task<StoreResult<std::optional<Record>>> lookup(Lookup op) { return apply<std::optional<Record>>(op); }
-    Task<StoreResult<std::optional<std::string>>> get_chunk(GetChunk op) {
-        return apply<std::optional<std::string>>(op);
-    }
-    Task<StoreResult<WriteResult>> delete_record(Delete op) { return apply<WriteResult>(std::move(op)); }
-
-    /// Runs a command and returns its output: `co_await store.execute(DequeueDue{})`.
-    template <class C>
-    Task<StoreResult<typename C::Output>> execute(C command) {
-        return unwrap<typename C::Output, Command>(submit(Call(std::in_place_type<Command>, std::move(command))));
-    }
-
  private:
-    template <class T, class Op>
-    Task<StoreResult<T>> apply(Op&& operation) {
-        return unwrap<T, Operation>(submit(Call(std::in_place_type<Operation>, std::forward<Op>(operation))));
-    }
-
-    /// Awaits a call and extracts its output. `Kind` is Operation or Command.
-    template <class T, class Kind>
-    static Task<StoreResult<T>> unwrap(Task<CallResult> call) {
+    template <class Output>
+    static Task<StoreResult<Output>> unwrap(Task<CallResult> call) {
         auto result = co_await std::move(call);
+        if (auto* output = std::get_if<Output>(&result)) co_return std::move(*output);
         if (auto* error = std::get_if<StoreError>(&result)) co_return std::move(*error);
-        if constexpr (std::is_same_v<Kind, Command>) {
-            if (auto* output = get_nested<CommandResult, T>(result)) co_return std::move(*output);
-        } else {
-            if (auto* output = std::get_if<T>(&result)) co_return std::move(*output);
-        }
         co_return maybe_applied(StoreError::Kind::rejected, "the store returned an unexpected result type");
     }
 };

@@ -98,8 +98,8 @@ void Metrics::remove_servers(const std::string& upstream) {
 }
 
 void Metrics::operation_done(std::string_view operation, std::chrono::nanoseconds queued_and_run) {
-    for (std::size_t i = 0; i < operation_names.size(); ++i) {
-        if (operation == operation_names[i]) return operations_[i].observe(queued_and_run);
+    for (std::size_t i = 0; i < store::call_names.size(); ++i) {
+        if (operation == store::call_names[i]) return operations_[i].observe(queued_and_run);
     }
 }
 
@@ -162,9 +162,9 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
 }
 
 void Metrics::collect_store(Scrape& scrape) const {
-    for (std::size_t i = 0; i < operation_names.size(); ++i) {
+    for (std::size_t i = 0; i < store::call_names.size(); ++i) {
         scrape.histogram("store_duration_seconds", "Duration of store operations, including queue time", operations_[i],
-                         {{"operation", operation_names[i]}});
+                         {{"operation", store::call_names[i]}});
     }
     scrape.histogram("store_queue_seconds", "Time that store operations spend in the queue", queue_time_);
     scrape.histogram("store_batch_size", "Store operations per batch", batch_size_);
@@ -196,7 +196,7 @@ void Metrics::collect_store(Scrape& scrape) const {
 }
 
 void Metrics::read(const std::function<void(const View&)>& reader) const {
-    static_assert(operation_names[0] == "claim");
+    static_assert(store::call_names[0] == "claim");
     const auto errors = std::accumulate(store_errors_.values.begin(), store_errors_.values.end(), std::uint64_t{0});
     const std::lock_guard lock(mutex_);
     reader({version_, routes_, upstreams_, servers_up_, records_, operations_[0], errors});

@@ -128,39 +128,9 @@ class Metrics final : public store::StoreObserver {
     void collect_store(Scrape& scrape) const;
     void collect_routes_and_upstreams(Scrape& scrape) const;
 
-    static constexpr auto operation_names = std::to_array<std::string_view>({"claim",
-                                                                             "complete",
-                                                                             "release",
-                                                                             "mark_unknown",
-                                                                             "renew",
-                                                                             "lookup",
-                                                                             "put_chunk",
-                                                                             "get_chunk",
-                                                                             "delete",
-                                                                             "dequeue_due",
-                                                                             "find_scan_bound",
-                                                                             "reschedule",
-                                                                             "drop_request",
-                                                                             "find_request",
-                                                                             "list_dead_letters",
-                                                                             "find_earlier_request",
-                                                                             "lock_entity",
-                                                                             "advance_sequence",
-                                                                             "put_checkpoint",
-                                                                             "get_checkpoint",
-                                                                             "list_records",
-                                                                             "reap",
-                                                                             "count_records",
-                                                                             "poll_invalidations",
-                                                                             "list_routes",
-                                                                             "update_routes",
-                                                                             "probe"});
-    static_assert(operation_names.size() ==
-                  std::variant_size_v<store::Operation> + std::variant_size_v<store::Command>);
-
     std::string version_;
     std::atomic<int> client_connections_, upstream_connections_;
-    std::array<DurationHistogram, operation_names.size()> operations_;
+    std::array<DurationHistogram, store::call_names.size()> operations_;
     DurationHistogram queue_time_;
     Histogram<1, 2, 4, 8, 16, 32, 64, 128> batch_size_;
     Counter statements_, round_trips_;

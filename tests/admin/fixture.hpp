@@ -52,7 +52,7 @@ struct StoreClient {
         store::FencingToken token;
         token.id = operation.id;
         token.owner = operation.owner;
-        const auto claimed = std::get<store::Claimed>(*run(io, store->claim(std::move(operation))));
+        const auto claimed = std::get<store::Claimed>(*run(io, store->execute(std::move(operation))));
         token.attempt = claimed.attempt;
         token.created_ms = claimed.created_ms;
         return token;
@@ -63,10 +63,10 @@ struct StoreClient {
         response->fields = {{"X-A", "1"}};
         response->body_bytes = body.size();
         response->body = std::move(body);
-        run(io, store->complete(store::Complete{token, core::State::completed, std::move(response), {}}));
+        run(io, store->execute(store::Complete{token, core::State::completed, std::move(response), {}}));
     }
     void mark_unknown(const store::FencingToken& token) {
-        run(io, store->mark_unknown(store::MarkUnknown{token, "connection reset"}));
+        run(io, store->execute(store::MarkUnknown{token, "connection reset"}));
     }
 
     boost::asio::io_context io;

@@ -1,6 +1,7 @@
 // Tests how queued operations are grouped into batches: one operation per record, in order and within the size limits.
 #include "store/batch_plan.hpp"
 
+#include "store/store.hpp"
 #include "support/catch.hpp"
 
 namespace oncegate::store::batch_plan_test {
@@ -115,7 +116,7 @@ TEST_CASE("every operation has a name and a record ID") {
     token.id = make_id(7);
     Claim claim;
     claim.id = token.id;
-    const std::pair<Operation, std::string> expected[] = {
+    const std::pair<Call, std::string> expected[] = {
         {claim, "claim"},
         {Complete{token, core::State::completed, nullptr, {}}, "complete"},
         {Release{token}, "release"},
@@ -127,19 +128,19 @@ TEST_CASE("every operation has a name and a record ID") {
         {Delete{token.id, {}}, "delete"},
     };
     for (const auto& [operation, name] : expected) {
-        CHECK(operation_name(operation) == name);
-        CHECK(oncegate::store::operation_id(operation) == token.id);
+        CHECK(call_name(operation) == name);
+        CHECK(oncegate::store::record_id(operation) == token.id);
     }
 }
 
 TEST_CASE("the estimated size of a claim includes its stored request") {
     Claim claim;
-    const auto base_size = estimated_size(Operation(claim));
+    const auto base_size = estimated_size(Call(claim));
     auto request = std::make_shared<StoredRequest>();
     request->head = std::string(1'000, 'h');
     request->body = std::string(500'000, 'b');
     claim.request = request;
-    CHECK(estimated_size(Operation(claim)) == base_size + 501'000);
+    CHECK(estimated_size(Call(claim)) == base_size + 501'000);
 }
 
 }  // namespace

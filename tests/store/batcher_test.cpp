@@ -24,7 +24,7 @@ StoreError make_error(StoreError::Kind kind, StoreError::Certainty certainty) {
 void start_claims(Client& client, std::uint32_t first, std::uint32_t count,
                   std::vector<store::StoreResult<store::ClaimOutcome>>& results) {
     for (std::uint32_t number = first; number < first + count; ++number)
-        boost::asio::co_spawn(client.io, client.store->claim(make_claim(make_id(number))),
+        boost::asio::co_spawn(client.io, client.store->execute(make_claim(make_id(number))),
                               [&](const std::exception_ptr& error, store::StoreResult<store::ClaimOutcome> outcome) {
                                   if (!error) results.push_back(std::move(outcome));
                               });
@@ -121,13 +121,13 @@ TEST_CASE("operations on the same record are applied in queue order") {
     const auto log_claim = [&](const std::exception_ptr&, const store::StoreResult<store::ClaimOutcome>&) {
         order.emplace_back("claim");
     };
-    boost::asio::co_spawn(client.io, client.store->claim(claim), log_claim);
+    boost::asio::co_spawn(client.io, client.store->execute(claim), log_claim);
     store::Renew renew;
     renew.token = make_token(claim);
-    boost::asio::co_spawn(client.io, client.store->renew(renew), log_result("renew"));
-    boost::asio::co_spawn(client.io, client.store->complete(make_completion(make_token(claim), "x")),
+    boost::asio::co_spawn(client.io, client.store->execute(renew), log_result("renew"));
+    boost::asio::co_spawn(client.io, client.store->execute(make_completion(make_token(claim), "x")),
                           log_result("complete"));
-    boost::asio::co_spawn(client.io, client.store->renew(renew), log_result("renew"));
+    boost::asio::co_spawn(client.io, client.store->execute(renew), log_result("renew"));
     run_until(client, [&] { return order.size() == 4; });
     CHECK(order == std::vector<std::string>{"claim", "renew applied", "complete applied", "renew stale"});
 }
@@ -385,7 +385,7 @@ TEST_CASE("releasing a key runs after an earlier claim of that key even if the c
     database.pause();
     REQUIRE(client.claim(claim).has_error());
     std::optional<store::StoreResult<WriteResult>> released;
-    boost::asio::co_spawn(client.io, client.store->release(store::Release{make_token(claim, 0)}),
+    boost::asio::co_spawn(client.io, client.store->execute(store::Release{make_token(claim, 0)}),
                           [&](const std::exception_ptr&, store::StoreResult<WriteResult> outcome) {
                               released.emplace(std::move(outcome));
                           });
@@ -440,7 +440,7 @@ TEST_CASE("a cancelled caller returns immediately while its operation still runs
     bool cancelled = false;
     database.pause();
     boost::asio::co_spawn(
-        client.io, client.store->claim(make_claim(make_id(1))),
+        client.io, client.store->execute(make_claim(make_id(1))),
         boost::asio::bind_cancellation_slot(
             stop.slot(), [&](const std::exception_ptr& error, const store::StoreResult<store::ClaimOutcome>&) {
                 cancelled = error != nullptr;

@@ -57,7 +57,7 @@ Task<Result<Record, Response>> find_attempt(const Request& request, Clock::time_
     const auto decoded = core::read_attempt_token(request.path_parameter);
     const auto attempt = decoded.value_or(core::AttemptId());
     const store::Lookup lookup{attempt.id};
-    auto found = co_await request.services.store.lookup(lookup);
+    auto found = co_await request.services.store.execute(lookup);
     // Treat a record that cannot be decoded or decrypted like an invalid token. A different error would reveal to an
     // unauthenticated caller that the record exists.
     if (found.has_error() && found.error().kind != store::StoreError::Kind::unreadable) co_return unavailable();
@@ -161,7 +161,7 @@ Task<Response> put_response(const Request& request) {
         completion.response = supplied.response;
         completion.by = store::Complete::By::upstream;
         completion.reason = "committed by the upstream";
-        const auto result = co_await store.complete(std::move(completion));
+        const auto result = co_await store.execute(std::move(completion));
         if (result.has_error()) co_return unavailable();
         if (*result == WriteResult::applied) co_return co_await with_checkpoint(request, *record, State::completed);
     }

@@ -48,7 +48,7 @@ Task<void> erase_record(store::Store& store, core::RecordId id, const std::strin
     // Keep requests that are still queued for delivery, because their senders may have been told that they were
     // accepted.
     deletion.unless_delivery_pending = true;
-    const auto outcome = co_await store.delete_record(std::move(deletion));
+    const auto outcome = co_await store.execute(std::move(deletion));
     if (outcome.has_error()) {
         progress.error = outcome.error();
     } else {

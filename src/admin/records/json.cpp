@@ -183,7 +183,7 @@ Task<store::StoreResult<std::optional<std::string>>> load_body(store::Store& sto
     query.attempt = record.attempt;
     query.created_ms = record.created_ms;
     for (; query.index < response.chunks; ++query.index) {
-        auto chunk = co_await store.get_chunk(query);
+        auto chunk = co_await store.execute(query);
         if (chunk.has_error()) co_return std::move(chunk).error();
         if (!*chunk) co_return std::optional<std::string>();
         body.append(**chunk);

@@ -98,7 +98,7 @@ Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& que
     for (const auto& dead_letter : *dead_letters) {
         if (!query.filter.route.empty() && dead_letter.route != query.filter.route) continue;
         const store::Lookup lookup{dead_letter.id};
-        auto record = co_await store.lookup(lookup);
+        auto record = co_await store.execute(lookup);
         if (record.has_error()) co_return problem(record.error());
         if (*record) page.records.push_back(std::move(**record));
     }
@@ -133,7 +133,7 @@ Task<Response> show(const Request& request, std::span<const core::RecordId> ids,
     auto& store = request.services.store;
     for (const auto& id : ids) {
         const store::Lookup lookup{id};
-        const auto record = co_await store.lookup(lookup);
+        const auto record = co_await store.execute(lookup);
         if (record.has_error()) co_return problem(record.error());
         if (!*record) continue;
         const auto details = co_await load_details(store, **record, Detail::full);

@@ -112,7 +112,7 @@ struct Target {
 Task<void> restore_attempt(store::Store& store, store::FencingToken token, const Record& record) {
     token.attempt = record.attempt + 1;
     store::MarkUnknown unknown{token, record.reason, store::ended_attempt(record)};
-    co_await store.mark_unknown(std::move(unknown));
+    co_await store.execute(std::move(unknown));
 }
 
 /// Checks that a claimed record's stored request has not been queued or dead-lettered since the record was read.
@@ -145,7 +145,7 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
     token.id = record.id;
     token.owner = claim.owner;
     token.stores_request = true;
-    const auto outcome = co_await store.claim(std::move(claim));
+    const auto outcome = co_await store.execute(std::move(claim));
     if (outcome.has_error()) {
         // The claim may have been applied despite the error.
         if (outcome.error().certainty == StoreError::Certainty::uncertain)
@@ -159,7 +159,7 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
     if (!claimed.took_over) {
         // The record no longer existed, so delete the one that the claim created.
         const store::Release release{token};
-        co_await store.release(release);
+        co_await store.execute(release);
         co_return not_found();
     }
     const auto unchanged = co_await check_delivery_state(store, target);
@@ -172,7 +172,7 @@ Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, co
 Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordId id, const Precondition& precondition,
                                               AuditEvent& event) {
     const store::Lookup lookup{id};
-    auto found = co_await store.lookup(lookup);
+    auto found = co_await store.execute(lookup);
     if (found.has_error()) {
         if (found.error().kind != StoreError::Kind::unreadable || event.action != "release")
             co_return failed(found.error());
@@ -225,13 +225,13 @@ Task<AuditResult> try_release(const Services& services, const Target& target, co
     if (record.state != State::unknown) {
         store::Delete deletion{record.id, event.reason};
         deletion.created_ms = record.created_ms;
-        const auto deleted = co_await services.store.delete_record(std::move(deletion));
+        const auto deleted = co_await services.store.execute(std::move(deletion));
         co_return audit_result(deleted, target, "released");
     }
     const auto token = co_await take_over(services.store, target);
     if (token.has_error()) co_return token.error();
     const store::Release release{*token};
-    const auto outcome = co_await services.store.release(release);
+    const auto outcome = co_await services.store.execute(release);
     co_return audit_result(outcome, target, "released");
 }
 
@@ -246,7 +246,7 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     completion.token = *token;
     completion.response = supplied.response;
     completion.reason = "resolved by an operator: " + event.reason;
-    const auto outcome = co_await store.complete(std::move(completion));
+    const auto outcome = co_await store.execute(std::move(completion));
     // This has no effect if the completion was applied despite the error.
     if (outcome.has_error()) co_await restore_attempt(store, *token, record);
     co_return audit_result(outcome, target, "completed");

@@ -53,7 +53,7 @@ Task<void> return_to_queue(Engine& engine, QueuedRequest message, milliseconds d
     const auto claim = std::move(message.claim);
     const store::MarkUnknown unsent{claim.token, reason};
     // An error can be ignored, because the record also enters the `unknown` state when its lease expires.
-    co_await engine.store.mark_unknown(unsent);
+    co_await engine.store.execute(unsent);
     auto command = reschedule(claim.token, delay, unsent.reason);
     command.tries = message.count_if_unsent;
     command.unless_dead_lettered = true;
@@ -247,7 +247,7 @@ Task<bool> wake_next(store::Store& store, const store::StoredRequest& request) {
     const auto first = co_await store.execute(find);
     if (!first || !*first || (*first)->dead_lettered || (*first)->reason != waiting_reason) co_return false;
     const store::Lookup lookup{(*first)->id};
-    const auto record = co_await store.lookup(lookup);
+    const auto record = co_await store.execute(lookup);
     if (!record || !*record || (*record)->state != core::State::unknown) co_return false;
     store::Reschedule command{lookup.id, (*record)->created_ms, milliseconds(0), "no earlier message is queued"};
     command.attempt = (*record)->attempt;

@@ -44,7 +44,7 @@ store::Reschedule::RetryCount count_if_unsent(const store::DueRequest& due) {
 /// request that was queued for longer than the TTL would expire on becoming a dead letter. Returns false on failure.
 Task<bool> restart_ttl(store::Store& store, core::RecordId id) {
     const store::Lookup operation{id};
-    const auto found = co_await store.lookup(operation);
+    const auto found = co_await store.execute(operation);
     if (!found || !*found) co_return false;
     const auto& record = **found;
     store::Claim claim;
@@ -55,7 +55,7 @@ Task<bool> restart_ttl(store::Store& store, core::RecordId id) {
     claim.route = record.route;
     claim.fingerprint = record.fingerprint;
     claim.trace = record.trace;
-    const auto outcome = co_await store.claim(claim);
+    const auto outcome = co_await store.execute(claim);
     const auto* granted = outcome ? std::get_if<store::Claimed>(&*outcome) : nullptr;
     if (granted == nullptr) co_return false;
     const store::FencingToken token{id, claim.owner, granted->attempt};
@@ -162,7 +162,7 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
 
     store::Lookup operation;
     operation.id = due.id;
-    const auto record = co_await engine_.store.lookup(operation);
+    const auto record = co_await engine_.store.execute(operation);
     if (!record) co_return;
     const auto action = core::due_action(*record ? &**record : nullptr, due.created_ms);
     switch (action.kind) {
@@ -196,7 +196,7 @@ Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Ro
     operation.trace = record.trace;
     operation.take_over_unknown = true;
     operation.previous = store::ended_attempt(record);
-    const auto result = co_await engine_.store.claim(std::move(operation));
+    const auto result = co_await engine_.store.execute(std::move(operation));
     if (!result) {
         if (result.error().certainty == store::StoreError::Certainty::uncertain)
             engine_.finalizer.abandon_claim(due.id, pending.owner());
@@ -211,7 +211,7 @@ Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Ro
     if (!granted->took_over) {
         // The record that this stored request belongs to has expired or was deleted.
         const store::Release release{claim.token};
-        co_await engine_.store.release(release);
+        co_await engine_.store.execute(release);
         const store::DropRequest drop{due.id, due.created_ms};
         co_await engine_.store.execute(drop);
         co_return std::nullopt;

@@ -43,9 +43,9 @@ class CachedStore final : public Store {
     CachedStore(std::unique_ptr<Store> store, ResponseCache& cache) : inner_(std::move(store)), cache_(cache) {}
 
     Task<CallResult> submit(Call&& call) override {
-        if (get_nested<Operation, Claim>(call) != nullptr || get_nested<Operation, Lookup>(call) != nullptr)
+        if (std::holds_alternative<Claim>(call) || std::holds_alternative<Lookup>(call))
             return cache_result(cache_, inner_->submit(std::move(call)));
-        if (const auto* deletion = get_nested<Operation, Delete>(call)) {
+        if (const auto* deletion = std::get_if<Delete>(&call)) {
             const auto id = deletion->id;
             return invalidate_after(cache_, id, inner_->submit(std::move(call)));
         }

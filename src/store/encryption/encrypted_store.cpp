@@ -65,10 +65,9 @@ class EncryptedStore final : public Store {
 
     Task<CallResult> submit(Call&& call) override {
         if (const auto result = seal(call); !result) return failed(result.error());
-        if (const auto* get_chunk = get_nested<Operation, GetChunk>(call)) return read_chunk(*get_chunk);
-        const bool may_return_ciphertext = get_nested<Operation, Claim>(call) != nullptr ||
-                                           get_nested<Operation, Lookup>(call) != nullptr ||
-                                           std::holds_alternative<Command>(call);
+        if (const auto* get_chunk = std::get_if<GetChunk>(&call)) return read_chunk(*get_chunk);
+        const bool may_return_ciphertext =
+            std::holds_alternative<Claim>(call) || std::holds_alternative<Lookup>(call) || !is_batched(call);
         if (may_return_ciphertext) return decrypt_result(inner_->submit(std::move(call)));
         return inner_->submit(std::move(call));
     }
@@ -86,13 +85,13 @@ class EncryptedStore final : public Store {
             if (std::holds_alternative<ClaimOutcome>(outcome)) record->summary.clear();
             open_summary(*record);
         }
-        if (auto* requests = get_nested<CommandResult, std::vector<DueRequest>>(outcome)) open(*requests);
-        if (auto* page = get_nested<CommandResult, ListRecords::Page>(outcome)) open(*page);
+        if (auto* requests = std::get_if<std::vector<DueRequest>>(&outcome)) open(*requests);
+        if (auto* page = std::get_if<ListRecords::Page>(&outcome)) open(*page);
         co_return outcome;
     }
 
     Task<CallResult> read_chunk(GetChunk operation) {
-        auto read = inner_->submit(Operation(operation));
+        auto read = inner_->submit(Call(operation));
         auto outcome = co_await std::move(read);
         auto* chunk = std::get_if<std::optional<std::string>>(&outcome);
         if (chunk == nullptr || !*chunk) co_return outcome;
@@ -142,9 +141,9 @@ StoreResult<void> check_token(const FencingToken& token) {
 }
 
 StoreResult<void> EncryptedStore::seal(Call& call) {
-    if (auto* operation = get_nested<Operation, Claim>(call)) return seal(*operation);
-    if (auto* operation = get_nested<Operation, Complete>(call)) return seal(*operation);
-    if (auto* operation = get_nested<Operation, PutChunk>(call)) return seal(*operation);
+    if (auto* operation = std::get_if<Claim>(&call)) return seal(*operation);
+    if (auto* operation = std::get_if<Complete>(&call)) return seal(*operation);
+    if (auto* operation = std::get_if<PutChunk>(&call)) return seal(*operation);
     return {};
 }
 

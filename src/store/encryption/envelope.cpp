@@ -9,7 +9,7 @@
 #include <optional>
 
 #include "base/crypto/xaes.hpp"
-#include "store/big_endian.hpp"
+#include "store/record_codec.hpp"
 
 namespace oncegate::store {
 namespace {

@@ -39,10 +39,23 @@ class PgBackend final : public Backend, private QueryRunner {
  public:
     explicit PgBackend(std::shared_ptr<PgSetup> setup) : setup_(std::move(setup)) {}
 
-    Task<std::vector<OperationResult>> apply(Batch batch) override {
+    Task<std::vector<CallResult>> apply(Batch batch) override {
+        const bool is_command = batch.size() == 1 && !is_batched(batch.front());
+        return is_command ? apply_command(std::move(batch.front())) : apply_operations(std::move(batch));
+    }
+
+    BackendWork work() const override { return work_; }
+
+    bool is_distributed() const override { return setup_->is_distributed; }
+
+ private:
+    /// Whether a statement timeout counts as a failure of the server.
+    enum class OnTimeout : std::uint8_t { fail_over, keep_server };
+
+    Task<std::vector<CallResult>> apply_operations(Batch batch) {
         const auto deadline = base::SteadyClock::now() + setup_->timeout;
         const auto connected = co_await ensure_connected(deadline);
-        if (!connected) co_return std::vector<OperationResult>(batch.size(), connected.error());
+        if (!connected) co_return std::vector<CallResult>(batch.size(), connected.error());
         PgBatch execution(batch, strategy_, connection_->is_distributed() ? Grouping::per_key : Grouping::combined);
         while (execution.has_work()) {
             const auto transactions = execution.next_round();
@@ -55,21 +68,17 @@ class PgBackend final : public Backend, private QueryRunner {
         co_return results;
     }
 
-    Task<StoreResult<CommandResult>> run(Command command) override {
-        if (std::holds_alternative<Probe>(command)) return probe();
-        return run_command(*this, setup_->maintenance, std::move(command));
+    Task<std::vector<CallResult>> apply_command(Call command) {
+        auto running =
+            std::holds_alternative<Probe>(command) ? probe() : run_command(*this, setup_->maintenance, command);
+        auto result = co_await std::move(running);
+        std::vector<CallResult> results;
+        results.push_back(std::move(result));
+        co_return results;
     }
 
-    BackendWork work() const override { return work_; }
-
-    bool is_distributed() const override { return setup_->is_distributed; }
-
- private:
-    /// Whether a statement timeout counts as a failure of the server.
-    enum class OnTimeout : std::uint8_t { fail_over, keep_server };
-
     /// Runs the statements of a claim and its completion, and rolls them back.
-    Task<StoreResult<CommandResult>> probe() {
+    Task<CallResult> probe() {
         const auto deadline = base::SteadyClock::now() + setup_->timeout;
         for (int tries = 1;; ++tries) {
             Claim claim;
@@ -82,7 +91,7 @@ class PgBackend final : public Backend, private QueryRunner {
             add_complete_queries({&completion}, transaction.queries);
             transaction.rolls_back = true;
             const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
-            if (result) co_return CommandResult(std::monostate());
+            if (result) co_return Probe::Output();
             probe_id_ = random_id();
             if (!connection_ || !is_distributed() || tries == distributed_probe_tries) co_return result.error();
         }

@@ -14,7 +14,7 @@ namespace {
 /// two of its statements.
 constexpr unsigned restarts_max = 32;
 
-bool is_read(const Operation& operation) {
+bool is_read(const Call& operation) {
     return std::holds_alternative<Lookup>(operation) || std::holds_alternative<GetChunk>(operation);
 }
 
@@ -52,16 +52,15 @@ struct AddQueries {
     void operator()(const GetChunk& op) const {
         queries.push_back(make_query(Sql::get_chunk, op.id, op.attempt, op.created_ms, op.index));
     }
-    // The statements of these operations depend on their step, so PgBatch builds them.
-    void operator()(const Claim&) const {}
-    void operator()(const Delete&) const {}
-    void operator()(const Lookup&) const {}
+    /// The statements of Claim, Delete and Lookup depend on their step, so PgBatch builds them.
+    template <class Other>
+    void operator()(const Other&) const {}
 };
 
 /// Determines from the current row why a fenced write affected no rows.
-Transition write_transition(const Operation& operation, const StoredRecord* row) {
+Transition write_transition(const Call& operation, const StoredRecord* row) {
     const auto decide = [row](const auto& op) {
-        if constexpr (requires { op.token; })
+        if constexpr (requires { transition_for(op, row); })
             return transition_for(op, row);
         else
             return Transition::stale;
@@ -69,7 +68,7 @@ Transition write_transition(const Operation& operation, const StoredRecord* row)
     return std::visit(decide, operation);
 }
 
-OperationResult lookup_result(const PgRecord* row) {
+CallResult lookup_result(const PgRecord* row) {
     const auto state = row == nullptr ? std::nullopt : effective_state(row->stored, row->now_ms);
     if (!state) return std::optional<Record>();
     auto record = decode_record(*row, *state);
@@ -86,7 +85,7 @@ PgBatch::PgBatch(const Batch& batch, ClaimStrategy strategy, Grouping grouping)
         const bool is_likely_retry =
             strategy == ClaimStrategy::lookup_first && std::holds_alternative<Claim>(batch[index]);
         if (is_likely_retry || std::holds_alternative<Delete>(batch[index])) progress_[index].step = Step::inspect;
-        progress_[index].id = masked_id(operation_id(batch[index]));
+        progress_[index].id = masked_id(record_id(batch[index]));
         pending_.push_back(index);
     }
 }
@@ -256,7 +255,7 @@ void PgBatch::handle_row(std::size_t index, PgRow* row) {
 /// Decides an operation from its current record, which is null if there is none.
 void PgBatch::inspect(std::size_t index, const PgRecord* record) {
     const auto& operation = (*batch_)[index];
-    if (record != nullptr && record->id != operation_id(operation)) {
+    if (record != nullptr && record->id != record_id(operation)) {
         results_[index] = not_applied(StoreError::Kind::unreadable, "another key has the same short ID");
         return;
     }
@@ -293,7 +292,7 @@ void PgBatch::resolve_claim(std::size_t index, const PgRecord& record) {
         case ClaimDecision::existing: break;
     }
     auto existing = decode_record(record, effective_state(stored, record.now_ms).value_or(stored.state));
-    results_[index] = existing ? OperationResult(ClaimOutcome(std::move(*existing))) : existing.error();
+    results_[index] = existing ? CallResult(ClaimOutcome(std::move(*existing))) : existing.error();
 }
 
 /// Schedules another write. The limit prevents a constantly changing record from keeping the batch running forever.

@@ -37,7 +37,7 @@ class PgBatch {
     /// applied.
     void fail_remaining(const StoreError& error);
 
-    std::vector<OperationResult> results() { return std::move(results_); }
+    std::vector<CallResult> results() { return std::move(results_); }
 
  private:
     /// The next step of an operation.
@@ -91,7 +91,7 @@ class PgBatch {
     std::vector<Progress> progress_;
     std::vector<std::size_t> pending_;
     std::vector<std::vector<Job>> sent_;  ///< the jobs of each transaction in the current round
-    std::vector<OperationResult> results_;
+    std::vector<CallResult> results_;
 };
 
 }  // namespace oncegate::store

@@ -11,7 +11,7 @@ constexpr std::size_t storm_claims_min = 4;
 
 }  // namespace
 
-ClaimStrategy next_strategy(const std::vector<OperationResult>& results, ClaimStrategy previous) {
+ClaimStrategy next_strategy(const std::vector<CallResult>& results, ClaimStrategy previous) {
     std::size_t claims = 0;
     std::size_t existing = 0;
     for (const auto& result : results) {

@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "store/operation.hpp"
+#include "store/store.hpp"
 
 namespace oncegate::store {
 
@@ -13,6 +13,6 @@ enum class ClaimStrategy : std::uint8_t { insert_first, lookup_first };
 
 /// Returns the strategy for the next batch, given the results of the last one. In a retry storm, for example after an
 /// outage, nearly all keys exist and starting with the lookup halves the work.
-ClaimStrategy next_strategy(const std::vector<OperationResult>& results, ClaimStrategy previous);
+ClaimStrategy next_strategy(const std::vector<CallResult>& results, ClaimStrategy previous);
 
 }  // namespace oncegate::store

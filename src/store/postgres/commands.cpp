@@ -5,6 +5,7 @@
 #include <limits>
 #include <numeric>
 #include <string>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -86,7 +87,7 @@ DueRequest read_due(const DueCandidate& candidate, PgRow row) {
 /// Executes one command. The object and the command must outlive the task that run() returns.
 class PgCommand {
  public:
-    using Reply = Task<StoreResult<CommandResult>>;
+    using Reply = Task<CallResult>;
 
     PgCommand(QueryRunner& database, Maintenance& maintenance) : database_(database), maintenance_(maintenance) {}
 
@@ -103,7 +104,7 @@ class PgCommand {
             const auto dequeued = co_await dequeue(candidates, command.visibility_timeout, due);
             if (!dequeued && due.empty()) co_return dequeued.error();
         }
-        co_return CommandResult(std::move(due));
+        co_return due;
     }
 
     Reply run(const FindScanBound& command) {
@@ -156,14 +157,14 @@ class PgCommand {
             if (holder != masked_id(command.id)) {
                 const auto running = co_await database_.query(Sql::is_holder_running, holder);
                 if (!running) co_return running.error();
-                if (row_count(*running) > 0) co_return CommandResult(LockEntity::Status::busy);
+                if (row_count(*running) > 0) co_return LockEntity::Status::busy;
             }
-            if (sequence > command.sequence) co_return CommandResult(LockEntity::Status::superseded);
+            if (sequence > command.sequence) co_return LockEntity::Status::superseded;
         }
         const auto acquired = co_await database_.query(Sql::lock_entity, command.entity, command.sequence, command.id,
                                                        command.retention, expires_ms);
         if (!acquired) co_return acquired.error();
-        co_return CommandResult(row_count(*acquired) > 0 ? LockEntity::Status::acquired : LockEntity::Status::busy);
+        co_return row_count(*acquired) > 0 ? LockEntity::Status::acquired : LockEntity::Status::busy;
     }
 
     Reply run(const AdvanceSequence& command) {
@@ -173,7 +174,7 @@ class PgCommand {
         const auto results = co_await database_.execute(std::move(transaction));
         if (!results) co_return results.error();
         const auto& previous = results->front();
-        co_return CommandResult(std::string(row_count(previous) > 0 ? PgRow(previous).bytes() : ""));
+        co_return std::string(row_count(previous) > 0 ? PgRow(previous).bytes() : "");
     }
 
     Reply run(const PutCheckpoint& command) {
@@ -201,7 +202,7 @@ class PgCommand {
         invalidations.too_many = row_count(results->back()) > invalidations_listed_max;
         if (!invalidations.too_many)
             for (auto row : pg_rows(results->back())) invalidations.listed.push_back({row.full_id(), row.integer()});
-        co_return CommandResult(std::move(invalidations));
+        co_return invalidations;
     }
 
     /// Reads the instances first. An instance that stops in the meantime has then already stored its last use.
@@ -235,7 +236,12 @@ class PgCommand {
     Reply run(const ListRecords& command) { return convert(list_records(database_, command)); }
     Reply run(const Reap& command) { return convert(maintenance_.reap(database_, command)); }
     Reply run(const CountRecords&) { return convert(maintenance_.count_records(database_)); }
-    static Reply run(const Probe&) { co_return not_applied(StoreError::Kind::rejected, "the backend runs probes"); }
+
+    /// The backend runs probes and batched calls itself.
+    template <class C>
+    requires(C::is_batched || std::is_same_v<C, Probe>) static Reply run(const C&) {
+        co_return not_applied(StoreError::Kind::rejected, "the call is not a command");
+    }
 
  private:
     /// Dequeues the candidates that no other instance has dequeued, and appends them to `due`, most overdue first.
@@ -269,7 +275,7 @@ class PgCommand {
     static Reply convert(Task<StoreResult<T>> task, Read read = {}) {
         auto result = co_await std::move(task);
         if (!result) co_return result.error();
-        co_return CommandResult(read(std::move(*result)));
+        co_return read(std::move(*result));
     }
 
     QueryRunner& database_;
@@ -278,7 +284,7 @@ class PgCommand {
 
 }  // namespace
 
-Task<StoreResult<CommandResult>> run_command(QueryRunner& database, Maintenance& maintenance, Command command) {
+Task<CallResult> run_command(QueryRunner& database, Maintenance& maintenance, const Call& command) {
     PgCommand runner(database, maintenance);
     auto work = std::visit([&runner](const auto& alternative) { return runner.run(alternative); }, command);
     co_return co_await std::move(work);

@@ -53,14 +53,14 @@ DeliveryStatus read_status(const SqliteStatement& row) {
 }
 
 template <class T>
-StoreResult<CommandResult> command_result(StoreResult<T> result) {
+CallResult command_result(StoreResult<T> result) {
     if (!result) return result.error();
-    return CommandResult(std::move(*result));
+    return CallResult(std::move(*result));
 }
 
-StoreResult<CommandResult> applied_if_changed(const StoreResult<std::size_t>& rows) {
+CallResult applied_if_changed(const StoreResult<std::size_t>& rows) {
     if (!rows) return rows.error();
-    return CommandResult(*rows > 0 ? WriteResult::applied : WriteResult::stale);
+    return CallResult(*rows > 0 ? WriteResult::applied : WriteResult::stale);
 }
 
 /// Joins each stored request `q` to its record `r`. A record with a stored request is always in flight or unknown.
@@ -176,9 +176,11 @@ StoreResult<SqliteCommands> SqliteCommands::prepare(SqliteConnection& connection
     return SqliteCommands(connection, std::move(*statements), std::move(*listing));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const Command& command, SqliteRecords& records, std::int64_t now_ms) {
-    const auto dispatch = [&]<class C>(const C& alternative) {
-        if constexpr (std::is_same_v<C, Reap>) {
+CallResult SqliteCommands::run(const Call& command, SqliteRecords& records, std::int64_t now_ms) {
+    const auto dispatch = [&]<class C>(const C& alternative) -> CallResult {
+        if constexpr (C::is_batched) {
+            return records.apply(command, now_ms);
+        } else if constexpr (std::is_same_v<C, Reap>) {
             return reap(alternative, records, now_ms);
         } else if constexpr (std::is_same_v<C, PollInvalidations>) {
             return command_result(records.invalidations(now_ms));
@@ -189,7 +191,7 @@ StoreResult<CommandResult> SqliteCommands::run(const Command& command, SqliteRec
     return std::visit(dispatch, command);
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const DequeueDue& command, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const DequeueDue& command, std::int64_t now_ms) {
     std::vector<DueRequest> requests;
     {
         const auto excluded_routes = join_with_newlines(command.excluded_routes);
@@ -208,16 +210,16 @@ StoreResult<CommandResult> SqliteCommands::run(const DequeueDue& command, std::i
         const auto marked = db_->execute(sql_.mark_dequeued, due.id, now_ms + command.visibility_timeout.count());
         if (!marked) return marked.error();
     }
-    return CommandResult(std::move(requests));
+    return CallResult(std::move(requests));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const FindScanBound& command, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const FindScanBound& command, std::int64_t now_ms) {
     const auto read = [](const SqliteStatement& row) { return row.integer(0); };
     return command_result(
         db_->query_one(sql_.find_scan_bound, read, now_ms, command.from_ms, static_cast<std::int64_t>(command.offset)));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const Reschedule& command, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const Reschedule& command, std::int64_t now_ms) {
     const auto due_ms = now_ms + command.after.value_or(milliseconds(0)).count();
     const bool reset_tries = command.tries == Reschedule::RetryCount::reset;
     return applied_if_changed(db_->execute(
@@ -225,28 +227,28 @@ StoreResult<CommandResult> SqliteCommands::run(const Reschedule& command, std::i
         command.attempt, command.unless_dead_lettered, command.maybe_executed, command.missing_route_count));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const DropRequest& command, std::int64_t) {
+CallResult SqliteCommands::run(const DropRequest& command, std::int64_t) {
     const auto dropped = db_->execute(sql_.drop_request, command.id, command.created_ms);
     if (!dropped) return dropped.error();
-    return CommandResult(WriteResult::applied);
+    return CallResult(WriteResult::applied);
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const FindRequest& command, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const FindRequest& command, std::int64_t now_ms) {
     return command_result(db_->query_one(sql_.find_request, read_status, now_ms, command.id));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const ListDeadLetters& command, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const ListDeadLetters& command, std::int64_t now_ms) {
     const auto after = command.after ? std::string(command.after->begin(), command.after->end()) : std::string();
     return command_result(db_->query_all(sql_.list_dead_letters, read_status, now_ms, Blob{after},
                                          static_cast<std::int64_t>(command.limit)));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const FindEarlierRequest& command, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const FindEarlierRequest& command, std::int64_t now_ms) {
     return command_result(db_->query_one(sql_.find_earlier_request, read_status, now_ms, command.entity,
                                          Blob{command.sequence}, command.created_ms));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const LockEntity& command, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const LockEntity& command, std::int64_t now_ms) {
     using LockStatus = LockEntity::Status;
     const auto read = [](const SqliteStatement& row) {
         if (row.integer(1) != 0) return LockStatus::busy;
@@ -255,14 +257,14 @@ StoreResult<CommandResult> SqliteCommands::run(const LockEntity& command, std::i
     const auto state =
         db_->query_one(sql_.get_entity_lock, read, now_ms, command.entity, Blob{command.sequence}, command.id);
     if (!state) return state.error();
-    if (*state && **state != LockStatus::acquired) return CommandResult(**state);
+    if (*state && **state != LockStatus::acquired) return CallResult(**state);
     const auto locked =
         db_->execute(sql_.lock_entity, command.entity, command.id, now_ms + command.retention.count(), now_ms);
     if (!locked) return locked.error();
-    return CommandResult(LockStatus::acquired);
+    return CallResult(LockStatus::acquired);
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const AdvanceSequence& command, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const AdvanceSequence& command, std::int64_t now_ms) {
     const auto read = [](const SqliteStatement& row) { return std::string(row.bytes(0)); };
     const auto found = db_->query_one(sql_.get_sequence, read, command.entity, now_ms);
     if (!found) return found.error();
@@ -271,27 +273,27 @@ StoreResult<CommandResult> SqliteCommands::run(const AdvanceSequence& command, s
     const auto written =
         db_->execute(sql_.advance_sequence, command.entity, Blob{next}, now_ms + command.retention.count());
     if (!written) return written.error();
-    return CommandResult(previous);
+    return CallResult(previous);
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const PutCheckpoint& command, std::int64_t) {
+CallResult SqliteCommands::run(const PutCheckpoint& command, std::int64_t) {
     const auto& [token, checkpoint] = command;
     return applied_if_changed(
         db_->execute(sql_.put_checkpoint, token.id, token.owner, token.attempt, checkpoint.name, checkpoint.state));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const GetCheckpoint& command, std::int64_t) {
+CallResult SqliteCommands::run(const GetCheckpoint& command, std::int64_t) {
     const auto read = [](const SqliteStatement& row) {
         return Checkpoint{std::string(row.bytes(0)), std::string(row.bytes(1))};
     };
     return command_result(db_->query_one(sql_.get_checkpoint, read, command.id, command.created_ms));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const ListRecords& command, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const ListRecords& command, std::int64_t now_ms) {
     return command_result(listing_.page(command, now_ms));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const CountRecords&, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const CountRecords&, std::int64_t now_ms) {
     const auto read = [](const SqliteStatement& row) {
         const auto number = [&](int column) { return static_cast<std::uint64_t>(row.integer(column)); };
         RecordCounts counts;
@@ -306,7 +308,7 @@ StoreResult<CommandResult> SqliteCommands::run(const CountRecords&, std::int64_t
         db_->query_one(sql_.count_open_records, read, now_ms, static_cast<std::int64_t>(exact_count_max)));
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const ListRoutes&, std::int64_t now_ms) {
+CallResult SqliteCommands::run(const ListRoutes&, std::int64_t now_ms) {
     auto routes = db_->query_all(sql_.list_routes, [](const SqliteStatement& row) {
         const auto text = [&row](int column) { return std::string(row.bytes(column)); };
         return StoredRoute{text(0), text(1), text(2), row.integer(3), row.integer(4), row.integer(5), text(6)};
@@ -316,10 +318,10 @@ StoreResult<CommandResult> SqliteCommands::run(const ListRoutes&, std::int64_t n
         return StoredInstance{std::string(row.bytes(0)), std::string(row.bytes(1)), row.integer(2)};
     });
     if (!instances) return instances.error();
-    return CommandResult(ListRoutes::Output{now_ms, std::move(*routes), std::move(*instances)});
+    return CallResult(ListRoutes::Output{now_ms, std::move(*routes), std::move(*instances)});
 }
 
-StoreResult<CommandResult> SqliteCommands::run(const UpdateRoutes& command, std::int64_t) {
+CallResult SqliteCommands::run(const UpdateRoutes& command, std::int64_t) {
     StoreResult<std::size_t> result;
     const auto write = [&](SqliteStatement& statement, const auto&... values) {
         if (result) result = db_->execute(statement, values...);
@@ -332,20 +334,20 @@ StoreResult<CommandResult> SqliteCommands::run(const UpdateRoutes& command, std:
     for (const auto& row : command.delete_instances) write(sql_.delete_instance, row.name, row.renewed_ms);
     if (const auto& row = command.delete_route) write(sql_.delete_route, row->id, row->last_used_ms);
     if (!result) return result.error();
-    return CommandResult(UpdateRoutes::Output());
+    return CallResult(UpdateRoutes::Output());
 }
 
 /// Needs no statement: the writer has opened the file and prepared the claim statements, and it checks that the file
 /// was not replaced. Waiting for the write lock would delay replays while another process holds that lock.
-StoreResult<CommandResult> SqliteCommands::run(const Probe&, std::int64_t) { return CommandResult(Probe::Output()); }
+CallResult SqliteCommands::run(const Probe&, std::int64_t) { return CallResult(Probe::Output()); }
 
-StoreResult<CommandResult> SqliteCommands::reap(const Reap& command, SqliteRecords& records, std::int64_t now_ms) {
+CallResult SqliteCommands::reap(const Reap& command, SqliteRecords& records, std::int64_t now_ms) {
     auto reaped = records.reap(command, now_ms);
     if (!reaped) return reaped.error();
     const auto locks = db_->execute(sql_.purge_entity_locks, now_ms, static_cast<std::int64_t>(command.limit));
     if (!locks) return locks.error();
     reaped->more = reaped->more || *locks == command.limit;
-    return CommandResult(*reaped);
+    return CallResult(*reaped);
 }
 
 StoreResult<SqliteCommandStatements> SqliteCommandStatements::prepare(SqliteConnection& connection) {

@@ -6,10 +6,10 @@
 #include <cstdint>
 #include <utility>
 
-#include "store/command.hpp"
 #include "store/sqlite/connection.hpp"
 #include "store/sqlite/listing.hpp"
 #include "store/sqlite/records.hpp"
+#include "store/store.hpp"
 
 namespace oncegate::store {
 
@@ -48,29 +48,29 @@ class SqliteCommands {
 
     /// Runs a command. A `rejected` error affects only this command and changes nothing. After any other error, the
     /// caller must roll back the transaction. `records` must use the same connection.
-    StoreResult<CommandResult> run(const Command& command, SqliteRecords& records, std::int64_t now_ms);
+    CallResult run(const Call& command, SqliteRecords& records, std::int64_t now_ms);
 
  private:
     SqliteCommands(SqliteConnection& connection, SqliteCommandStatements statements, SqliteListing listing)
         : db_(&connection), sql_(std::move(statements)), listing_(std::move(listing)) {}
 
-    StoreResult<CommandResult> run(const DequeueDue& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const FindScanBound& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const Reschedule& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const DropRequest& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const FindRequest& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const ListDeadLetters& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const FindEarlierRequest& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const LockEntity& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const AdvanceSequence& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const PutCheckpoint& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const GetCheckpoint& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const ListRecords& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const CountRecords& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const ListRoutes& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const UpdateRoutes& command, std::int64_t now_ms);
-    StoreResult<CommandResult> run(const Probe& command, std::int64_t now_ms);
-    StoreResult<CommandResult> reap(const Reap& command, SqliteRecords& records, std::int64_t now_ms);
+    CallResult run(const DequeueDue& command, std::int64_t now_ms);
+    CallResult run(const FindScanBound& command, std::int64_t now_ms);
+    CallResult run(const Reschedule& command, std::int64_t now_ms);
+    CallResult run(const DropRequest& command, std::int64_t now_ms);
+    CallResult run(const FindRequest& command, std::int64_t now_ms);
+    CallResult run(const ListDeadLetters& command, std::int64_t now_ms);
+    CallResult run(const FindEarlierRequest& command, std::int64_t now_ms);
+    CallResult run(const LockEntity& command, std::int64_t now_ms);
+    CallResult run(const AdvanceSequence& command, std::int64_t now_ms);
+    CallResult run(const PutCheckpoint& command, std::int64_t now_ms);
+    CallResult run(const GetCheckpoint& command, std::int64_t now_ms);
+    CallResult run(const ListRecords& command, std::int64_t now_ms);
+    CallResult run(const CountRecords& command, std::int64_t now_ms);
+    CallResult run(const ListRoutes& command, std::int64_t now_ms);
+    CallResult run(const UpdateRoutes& command, std::int64_t now_ms);
+    CallResult run(const Probe& command, std::int64_t now_ms);
+    CallResult reap(const Reap& command, SqliteRecords& records, std::int64_t now_ms);
 
     SqliteConnection* db_;
     SqliteCommandStatements sql_;

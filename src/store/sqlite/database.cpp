@@ -19,18 +19,11 @@ class SqliteBackend final : public Backend {
           event_(std::make_shared<EventFd>()),
           event_reader_(executor, event_->duplicate()) {}
 
-    Task<std::vector<OperationResult>> apply(Batch batch) override {
+    Task<std::vector<CallResult>> apply(Batch batch) override {
         auto job = std::make_shared<WriterJob>();
         job->batch = std::move(batch);
         co_await submit(job);
         co_return std::move(job->results);
-    }
-
-    Task<StoreResult<CommandResult>> run(Command command) override {
-        auto job = std::make_shared<WriterJob>();
-        job->command = std::move(command);
-        co_await submit(job);
-        co_return std::move(job->command_result);
     }
 
  private:

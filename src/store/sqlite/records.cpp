@@ -13,11 +13,17 @@ StoreResult<SqliteRecords> SqliteRecords::prepare(SqliteConnection& connection) 
     return SqliteRecords(connection, std::move(*statements));
 }
 
-OperationResult SqliteRecords::apply(const Operation& operation, std::int64_t now_ms) {
-    return std::visit([&](const auto& alternative) { return run(alternative, now_ms); }, operation);
+CallResult SqliteRecords::apply(const Call& operation, std::int64_t now_ms) {
+    const auto dispatch = [&]<class C>([[maybe_unused]] const C& alternative) -> CallResult {
+        if constexpr (C::is_batched)
+            return run(alternative, now_ms);
+        else
+            return not_applied(StoreError::Kind::rejected, "the call cannot be part of a batch");
+    };
+    return std::visit(dispatch, operation);
 }
 
-OperationResult SqliteRecords::run(const Claim& operation, std::int64_t now_ms) {
+CallResult SqliteRecords::run(const Claim& operation, std::int64_t now_ms) {
     auto found = find(operation.id);
     if (!found) return found.error();
     auto fingerprint = encode_fingerprint(operation.fingerprint);
@@ -62,7 +68,7 @@ StoreResult<std::size_t> SqliteRecords::store_attempt(const RecordId& id, const 
 }
 
 template <class OwnerOperation, class Write>
-OperationResult SqliteRecords::fenced_write(const OwnerOperation& operation, Write write) {
+CallResult SqliteRecords::fenced_write(const OwnerOperation& operation, Write write) {
     const auto found = find(operation.token.id);
     if (!found) return found.error();
     const auto transition = transition_for(operation, *found ? &(*found)->record : nullptr);
@@ -71,7 +77,7 @@ OperationResult SqliteRecords::fenced_write(const OwnerOperation& operation, Wri
     return WriteResult::applied;
 }
 
-OperationResult SqliteRecords::run(const Complete& operation, std::int64_t now_ms) {
+CallResult SqliteRecords::run(const Complete& operation, std::int64_t now_ms) {
     const bool replayable = operation.state == core::State::completed;
     if (replayable && !operation.response)
         return not_applied(StoreError::Kind::rejected, "a completed record requires a response");
@@ -87,30 +93,30 @@ OperationResult SqliteRecords::run(const Complete& operation, std::int64_t now_m
     });
 }
 
-OperationResult SqliteRecords::run(const Release& operation, std::int64_t) {
+CallResult SqliteRecords::run(const Release& operation, std::int64_t) {
     return fenced_write(operation, [&](const SqliteRow& row) { return remove_with_chunks(row); });
 }
 
-OperationResult SqliteRecords::run(const MarkUnknown& operation, std::int64_t now_ms) {
+CallResult SqliteRecords::run(const MarkUnknown& operation, std::int64_t now_ms) {
     return fenced_write(operation, [&](const SqliteRow& row) {
         const auto next = marked_unknown(row.record, operation, now_ms);
         return db_->execute(sql_.mark_unknown, row.rowid, next.reason, next.lease_until_ms, next.owner, next.attempt);
     });
 }
 
-OperationResult SqliteRecords::run(const Renew& operation, std::int64_t now_ms) {
+CallResult SqliteRecords::run(const Renew& operation, std::int64_t now_ms) {
     return fenced_write(operation, [&](const SqliteRow& row) {
         return db_->execute(sql_.renew, row.rowid, now_ms + operation.lease.count());
     });
 }
 
-OperationResult SqliteRecords::run(const PutChunk& operation, std::int64_t) {
+CallResult SqliteRecords::run(const PutChunk& operation, std::int64_t) {
     return fenced_write(operation, [&](const SqliteRow& row) {
         return db_->execute(sql_.put_chunk, row.id, operation.token.owner, operation.index, Blob{operation.bytes});
     });
 }
 
-OperationResult SqliteRecords::run(const Lookup& operation, std::int64_t now_ms) {
+CallResult SqliteRecords::run(const Lookup& operation, std::int64_t now_ms) {
     const auto found = find(operation.id);
     if (!found) return found.error();
     if (!*found) return std::optional<Record>();
@@ -121,7 +127,7 @@ OperationResult SqliteRecords::run(const Lookup& operation, std::int64_t now_ms)
     return std::optional<Record>(std::move(*record));
 }
 
-OperationResult SqliteRecords::run(const GetChunk& operation, std::int64_t) {
+CallResult SqliteRecords::run(const GetChunk& operation, std::int64_t) {
     const auto read = [](const SqliteStatement& row) { return std::string(row.bytes(0)); };
     auto chunk =
         db_->query_one(sql_.get_chunk, read, operation.id, operation.attempt, operation.index, operation.created_ms);
@@ -129,7 +135,7 @@ OperationResult SqliteRecords::run(const GetChunk& operation, std::int64_t) {
     return std::move(*chunk);
 }
 
-OperationResult SqliteRecords::run(const Delete& operation, std::int64_t now_ms) {
+CallResult SqliteRecords::run(const Delete& operation, std::int64_t now_ms) {
     const auto found = find(operation.id);
     if (!found) return found.error();
     const auto transition = transition_for(operation, *found ? &(*found)->record : nullptr, now_ms);

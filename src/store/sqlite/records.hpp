@@ -11,6 +11,7 @@
 #include "store/sqlite/connection.hpp"
 #include "store/sqlite/rows.hpp"
 #include "store/sqlite/statements.hpp"
+#include "store/store.hpp"
 #include "store/transitions.hpp"
 
 namespace oncegate::store {
@@ -22,7 +23,7 @@ class SqliteRecords {
 
     /// Applies one operation. A `rejected` or `unreadable` error affects only this operation and changes nothing. After
     /// any other error, the caller must roll back the transaction.
-    OperationResult apply(const Operation& operation, std::int64_t now_ms);
+    CallResult apply(const Call& operation, std::int64_t now_ms);
 
     /// Deletes expired records and invalidations.
     StoreResult<Reaped> reap(const Reap& command, std::int64_t now_ms);
@@ -34,21 +35,21 @@ class SqliteRecords {
     SqliteRecords(SqliteConnection& connection, SqliteStatements statements)
         : db_(&connection), sql_(std::move(statements)) {}
 
-    OperationResult run(const Claim& operation, std::int64_t now_ms);
-    OperationResult run(const Complete& operation, std::int64_t now_ms);
-    OperationResult run(const Release& operation, std::int64_t now_ms);
-    OperationResult run(const MarkUnknown& operation, std::int64_t now_ms);
-    OperationResult run(const Renew& operation, std::int64_t now_ms);
-    OperationResult run(const PutChunk& operation, std::int64_t now_ms);
-    OperationResult run(const Lookup& operation, std::int64_t now_ms);
-    OperationResult run(const GetChunk& operation, std::int64_t now_ms);
-    OperationResult run(const Delete& operation, std::int64_t now_ms);
+    CallResult run(const Claim& operation, std::int64_t now_ms);
+    CallResult run(const Complete& operation, std::int64_t now_ms);
+    CallResult run(const Release& operation, std::int64_t now_ms);
+    CallResult run(const MarkUnknown& operation, std::int64_t now_ms);
+    CallResult run(const Renew& operation, std::int64_t now_ms);
+    CallResult run(const PutChunk& operation, std::int64_t now_ms);
+    CallResult run(const Lookup& operation, std::int64_t now_ms);
+    CallResult run(const GetChunk& operation, std::int64_t now_ms);
+    CallResult run(const Delete& operation, std::int64_t now_ms);
 
     StoreResult<std::optional<SqliteRow>> find(const RecordId& id);
     StoreResult<Record> read_record(const RecordId& id, const SqliteRow& found, core::State state, std::int64_t now_ms);
     /// Calls `write(row)` if the transition rules allow the owner to apply `operation` to the current row.
     template <class OwnerOperation, class Write>
-    OperationResult fenced_write(const OwnerOperation& operation, Write write);
+    CallResult fenced_write(const OwnerOperation& operation, Write write);
 
     // These functions return the result of their last statement.
     StoreResult<std::size_t> store_request(const Claim& operation, const StoredRecord& row);

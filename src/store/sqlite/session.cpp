@@ -22,14 +22,14 @@ StoreResult<std::unique_ptr<SqliteSession>> SqliteSession::open_in_memory() {
     return open(std::move(*connection));
 }
 
-std::vector<OperationResult> SqliteSession::apply(const Batch& batch, std::int64_t now_ms) {
+std::vector<CallResult> SqliteSession::apply(const Batch& batch, std::int64_t now_ms) {
     const auto fail_all = [&](const StoreError& error) {
         connection_.run("ROLLBACK");
-        return std::vector<OperationResult>(batch.size(), error);
+        return std::vector<CallResult>(batch.size(), error);
     };
     if (const int code = connection_.run("BEGIN IMMEDIATE"); code != SQLITE_OK)
         return fail_all(connection_.error(code));
-    std::vector<OperationResult> results;
+    std::vector<CallResult> results;
     for (const auto& operation : batch) {
         const auto* error = std::get_if<StoreError>(&results.emplace_back(execute(operation, now_ms)));
         if (error != nullptr && aborts_transaction(*error)) return fail_all(*error);
@@ -38,23 +38,8 @@ std::vector<OperationResult> SqliteSession::apply(const Batch& batch, std::int64
     return results;
 }
 
-StoreResult<CommandResult> SqliteSession::run(const Command& command, std::int64_t now_ms) {
-    if (const int code = connection_.run("BEGIN IMMEDIATE"); code != SQLITE_OK) return connection_.error(code);
-    auto result = execute(command, now_ms);
-    if (!result) {
-        connection_.run("ROLLBACK");
-    } else if (const auto committed = commit(); !committed) {
-        return committed.error();
-    }
-    return result;
-}
-
-OperationResult SqliteSession::execute(const Operation& operation, std::int64_t now_ms) {
-    return records_->apply(operation, now_ms);
-}
-
-StoreResult<CommandResult> SqliteSession::execute(const Command& command, std::int64_t now_ms) {
-    return commands_->run(command, *records_, now_ms);
+CallResult SqliteSession::execute(const Call& call, std::int64_t now_ms) {
+    return commands_->run(call, *records_, now_ms);
 }
 
 bool SqliteSession::aborts_transaction(const StoreError& error) const {

@@ -23,15 +23,11 @@ class SqliteSession {
     /// Creates an empty database with the current schema, which exists only in the memory of this session.
     static StoreResult<std::unique_ptr<SqliteSession>> open_in_memory();
 
-    /// Applies the batch in one transaction and returns one result per operation, as Backend::apply does.
-    std::vector<OperationResult> apply(const Batch& batch, std::int64_t now_ms);
-
-    /// Runs the command in one transaction.
-    StoreResult<CommandResult> run(const Command& command, std::int64_t now_ms);
+    /// Applies the batch in one transaction and returns one result per call, as Backend::apply does.
+    std::vector<CallResult> apply(const Batch& batch, std::int64_t now_ms);
 
     /// Runs one call inside a transaction that the caller has begun, so that several batches can share a commit.
-    OperationResult execute(const Operation& operation, std::int64_t now_ms);
-    StoreResult<CommandResult> execute(const Command& command, std::int64_t now_ms);
+    CallResult execute(const Call& call, std::int64_t now_ms);
 
     /// Returns whether the caller must roll back after execute() returned `error`. Other errors affect only that call.
     bool aborts_transaction(const StoreError& error) const;

@@ -32,15 +32,11 @@ struct IsReadOnly {
 };
 
 bool is_read_only(const WriterJob& job) {
-    if (job.command && !std::visit(IsReadOnly{}, *job.command)) return false;
     return std::all_of(job.batch.begin(), job.batch.end(),
-                       [](const Operation& operation) { return std::visit(IsReadOnly{}, operation); });
+                       [](const Call& operation) { return std::visit(IsReadOnly{}, operation); });
 }
 
-void fail(WriterJob& job, const StoreError& error) {
-    job.results.assign(job.batch.size(), OperationResult(error));
-    job.command_result = error;
-}
+void fail(WriterJob& job, const StoreError& error) { job.results.assign(job.batch.size(), CallResult(error)); }
 
 void finish(WriterJob& job) {
     const auto event = job.finished;
@@ -113,7 +109,7 @@ Writer::Group Writer::take_group() {
     std::size_t operations = 0;
     auto last = waiting_.begin();
     while (last != waiting_.end() && operations < group_operations_max) {
-        const bool runs_alone = (*last)->command && std::holds_alternative<Reap>(*(*last)->command);
+        const bool runs_alone = !(*last)->batch.empty() && std::holds_alternative<Reap>((*last)->batch.front());
         if (runs_alone && last != waiting_.begin()) break;
         operations += (*last++)->batch.size() + 1;
         if (runs_alone) break;
@@ -250,10 +246,6 @@ Writer::Served Writer::serve_reads(Group& group, const StoreError& error) {
             ++(is_error ? failed : served);
             if (!is_error) job->results[index] = std::move(result);
         }
-        if (!started || !job->command) continue;
-        auto command_result = session_->execute(*job->command, now_ms);
-        ++(command_result ? served : failed);
-        if (command_result) job->command_result = std::move(command_result);
     }
     if (started) connection().run("ROLLBACK");
     connection().run("PRAGMA query_only = 0");
@@ -262,16 +254,8 @@ Writer::Served Writer::serve_reads(Group& group, const StoreError& error) {
 
 StoreResult<void> Writer::run_jobs(Group& group, std::int64_t now_ms) {
     for (const auto& job : group) {
-        if (const auto result = run_job(*job, now_ms); !result) return result.error();
+        if (const auto result = run_batch(*job, now_ms); !result) return result.error();
     }
-    return {};
-}
-
-StoreResult<void> Writer::run_job(WriterJob& job, std::int64_t now_ms) {
-    if (!job.command) return run_batch(job, now_ms);
-    job.command_result = session_->execute(*job.command, now_ms);
-    if (!job.command_result && session_->aborts_transaction(job.command_result.error()))
-        return job.command_result.error();
     return {};
 }
 

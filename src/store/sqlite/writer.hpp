@@ -22,10 +22,8 @@ namespace oncegate::store {
 
 /// A unit of work for the writer thread. After submitting a job, the backend must not access it until `done` is set.
 struct WriterJob {
-    Batch batch;  ///< empty if the job is a command
-    std::optional<Command> command;
-    std::vector<OperationResult> results;  ///< one result per operation in `batch`
-    StoreResult<CommandResult> command_result = CommandResult();
+    Batch batch;
+    std::vector<CallResult> results;  ///< one result per operation in `batch`
     std::shared_ptr<EventFd> finished;
     std::chrono::steady_clock::time_point submitted_at;
     std::atomic<bool> done = false;  ///< the writer does not access the job after setting this
@@ -59,7 +57,6 @@ class Writer {
     StoreResult<void> run_transaction(Group& group);
     StoreResult<void> begin_writing(Group& group);
     StoreResult<void> run_jobs(Group& group, std::int64_t now_ms);
-    StoreResult<void> run_job(WriterJob& job, std::int64_t now_ms);
     StoreResult<void> run_batch(WriterJob& job, std::int64_t now_ms);
     SqliteConnection& connection() { return session_->connection(); }
     enum class Served : std::uint8_t { all, some, none };

@@ -335,8 +335,8 @@ TEST_CASE("a message for a removed route becomes a dead letter on the tenth dequ
     }
     proxy.wait_for_metric(metric_line("undelivered", 1));
     CHECK(upstream.received().empty());
-    const auto listed = test::run(io, backend->run(store::ListDeadLetters()));
-    CHECK(std::get<std::vector<store::DeliveryStatus>>(*listed).size() == 1);
+    const auto listed = test::run(io, backend->apply({store::ListDeadLetters()}));
+    CHECK(std::get<std::vector<store::DeliveryStatus>>(listed.at(0)).size() == 1);
 }
 
 TEST_CASE("a message that is too large to store gets 413", "[R131]") {

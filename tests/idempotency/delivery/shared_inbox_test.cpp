@@ -93,7 +93,7 @@ void attempt_from_other_instance(ProxyUnderTest& proxy, const std::vector<store:
     });
     boost::asio::io_context io;
     const auto backend = proxy.store().connect(io.get_executor());
-    const auto apply = [&](store::Operation operation) {
+    const auto apply = [&](store::Call operation) {
         store::Batch batch;
         batch.push_back(std::move(operation));
         return test::run(io, backend->apply(std::move(batch))).at(0);
@@ -108,7 +108,7 @@ void attempt_from_other_instance(ProxyUnderTest& proxy, const std::vector<store:
     const auto outcome = std::get<store::ClaimOutcome>(apply(claim));
     REQUIRE(std::get<store::Claimed>(outcome).attempt == 2);
     const store::Reschedule dead_lettered{id, 0, std::nullopt, "delivery in progress"};
-    REQUIRE(test::run(io, backend->run(store::Command(dead_lettered))).has_value());
+    REQUIRE(std::holds_alternative<store::WriteResult>(apply(dead_lettered)));
     apply(store::MarkUnknown{store::FencingToken{id, claim.owner, 2}, "upstream closed the connection"});
 }
 

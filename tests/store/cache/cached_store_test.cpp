@@ -217,15 +217,15 @@ Task<void> delete_random_keys(store::Store& store, History& history, int rounds,
     for (int round = 0; round < rounds; ++round) {
         const auto key = std::uniform_int_distribution<std::uint32_t>(0, keys - 1)(random);
         store::Delete delete_record{make_id(key), "test"};
-        const auto deleted = co_await store.delete_record(std::move(delete_record));
+        const auto deleted = co_await store.execute(std::move(delete_record));
         if (deleted.has_error()) ++errors;
         history.invalidate(key, incarnations[key]);
         auto claim = make_claim(make_id(key));
         const auto token = make_token(claim);
-        const auto claimed = co_await store.claim(std::move(claim));
+        const auto claimed = co_await store.execute(std::move(claim));
         if (claimed.has_error() || !std::holds_alternative<store::Claimed>(*claimed)) ++errors;
         auto completion = make_completion(token, std::to_string(++incarnations[key]));
-        const auto completed = co_await store.complete(std::move(completion));
+        const auto completed = co_await store.execute(std::move(completion));
         if (completed.has_error()) ++errors;
         // Wait for cache hits, so that the test gets enough of them even if the readers receive little CPU time.
         do {
@@ -247,7 +247,7 @@ Task<void> read_random_keys(store::Store& store, History& history, unsigned seed
         } else {
             store::Lookup lookup;
             lookup.id = make_id(key);
-            co_await store.lookup(lookup);
+            co_await store.execute(lookup);
         }
         co_await asio::post(co_await asio::this_coro::executor, use_task);
     }

@@ -195,7 +195,7 @@ TEST_CASE("an attempt that owns its record again after a takeover still has the 
     probe.take_over_unknown = true;
     require_claimed(client.claim(probe));
     const store::MarkUnknown inconclusive{make_token(probe, 2), "the probe was inconclusive", earlier};
-    REQUIRE(write_status(run(client.io, client.store->mark_unknown(inconclusive))) == WriteResult::applied);
+    REQUIRE(write_status(run(client.io, client.store->execute(inconclusive))) == WriteResult::applied);
 
     REQUIRE(write_status(client.put_chunk(make_token(first), 1, "end")) == WriteResult::applied);
     REQUIRE(write_status(client.complete(make_completion(make_token(first), ""))) == WriteResult::applied);

@@ -32,7 +32,7 @@ std::vector<std::uint32_t> claim_all(Client& client, std::uint32_t first, std::u
     for (std::uint32_t step = 0; step < count; ++step) {
         const std::uint32_t number = first + (step * 37) % count;
         auto claim = make_claim(make_id(number));
-        boost::asio::co_spawn(client.io, client.store->claim(std::move(claim)),
+        boost::asio::co_spawn(client.io, client.store->execute(std::move(claim)),
                               [&, number](const std::exception_ptr&, store::StoreResult<store::ClaimOutcome> outcome) {
                                   --pending;
                                   if (!outcome)
@@ -76,7 +76,7 @@ TEST_CASE("one queued claim for a key succeeds and the others return its record"
     std::size_t won = 0;
     std::size_t lost = 0;
     for (int count = 0; count < 100; ++count) {
-        boost::asio::co_spawn(client.io, client.store->claim(make_claim(make_id(1))),
+        boost::asio::co_spawn(client.io, client.store->execute(make_claim(make_id(1))),
                               [&](const std::exception_ptr&, store::StoreResult<store::ClaimOutcome> outcome) {
                                   if (!outcome) return;
                                   ++(std::holds_alternative<store::Claimed>(*outcome) ? won : lost);
@@ -103,7 +103,7 @@ TEST_CASE("records stay consistent under concurrent claims and completions", "[R
                 const auto process_key = [&](std::uint32_t id) -> Task<void> {
                     auto claim = make_claim(make_id(id));
                     const auto token = make_token(claim);
-                    const auto outcome = co_await client.store->claim(claim);
+                    const auto outcome = co_await client.store->execute(claim);
                     if (!outcome) co_return void(++failures);
                     if (const auto* record = std::get_if<store::Record>(&*outcome)) {
                         const bool readable = record->state == State::in_flight ||
@@ -112,7 +112,7 @@ TEST_CASE("records stay consistent under concurrent claims and completions", "[R
                         co_return;
                     }
                     auto completion = make_completion(token, std::to_string(id));
-                    const auto result = co_await client.store->complete(std::move(completion));
+                    const auto result = co_await client.store->execute(std::move(completion));
                     if (result && *result == WriteResult::applied) {
                         ++completed;
                     } else {

@@ -100,7 +100,7 @@ TEST_CASE("unless_delivery_pending protects a record whose request awaits delive
     const auto delete_record = [&](std::uint32_t number, bool unless_delivery_pending = true) {
         store::Delete operation{make_id(number), "account closed"};
         operation.unless_delivery_pending = unless_delivery_pending;
-        return write_status(run(client.io, client.store->delete_record(std::move(operation))));
+        return write_status(run(client.io, client.store->execute(std::move(operation))));
     };
     SECTION("delivery pending") {
         CHECK(delete_record(1) == WriteResult::stale);
@@ -200,7 +200,7 @@ TEST_CASE("a poll lists up to 10000 invalidations and reports too_many beyond th
         std::uint32_t applied = 0;
         std::uint32_t pending = count;
         for (std::uint32_t number = first; number < first + count; ++number) {
-            boost::asio::co_spawn(client.io, client.store->delete_record(store::Delete{make_id(number), "erased"}),
+            boost::asio::co_spawn(client.io, client.store->execute(store::Delete{make_id(number), "erased"}),
                                   [&](const std::exception_ptr&, store::StoreResult<WriteResult> outcome) {
                                       --pending;
                                       if (outcome.has_value() && *outcome == WriteResult::applied) ++applied;

@@ -66,7 +66,7 @@ TEST_CASE("a deletion does not apply to a later use of the key") {
     const auto created_ms = require_claimed(client.claim(claim)).created_ms;
     REQUIRE(write_status(client.complete(make_completion(make_token(claim), "x"))) == WriteResult::applied);
     const auto remove = [&](std::int64_t expected_ms) {
-        return write_status(run(client.io, client.store->delete_record({claim.id, "test", false, expected_ms})));
+        return write_status(run(client.io, client.store->execute(store::Delete{claim.id, "test", false, expected_ms})));
     };
     CHECK(remove(created_ms - 1) == WriteResult::stale);
     CHECK(require_record(client.lookup(claim.id)).state == core::State::completed);

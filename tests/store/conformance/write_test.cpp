@@ -64,7 +64,7 @@ TEST_CASE("the original attempt can still record its response after an inconclus
     const TakenOverKey key(*sut, client);
     sut->advance(1s);
     store::MarkUnknown restore{make_token(key.second, 2), "inconclusive probe", key.ended};
-    REQUIRE(write_status(run(client.io, client.store->mark_unknown(restore))) == WriteResult::applied);
+    REQUIRE(write_status(run(client.io, client.store->execute(restore))) == WriteResult::applied);
     const auto record = require_record(client.lookup(key.first.id));
     CHECK(record.state == State::unknown);
     CHECK(record.reason == "inconclusive probe");

@@ -41,7 +41,7 @@ struct ClaimResult {
 void start_claims(Client& client, std::uint32_t first, std::uint32_t count, std::vector<ClaimResult>& results) {
     for (std::uint32_t number = first; number < first + count; ++number)
         boost::asio::co_spawn(
-            client.io, client.store->claim(make_claim(make_id(number))),
+            client.io, client.store->execute(make_claim(make_id(number))),
             [&results, number](const std::exception_ptr&, store::StoreResult<store::ClaimOutcome> outcome) {
                 results.push_back({number, std::move(outcome)});
             });
@@ -100,14 +100,14 @@ TEST_CASE("after a server crash, each record matches the reported result of its 
     std::size_t finished = 0;
     for (const auto& claim : claims)
         boost::asio::co_spawn(
-            client.io, client.store->claim(claim),
+            client.io, client.store->execute(claim),
             [&](const std::exception_ptr&, const store::StoreResult<store::ClaimOutcome>&) { ++finished; });
     run_until(client, [&] { return finished == claims.size(); });
 
     std::vector<std::pair<std::size_t, store::StoreResult<WriteResult>>> results;
     for (std::size_t index = 0; index < claims.size(); ++index)
         boost::asio::co_spawn(
-            client.io, client.store->complete(make_completion(make_token(claims[index]), std::string(20'000, 'x'))),
+            client.io, client.store->execute(make_completion(make_token(claims[index]), std::string(20'000, 'x'))),
             [&, index](const std::exception_ptr&, store::StoreResult<WriteResult> outcome) {
                 results.emplace_back(index, std::move(outcome));
             });
@@ -393,7 +393,7 @@ TEST_CASE("an operation that the database rejects does not fail the rest of its 
     std::vector<std::optional<store::StoreResult<WriteResult>>> results(claims.size());
     for (std::size_t index = 0; index < claims.size(); ++index) {
         const std::string body(index == 3 ? 2000U : 10U, 'x');
-        boost::asio::co_spawn(client.io, client.store->complete(make_completion(make_token(claims[index]), body)),
+        boost::asio::co_spawn(client.io, client.store->execute(make_completion(make_token(claims[index]), body)),
                               [&, index](const std::exception_ptr&, store::StoreResult<WriteResult> outcome) {
                                   results[index].emplace(std::move(outcome));
                               });
@@ -430,7 +430,7 @@ TEST_CASE("in a retry storm, a batch needs one round trip and new keys can still
         round_trips = backend->work().round_trips - before;
         return results;
     };
-    const auto count_claimed = [](const std::vector<store::OperationResult>& results) {
+    const auto count_claimed = [](const std::vector<store::CallResult>& results) {
         return std::count_if(results.begin(), results.end(), [](const auto& result) {
             return std::holds_alternative<store::Claimed>(std::get<store::ClaimOutcome>(result));
         });
@@ -484,12 +484,12 @@ TEST_CASE("concurrent takeovers and completions by many instances do not deadloc
                         claim.lease = 1ms;
                         claim.ttl = 20ms;
                         claim.take_over_unknown = true;
-                        const auto outcome = co_await client.store->claim(claim);
+                        const auto outcome = co_await client.store->execute(claim);
                         if (!outcome) ++errors;
                         if (outcome && std::holds_alternative<store::Claimed>(*outcome)) {
                             const auto token = make_token(claim, std::get<store::Claimed>(*outcome).attempt);
                             auto completion = make_completion(token, "x");
-                            const auto result = co_await client.store->complete(std::move(completion));
+                            const auto result = co_await client.store->execute(std::move(completion));
                             if (!result) ++errors;
                         }
                         --pending;

@@ -98,14 +98,12 @@ PgReplies make_replies(Reply... reply) {
 
 StoreError connection_lost() { return StoreError{StoreError::Kind::unreachable, Certainty::uncertain, "lost"}; }
 
-const StoreError& require_error(const std::vector<OperationResult>& results, std::size_t index) {
+const StoreError& require_error(const std::vector<CallResult>& results, std::size_t index) {
     REQUIRE(std::holds_alternative<StoreError>(results[index]));
     return std::get<StoreError>(results[index]);
 }
 
-bool is_claimed(const OperationResult& result) {
-    return std::holds_alternative<Claimed>(std::get<ClaimOutcome>(result));
-}
+bool is_claimed(const CallResult& result) { return std::holds_alternative<Claimed>(std::get<ClaimOutcome>(result)); }
 
 TEST_CASE("a batch combines its claims, its completions and its lookups into one statement each") {
     const Batch batch = {make_claim(1),      Renew{fencing_token(2)}, make_claim(3),      Lookup{make_id(4)},

@@ -162,7 +162,7 @@ TEST_CASE("an operation that times out while waiting for the writer is never app
     REQUIRE(database->migrate().has_value());
     Client slow(*database);
     bool claimed = false;
-    boost::asio::co_spawn(slow.io, slow.store->claim(make_claim(make_id(1))),
+    boost::asio::co_spawn(slow.io, slow.store->execute(make_claim(make_id(1))),
                           [&](const std::exception_ptr&, const store::StoreResult<store::ClaimOutcome>& outcome) {
                               claimed = outcome.has_value();
                           });

@@ -154,8 +154,9 @@ void ProxyUnderTest::put_checkpoint(std::string_view token, std::string name) {
     store::PutCheckpoint command;
     command.token = parse_fencing_token(token);
     command.checkpoint = store::Checkpoint{std::move(name), "{}"};
-    const auto result = run(io, backend->run(store::Command(std::move(command))));
-    if (result.has_error() || std::get<store::WriteResult>(*result) != store::WriteResult::applied)
+    const auto results = run(io, backend->apply({std::move(command)}));
+    const auto* result = std::get_if<store::WriteResult>(&results.at(0));
+    if (result == nullptr || *result != store::WriteResult::applied)
         throw std::runtime_error("the store did not apply the checkpoint");
 }
 

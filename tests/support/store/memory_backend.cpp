@@ -12,7 +12,7 @@ namespace oncegate::test {
 
 namespace asio = boost::asio;
 using core::State;
-using store::OperationResult;
+using store::CallResult;
 using store::Transition;
 using store::WriteResult;
 
@@ -26,14 +26,9 @@ class MemoryBackend final : public store::Backend {
  public:
     MemoryBackend(MemoryDatabase& database, Executor executor) : database_(database), executor_(std::move(executor)) {}
 
-    Task<std::vector<OperationResult>> apply(store::Batch batch) override {
+    Task<std::vector<CallResult>> apply(store::Batch batch) override {
         co_await wait_while_paused();
         co_return database_.apply(batch);
-    }
-
-    Task<store::StoreResult<store::CommandResult>> run(store::Command command) override {
-        co_await wait_while_paused();
-        co_return database_.execute(command);
     }
 
     bool is_distributed() const override { return database_.distributed_; }
@@ -149,8 +144,8 @@ std::size_t MemoryDatabase::chunks() const {
     return chunks_.size();
 }
 
-std::vector<OperationResult> MemoryDatabase::apply(const store::Batch& batch) {
-    const auto is_takeover = [](const store::Operation& operation) {
+std::vector<CallResult> MemoryDatabase::apply(const store::Batch& batch) {
+    const auto is_takeover = [](const store::Call& operation) {
         const auto* claim = std::get_if<store::Claim>(&operation);
         return claim != nullptr && claim->take_over_unknown;
     };
@@ -161,19 +156,11 @@ std::vector<OperationResult> MemoryDatabase::apply(const store::Batch& batch) {
         action();
         lock.lock();
     }
-    ++batches_;
-    std::vector<OperationResult> results;
+    if (store::is_batched(batch.front())) ++batches_;
+    std::vector<CallResult> results;
     for (const auto& operation : batch)
-        results.push_back(
-            apply_or_fail<OperationResult>(store::operation_name(operation), [&] { return apply_one(operation); }));
+        results.push_back(apply_or_fail<CallResult>(store::call_name(operation), [&] { return apply_one(operation); }));
     return results;
-}
-
-store::StoreResult<store::CommandResult> MemoryDatabase::execute(const store::Command& command) {
-    const std::lock_guard lock(mutex_);
-    return apply_or_fail<store::StoreResult<store::CommandResult>>(store::command_name(command), [&] {
-        return std::visit([this](const auto& alternative) { return run(alternative); }, command);
-    });
 }
 
 template <class Output, class Apply>
@@ -191,7 +178,7 @@ Output MemoryDatabase::apply_or_fail(std::string_view name, Apply apply) {
     return apply();
 }
 
-OperationResult MemoryDatabase::apply_one(const store::Operation& operation) {
+CallResult MemoryDatabase::apply_one(const store::Call& operation) {
     return std::visit([this](const auto& alternative) { return run(alternative); }, operation);
 }
 
@@ -207,7 +194,7 @@ store::Record MemoryDatabase::read(const store::RecordId& id, const Row& row, St
     return std::move(*record);
 }
 
-OperationResult MemoryDatabase::run(const store::Claim& operation) {
+CallResult MemoryDatabase::run(const store::Claim& operation) {
     auto* row = find(operation.id);
     auto fingerprint = store::encode_fingerprint(operation.fingerprint);
     const auto* before = row == nullptr ? nullptr : &row->record;
@@ -235,7 +222,7 @@ OperationResult MemoryDatabase::run(const store::Claim& operation) {
     return store::ClaimOutcome(claimed);
 }
 
-OperationResult MemoryDatabase::run(const store::Complete& operation) {
+CallResult MemoryDatabase::run(const store::Complete& operation) {
     auto* row = find(operation.token.id);
     const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (transition != Transition::write) return store::write_result(transition);
@@ -249,7 +236,7 @@ OperationResult MemoryDatabase::run(const store::Complete& operation) {
     return WriteResult::applied;
 }
 
-OperationResult MemoryDatabase::run(const store::Release& operation) {
+CallResult MemoryDatabase::run(const store::Release& operation) {
     auto* row = find(operation.token.id);
     const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (transition != Transition::write) return store::write_result(transition);
@@ -258,7 +245,7 @@ OperationResult MemoryDatabase::run(const store::Release& operation) {
     return WriteResult::applied;
 }
 
-OperationResult MemoryDatabase::run(const store::MarkUnknown& operation) {
+CallResult MemoryDatabase::run(const store::MarkUnknown& operation) {
     auto* row = find(operation.token.id);
     const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (transition != Transition::write) return store::write_result(transition);
@@ -266,7 +253,7 @@ OperationResult MemoryDatabase::run(const store::MarkUnknown& operation) {
     return WriteResult::applied;
 }
 
-OperationResult MemoryDatabase::run(const store::Renew& operation) {
+CallResult MemoryDatabase::run(const store::Renew& operation) {
     auto* row = find(operation.token.id);
     const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (transition != Transition::write) return store::write_result(transition);
@@ -274,7 +261,7 @@ OperationResult MemoryDatabase::run(const store::Renew& operation) {
     return WriteResult::applied;
 }
 
-OperationResult MemoryDatabase::run(const store::PutChunk& operation) {
+CallResult MemoryDatabase::run(const store::PutChunk& operation) {
     const auto* row = find(operation.token.id);
     const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
     if (transition != Transition::write) return WriteResult::stale;
@@ -282,7 +269,7 @@ OperationResult MemoryDatabase::run(const store::PutChunk& operation) {
     return WriteResult::applied;
 }
 
-OperationResult MemoryDatabase::run(const store::Lookup& operation) {
+CallResult MemoryDatabase::run(const store::Lookup& operation) {
     const auto* row = find(operation.id);
     if (row == nullptr) return std::optional<store::Record>();
     const auto state = store::effective_state(row->record, now_ms_);
@@ -290,7 +277,7 @@ OperationResult MemoryDatabase::run(const store::Lookup& operation) {
     return std::optional<store::Record>(read(operation.id, *row, *state));
 }
 
-OperationResult MemoryDatabase::run(const store::GetChunk& operation) {
+CallResult MemoryDatabase::run(const store::GetChunk& operation) {
     const auto* row = find(operation.id);
     if (row == nullptr || row->record.state != State::completed || row->record.attempt != operation.attempt ||
         row->record.created_ms != operation.created_ms)
@@ -300,7 +287,7 @@ OperationResult MemoryDatabase::run(const store::GetChunk& operation) {
     return std::optional<std::string>(chunk->second);
 }
 
-OperationResult MemoryDatabase::run(const store::Delete& operation) {
+CallResult MemoryDatabase::run(const store::Delete& operation) {
     const auto* row = find(operation.id);
     const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record, now_ms_);
     if (transition == Transition::stale) return WriteResult::stale;
@@ -314,11 +301,11 @@ OperationResult MemoryDatabase::run(const store::Delete& operation) {
     return WriteResult::applied;
 }
 
-store::CommandResult MemoryDatabase::run(const store::Probe&) { return store::Probe::Output(); }
+store::CallResult MemoryDatabase::run(const store::Probe&) { return store::Probe::Output(); }
 
-store::CommandResult MemoryDatabase::run(const store::CountRecords&) { return store::CountRecords::Output(); }
+store::CallResult MemoryDatabase::run(const store::CountRecords&) { return store::CountRecords::Output(); }
 
-store::CommandResult MemoryDatabase::run(const store::PollInvalidations&) {
+store::CallResult MemoryDatabase::run(const store::PollInvalidations&) {
     store::Invalidations result;
     result.now_ms = now_ms_;
     result.schema_version = schema_version_;
@@ -330,7 +317,7 @@ store::CommandResult MemoryDatabase::run(const store::PollInvalidations&) {
     return result;
 }
 
-store::CommandResult MemoryDatabase::run(const store::Reap& command) {
+store::CallResult MemoryDatabase::run(const store::Reap& command) {
     const auto limit = command.limit;
     std::erase_if(invalidations_, [&](const auto& invalidation) {
         return invalidation.second <= now_ms_ - store::invalidation_window.count();

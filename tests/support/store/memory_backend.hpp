@@ -108,9 +108,8 @@ class MemoryDatabase final : public store::Database {
     };
     struct Waiter;
 
-    std::vector<store::OperationResult> apply(const store::Batch& batch);
-    store::OperationResult apply_one(const store::Operation& operation);
-    store::StoreResult<store::CommandResult> execute(const store::Command& command);
+    std::vector<store::CallResult> apply(const store::Batch& batch);
+    store::CallResult apply_one(const store::Call& operation);
     /// Returns the error injected for `name` if there is one, and otherwise the result of `apply`.
     template <class Output, class Apply>
     Output apply_or_fail(std::string_view name, Apply apply);
@@ -124,34 +123,34 @@ class MemoryDatabase final : public store::Database {
     bool is_running(const store::RecordId& id);
     std::size_t purge_entity_locks(std::size_t limit);
 
-    store::OperationResult run(const store::Claim& operation);
-    store::OperationResult run(const store::Complete& operation);
-    store::OperationResult run(const store::Release& operation);
-    store::OperationResult run(const store::MarkUnknown& operation);
-    store::OperationResult run(const store::Renew& operation);
-    store::OperationResult run(const store::PutChunk& operation);
-    store::OperationResult run(const store::Lookup& operation);
-    store::OperationResult run(const store::GetChunk& operation);
-    store::OperationResult run(const store::Delete& operation);
+    store::CallResult run(const store::Claim& operation);
+    store::CallResult run(const store::Complete& operation);
+    store::CallResult run(const store::Release& operation);
+    store::CallResult run(const store::MarkUnknown& operation);
+    store::CallResult run(const store::Renew& operation);
+    store::CallResult run(const store::PutChunk& operation);
+    store::CallResult run(const store::Lookup& operation);
+    store::CallResult run(const store::GetChunk& operation);
+    store::CallResult run(const store::Delete& operation);
 
-    store::CommandResult run(const store::DequeueDue& command);
-    store::CommandResult run(const store::FindScanBound& command);
-    store::CommandResult run(const store::Reschedule& command);
-    store::CommandResult run(const store::DropRequest& command);
-    store::CommandResult run(const store::FindRequest& command);
-    store::CommandResult run(const store::ListDeadLetters& command);
-    store::CommandResult run(const store::FindEarlierRequest& command);
-    store::CommandResult run(const store::LockEntity& command);
-    store::CommandResult run(const store::AdvanceSequence& command);
-    store::CommandResult run(const store::PutCheckpoint& command);
-    store::CommandResult run(const store::GetCheckpoint& command);
-    store::CommandResult run(const store::ListRecords& command);
-    store::CommandResult run(const store::Reap& command);
-    store::CommandResult run(const store::CountRecords& command);
-    store::CommandResult run(const store::PollInvalidations& command);
-    store::CommandResult run(const store::ListRoutes& command);
-    store::CommandResult run(const store::UpdateRoutes& command);
-    store::CommandResult run(const store::Probe& command);
+    store::CallResult run(const store::DequeueDue& command);
+    store::CallResult run(const store::FindScanBound& command);
+    store::CallResult run(const store::Reschedule& command);
+    store::CallResult run(const store::DropRequest& command);
+    store::CallResult run(const store::FindRequest& command);
+    store::CallResult run(const store::ListDeadLetters& command);
+    store::CallResult run(const store::FindEarlierRequest& command);
+    store::CallResult run(const store::LockEntity& command);
+    store::CallResult run(const store::AdvanceSequence& command);
+    store::CallResult run(const store::PutCheckpoint& command);
+    store::CallResult run(const store::GetCheckpoint& command);
+    store::CallResult run(const store::ListRecords& command);
+    store::CallResult run(const store::Reap& command);
+    store::CallResult run(const store::CountRecords& command);
+    store::CallResult run(const store::PollInvalidations& command);
+    store::CallResult run(const store::ListRoutes& command);
+    store::CallResult run(const store::UpdateRoutes& command);
+    store::CallResult run(const store::Probe& command);
 
     mutable std::mutex mutex_;
     std::int64_t now_ms_ = 1'700'000'000'000;

@@ -7,7 +7,7 @@
 namespace oncegate::test {
 
 using core::State;
-using store::CommandResult;
+using store::CallResult;
 using store::WriteResult;
 
 namespace {
@@ -52,12 +52,12 @@ std::vector<std::pair<std::int64_t, store::RecordId>> MemoryDatabase::due_betwee
     return due;
 }
 
-CommandResult MemoryDatabase::run(const store::FindScanBound& command) {
+CallResult MemoryDatabase::run(const store::FindScanBound& command) {
     const auto due = due_between(command.from_ms, now_ms_);
     return due.size() > command.offset ? store::FindScanBound::Output(due[command.offset].first) : std::nullopt;
 }
 
-CommandResult MemoryDatabase::run(const store::DequeueDue& command) {
+CallResult MemoryDatabase::run(const store::DequeueDue& command) {
     auto due = due_between(command.from_ms, std::min(now_ms_, command.until_ms.value_or(now_ms_)));
     std::erase_if(due, [&](const auto& entry) {
         const auto& excluded = command.excluded_routes;
@@ -74,7 +74,7 @@ CommandResult MemoryDatabase::run(const store::DequeueDue& command) {
     return dequeued;
 }
 
-CommandResult MemoryDatabase::run(const store::Reschedule& command) {
+CallResult MemoryDatabase::run(const store::Reschedule& command) {
     auto* row = find_with_request(command.id);
     const bool same_incarnation =
         row != nullptr && (command.created_ms == 0 || command.created_ms == row->record.created_ms);
@@ -91,7 +91,7 @@ CommandResult MemoryDatabase::run(const store::Reschedule& command) {
     return WriteResult::applied;
 }
 
-CommandResult MemoryDatabase::run(const store::DropRequest& command) {
+CallResult MemoryDatabase::run(const store::DropRequest& command) {
     auto* row = find(command.id);
     if (row == nullptr || row->record.created_ms != command.created_ms) return WriteResult::applied;
     row->delivery.reset();
@@ -99,12 +99,12 @@ CommandResult MemoryDatabase::run(const store::DropRequest& command) {
     return WriteResult::applied;
 }
 
-CommandResult MemoryDatabase::run(const store::FindRequest& command) {
+CallResult MemoryDatabase::run(const store::FindRequest& command) {
     const auto* row = find_with_request(command.id);
     return row == nullptr ? std::nullopt : std::optional(delivery_status(command.id, *row));
 }
 
-CommandResult MemoryDatabase::run(const store::ListDeadLetters& command) {
+CallResult MemoryDatabase::run(const store::ListDeadLetters& command) {
     std::vector<store::DeliveryStatus> listed;
     auto next = command.after ? rows_.upper_bound(*command.after) : rows_.begin();
     for (; next != rows_.end() && listed.size() < command.limit; ++next) {
@@ -114,7 +114,7 @@ CommandResult MemoryDatabase::run(const store::ListDeadLetters& command) {
     return listed;
 }
 
-CommandResult MemoryDatabase::run(const store::FindEarlierRequest& command) {
+CallResult MemoryDatabase::run(const store::FindEarlierRequest& command) {
     const auto rank = [](const auto& status) { return std::pair(status.dead_lettered, status.created_ms); };
     std::optional<store::DeliveryStatus> first;
     for (const auto& [id, row] : rows_) {
@@ -132,7 +132,7 @@ bool MemoryDatabase::is_running(const store::RecordId& id) {
     return row != nullptr && store::effective_state(row->record, now_ms_) == State::in_flight;
 }
 
-CommandResult MemoryDatabase::run(const store::LockEntity& command) {
+CallResult MemoryDatabase::run(const store::LockEntity& command) {
     auto& lock = entity_locks_[command.entity];
     if (lock.expires_ms <= now_ms_) lock.sequence.clear();
     if (lock.holder != command.id && is_running(lock.holder)) return store::LockEntity::Status::busy;
@@ -142,7 +142,7 @@ CommandResult MemoryDatabase::run(const store::LockEntity& command) {
     return store::LockEntity::Status::acquired;
 }
 
-CommandResult MemoryDatabase::run(const store::AdvanceSequence& command) {
+CallResult MemoryDatabase::run(const store::AdvanceSequence& command) {
     auto& lock = entity_locks_[command.entity];
     const auto previous = lock.expires_ms > now_ms_ ? lock.sequence : std::string();
     lock.sequence = previous == command.replaces ? command.sequence : std::max(previous, command.sequence);
@@ -150,11 +150,11 @@ CommandResult MemoryDatabase::run(const store::AdvanceSequence& command) {
     return previous;
 }
 
-CommandResult MemoryDatabase::run(const store::ListRoutes&) {
+CallResult MemoryDatabase::run(const store::ListRoutes&) {
     return store::ListRoutes::Output{now_ms_, routes_, instances_};
 }
 
-CommandResult MemoryDatabase::run(const store::UpdateRoutes& command) {
+CallResult MemoryDatabase::run(const store::UpdateRoutes& command) {
     for (const auto& route : command.merge) {
         const auto found = std::ranges::find(routes_, route.id, &store::StoredRoute::id);
         (found == routes_.end() ? routes_.emplace_back(route) : *found).merge(route);
@@ -187,21 +187,21 @@ std::size_t MemoryDatabase::purge_entity_locks(std::size_t limit) {
     return purged;
 }
 
-CommandResult MemoryDatabase::run(const store::PutCheckpoint& command) {
+CallResult MemoryDatabase::run(const store::PutCheckpoint& command) {
     auto* row = find(command.token.id);
     if (!store::is_open_for(command.token, row == nullptr ? nullptr : &row->record)) return WriteResult::stale;
     row->checkpoint = command.checkpoint;
     return WriteResult::applied;
 }
 
-CommandResult MemoryDatabase::run(const store::GetCheckpoint& command) {
+CallResult MemoryDatabase::run(const store::GetCheckpoint& command) {
     const auto* row = find(command.id);
     const bool same_incarnation = row != nullptr && row->record.created_ms == command.created_ms;
     return same_incarnation ? row->checkpoint : std::nullopt;
 }
 
 /// Lists records in ID order. The real stores use a different order, on which callers must not depend.
-CommandResult MemoryDatabase::run(const store::ListRecords& command) {
+CallResult MemoryDatabase::run(const store::ListRecords& command) {
     constexpr std::size_t rows_per_page = 10;  // small, so that tests encounter empty pages
     store::ListRecords::Page page;
     std::size_t scanned = 0;

@@ -62,33 +62,33 @@ class Client {
     ~Client();
 
     store::StoreResult<store::ClaimOutcome> claim(store::Claim operation) {
-        return run(io, store->claim(std::move(operation)));
+        return run(io, store->execute(std::move(operation)));
     }
     store::StoreResult<store::WriteResult> complete(store::Complete operation) {
-        return run(io, store->complete(std::move(operation)));
+        return run(io, store->execute(std::move(operation)));
     }
     store::StoreResult<store::WriteResult> release(const store::FencingToken& token) {
-        return run(io, store->release(store::Release{token}));
+        return run(io, store->execute(store::Release{token}));
     }
     store::StoreResult<store::WriteResult> mark_unknown(const store::FencingToken& token, std::string reason) {
-        return run(io, store->mark_unknown(store::MarkUnknown{token, std::move(reason)}));
+        return run(io, store->execute(store::MarkUnknown{token, std::move(reason)}));
     }
     store::StoreResult<store::WriteResult> renew(const store::FencingToken& token, store::milliseconds lease) {
-        return run(io, store->renew(store::Renew{token, lease}));
+        return run(io, store->execute(store::Renew{token, lease}));
     }
     store::StoreResult<store::WriteResult> put_chunk(const store::FencingToken& token, std::uint32_t index,
                                                      std::string bytes) {
-        return run(io, store->put_chunk(store::PutChunk{token, index, std::move(bytes)}));
+        return run(io, store->execute(store::PutChunk{token, index, std::move(bytes)}));
     }
     store::StoreResult<std::optional<store::Record>> lookup(const store::RecordId& id) {
-        return run(io, store->lookup(store::Lookup{id}));
+        return run(io, store->execute(store::Lookup{id}));
     }
     /// Reads one chunk of the record's response body.
     store::StoreResult<std::optional<std::string>> get_chunk(const store::Record& record, std::uint32_t index) {
-        return run(io, store->get_chunk(store::GetChunk{record.id, record.attempt, index, record.created_ms}));
+        return run(io, store->execute(store::GetChunk{record.id, record.attempt, index, record.created_ms}));
     }
     store::StoreResult<store::WriteResult> delete_record(const store::RecordId& id) {
-        return run(io, store->delete_record(store::Delete{id, "deleted by the operator"}));
+        return run(io, store->execute(store::Delete{id, "deleted by the operator"}));
     }
     store::StoreResult<store::Invalidations> invalidations() {
         return run(io, store->execute(store::PollInvalidations{}));

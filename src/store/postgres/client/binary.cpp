@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/text/utf8.hpp"
-#include "store/big_endian.hpp"
+#include "store/record_codec.hpp"
 
 namespace oncegate::store {
 

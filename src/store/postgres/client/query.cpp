@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "store/big_endian.hpp"
+#include "store/record_codec.hpp"
 
 namespace oncegate::store {
 namespace {

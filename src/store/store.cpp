@@ -1,0 +1,69 @@
+#include "store/store.hpp"
+
+#include <algorithm>
+#include <stdexcept>
+
+namespace oncegate::store {
+namespace {
+
+/// The estimated fixed size of a call in bytes, which covers its IDs, numeric columns and row header.
+constexpr std::size_t call_overhead = 128;
+
+/// Returns the size of the members of a call that have no fixed length.
+struct VariableSize {
+    std::size_t operator()(const Claim& call) const {
+        const auto* request = call.request.get();
+        return call.route.size() + call.fingerprint.spec.size() +
+               (request == nullptr ? 0 : request->head.size() + request->body.size());
+    }
+    std::size_t operator()(const Complete& call) const {
+        return call.reason.size() + (call.response ? call.response->body.size() : 0);
+    }
+    std::size_t operator()(const MarkUnknown& call) const { return call.reason.size(); }
+    std::size_t operator()(const PutChunk& call) const { return call.bytes.size(); }
+    std::size_t operator()(const Delete& call) const { return call.reason.size(); }
+    std::size_t operator()(const Reschedule& call) const { return call.reason.size(); }
+    std::size_t operator()(const PutCheckpoint& call) const {
+        return call.checkpoint.name.size() + call.checkpoint.state.size();
+    }
+    template <class SmallCall>
+    std::size_t operator()(const SmallCall&) const {
+        return 0;
+    }
+};
+
+}  // namespace
+
+bool is_batched(const Call& call) {
+    return std::visit([]<class C>(const C&) { return C::is_batched; }, call);
+}
+
+const RecordId& record_id(const Call& call) {
+    const auto id = []<class C>([[maybe_unused]] const C& alternative) -> const RecordId& {
+        if constexpr (!C::is_batched)
+            throw std::logic_error("only a batched call has a record ID");
+        else if constexpr (requires { alternative.token; })
+            return alternative.token.id;
+        else
+            return alternative.id;
+    };
+    return std::visit(id, call);
+}
+
+std::size_t estimated_size(const Call& call) { return call_overhead + std::visit(VariableSize{}, call); }
+
+void StoredRoute::merge(const StoredRoute& other) {
+    first_used_ms = std::min(first_used_ms, other.first_used_ms);
+    last_used_ms = std::max(last_used_ms, other.last_used_ms);
+    if (other.revision > revision || (other.revision == revision && !other.acknowledged.empty()))
+        acknowledged = other.acknowledged;
+    revision = std::max(revision, other.revision);
+}
+
+std::string join_with_newlines(const std::vector<std::string>& names) {
+    std::string text = "\n";
+    for (const auto& name : names) text.append(name).append("\n");
+    return text;
+}
+
+}  // namespace oncegate::store
