@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "async/reservation.hpp"
+#include "async/counters.hpp"
 #include "codec/http1/server_connection.hpp"
 
 namespace oncegate::admin {

@@ -4,7 +4,7 @@
 #include <atomic>
 
 #include "admin/routes.hpp"
-#include "codec/server_stream.hpp"
+#include "codec/stream.hpp"
 
 namespace oncegate::admin {
 

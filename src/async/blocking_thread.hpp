@@ -12,7 +12,7 @@
 #include <utility>
 #include <variant>
 
-#include "async/one_shot.hpp"
+#include "async/event.hpp"
 #include "async/task.hpp"
 
 namespace oncegate::async {

@@ -4,8 +4,8 @@
 #include <boost/asio/co_spawn.hpp>
 #include <exception>
 
-#include "async/one_shot.hpp"
-#include "base/assert.hpp"
+#include "async/event.hpp"
+#include "base/result.hpp"
 
 namespace oncegate::async {
 

@@ -19,6 +19,14 @@ struct Endpoint {
     friend bool operator==(const Endpoint&, const Endpoint&) = default;
 };
 
+/// The address on which a TCP socket listens.
+struct BindAddress {
+    std::string host;  ///< The IP address in canonical form, or empty to listen on all IPv4 and IPv6 addresses.
+    std::uint16_t port = 0;
+
+    bool is_loopback() const { return host.starts_with("127.") || host == "::1"; }
+};
+
 /// The load-balancing method that selects one of an upstream's servers for each request. `least_requests` breaks ties
 /// in round-robin order.
 enum class Balance : std::uint8_t { round_robin, least_requests };

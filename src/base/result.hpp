@@ -1,7 +1,11 @@
 #pragma once
-// The return type of every operation that can fail. Include this instead of the Boost header.
+// Error handling. An operation that can fail returns a Result; include this header instead of Boost's. A broken
+// precondition aborts the process, also in release builds. That is safe because the database records which idempotency
+// keys are in use, whereas continuing with corrupt state could execute a request twice.
 
 #include <boost/system/result.hpp>
+#include <cstdio>
+#include <cstdlib>
 #include <stdexcept>
 #include <string>
 
@@ -31,5 +35,18 @@ struct Error {
 
     friend bool operator==(const Error&, const Error&) = default;
 };
+
+namespace base {
+
+/// Prints `message` and aborts the process unless `condition` is true. Never use this function to validate input.
+inline void require(bool condition, const char* message) {
+    if (condition) return;
+    std::fputs("oncegate: internal error: ", stderr);
+    std::fputs(message, stderr);
+    std::fputc('\n', stderr);
+    std::abort();
+}
+
+}  // namespace base
 
 }  // namespace oncegate

@@ -5,11 +5,9 @@
 #include <boost/json/serialize.hpp>
 
 #include "async/with_timeout.hpp"
-#include "base/cidr.hpp"
 #include "config/addresses.hpp"
 #include "config/config.hpp"
 #include "config/yaml/environment.hpp"
-#include "net/listener.hpp"
 #include "upstream/fetch.hpp"
 
 namespace oncegate::cli {
@@ -42,10 +40,9 @@ AdminReply AdminClient::send(const std::string& method, const std::string& targe
 }
 
 base::Endpoint local_endpoint(const std::string& bind) {
-    const auto address = net::parse_bind(bind).value_or(net::BindAddress());
-    const bool any = address.host.empty() || address.host == "*" || address.host == "0.0.0.0";
+    const auto address = config::parse_bind(bind).value();
     base::Endpoint server;
-    server.host = any ? "127.0.0.1" : base::canonical_address(address.host).value_or(address.host);
+    server.host = address.host.empty() || address.host == "0.0.0.0" ? "127.0.0.1" : address.host;
     if (server.host == "::") server.host = "::1";
     server.port = address.port;
     const bool ipv6 = server.host.find(':') != std::string::npos;

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "base/cidr.hpp"
-#include "base/crypto/sha256.hpp"
+#include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/fold.hpp"
 

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "codec/client_stream.hpp"
+#include "codec/stream.hpp"
 
 namespace oncegate::codec {
 

@@ -2,8 +2,7 @@
 
 #include <algorithm>
 
-#include "base/text/hex.hpp"
-#include "http/authority.hpp"
+#include "base/text/encoding.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::codec {

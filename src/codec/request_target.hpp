@@ -1,7 +1,7 @@
 #pragma once
 // The rules for the target of a request, which are the same in all protocol versions.
 
-#include "codec/body.hpp"
+#include "codec/stream.hpp"
 
 namespace oncegate::codec {
 

@@ -89,14 +89,14 @@ std::string redact_url(std::string_view url) {
     return fmt::format("{}://***{}", scheme, url.substr(at));
 }
 
-Result<BindAddress, Error> parse_bind(std::string_view text) {
+Result<base::BindAddress, Error> parse_bind(std::string_view text) {
     const auto invalid = [&](std::string_view reason) {
         return Error{fmt::format("'{}'{}", redact_url(text), reason)};
     };
     if (const auto parts = split_host(text); parts && parts->port) {
         const auto address = base::canonical_address(parts->host);
         if (address || parts->host.empty() || parts->host == "*")
-            return BindAddress{address.value_or(""), *parts->port};
+            return base::BindAddress{address.value_or(""), *parts->port};
         if (is_dns_name(parts->host))
             return invalid(" contains a host name; use an IP address, such as 127.0.0.1:8080");
     }
@@ -113,7 +113,7 @@ bool binds_overlap(std::string_view a, std::string_view b) {
     const auto covers = [](std::string_view outer, std::string_view inner) {
         return outer.empty() || outer == inner || outer == (is_ipv6(inner) ? "::" : "0.0.0.0");
     };
-    return covers(first->address, second->address) || covers(second->address, first->address);
+    return covers(first->host, second->host) || covers(second->host, first->host);
 }
 
 bool has_invalid_port(std::string_view address) {

@@ -15,15 +15,8 @@ namespace oncegate::config {
 /// headers that cannot reliably identify a request, such as hop-by-hop headers and X-Forwarded-For.
 Result<void, Error> check_identity_header(std::string_view name);
 
-struct BindAddress {
-    std::string address;  ///< The IP address in canonical form, or empty to listen on all IPv4 and IPv6 addresses.
-    std::uint16_t port = 0;
-
-    bool is_loopback() const { return address.starts_with("127.") || address == "::1"; }
-};
-
 /// Parses a listen address such as `127.0.0.1:9901`, `[::1]:9901`, `*:8080` or `:8080`.
-Result<BindAddress, Error> parse_bind(std::string_view text);
+Result<base::BindAddress, Error> parse_bind(std::string_view text);
 
 /// Returns true if two bind addresses conflict: they have the same port, and the IP addresses are equal or one is a
 /// wildcard that covers the other. `*` and an empty host cover IPv4 and IPv6; `0.0.0.0` and `[::]` cover only their own

@@ -16,8 +16,7 @@
 #include "core/policy/policy.hpp"
 #include "core/signature/rule.hpp"
 #include "http/handoff.hpp"
-#include "http/routing/header_edits.hpp"
-#include "http/routing/prefix_rewrite.hpp"
+#include "http/routing/edits.hpp"
 #include "http/routing/route_table.hpp"
 
 namespace oncegate::config {

@@ -8,25 +8,18 @@
 #include "base/text/ascii.hpp"
 #include "base/text/fold.hpp"
 #include "config/format.hpp"
-#include "config/load/forwarding.hpp"
 #include "config/record_identity.hpp"
 #include "core/key/key.hpp"
 #include "core/key/source.hpp"
-#include "http/authority.hpp"
+#include "http/field_values.hpp"
 #include "http/form/form.hpp"
-#include "http/routing/location.hpp"
+#include "http/routing/cors.hpp"
 #include "http/routing/variants.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::config {
-namespace {
 
-bool has_key_in_head(const core::KeyRule& rule, const http::RequestHead& head) {
-    const auto is_absent = [&](const core::KeyLocation& part) {
-        return core::extract(part, head, {}).kind == core::ExtractedKey::Kind::absent;
-    };
-    return std::ranges::any_of(rule.from, [&](const auto& parts) { return std::ranges::none_of(parts, is_absent); });
-}
+namespace {
 
 bool is_same_server(const base::Endpoint& a, const base::Endpoint& b) {
     if (!a.unix_path.empty() || !b.unix_path.empty()) return a.unix_path == b.unix_path;
@@ -271,7 +264,29 @@ class BypassCheck {
     std::map<const Route*, bool> receives_host_;  ///< Whether `hosts_` contains the host of a route.
 };
 
+/// Returns the request that a preflight announces. A preflight has only the names of its headers, so each of them gets
+/// the value that `match` requires, or else an empty value.
+http::RequestHead announced_request(http::RequestHead head, std::string_view method, const http::RouteMatch& match) {
+    head.method = method;
+    const auto names = head.fields.combined("Access-Control-Request-Headers").value_or("");
+    http::for_each_element(names, [&](std::string_view name) {
+        if (const auto value = match.headers.find(name)) {
+            head.fields.set(name, *value);
+        } else if (!name.empty()) {
+            head.fields.add(name, "");
+        }
+    });
+    return head;
+}
+
 }  // namespace
+
+bool has_key_in_head(const core::KeyRule& rule, const http::RequestHead& head) {
+    const auto is_absent = [&](const core::KeyLocation& part) {
+        return core::extract(part, head, {}).kind == core::ExtractedKey::Kind::absent;
+    };
+    return std::ranges::any_of(rule.from, [&](const auto& parts) { return std::ranges::none_of(parts, is_absent); });
+}
 
 bool share_a_server(const Config& config, const Route& a, const Route& b) {
     if (a.upstream == b.upstream) return true;
@@ -338,36 +353,6 @@ Selection select_route(const Config& config, const http::RouteTable& table, cons
     return {index};
 }
 
-bool leaves_scope(const Config& config, const http::RouteTable& table, const Route& route,
-                  const http::RequestHead& head, std::string_view location) {
-    auto next = head;
-    const std::vector hosts{std::string(http::effective_host(head))};
-    const auto path = http::split_target(head.target).path;
-    const auto target = http::local_target(location, path, hosts);
-    if (!target && !http::target_authority(location)) return false;
-    next.target = target.value_or(std::string(location.substr(0, location.find('#'))));
-    const auto selection = select_route(config, table, next);
-    if (!selection.route || selection.bypass) return false;
-    const auto& other = config.routes[*selection.route];
-    if (!other.deduplicates(head.method)) return false;
-    const auto& scope = route.policy->scope;
-    if (has_kind(scope, core::ScopePart::Kind::route) && route.id() != other.id()) return true;
-    return has_kind(scope, core::ScopePart::Kind::path) &&
-           route.match.canonical_path(http::normalise_path(path)) !=
-               other.match.canonical_path(http::normalise_path(http::split_target(next.target).path));
-}
-
-bool has_key_header(const http::RequestHead& head) {
-    return std::any_of(head.fields.begin(), head.fields.end(),
-                       [](auto field) { return core::is_key_header(field.name); });
-}
-
-bool expects_deduplication(const Config& config, const http::RequestHead& head) {
-    if (is_safe_method(head.method)) return false;
-    const auto has_key = [&](const Route& route) { return route.policy && has_key_in_head(route.policy->key, head); };
-    return has_key_header(head) || std::ranges::any_of(config.routes, has_key);
-}
-
 std::optional<std::vector<core::ScopeValue>> canonical_scope(const Route& route, const http::RequestHead& head,
                                                              const std::vector<core::ScopeValue>& scope) {
     std::optional<std::vector<core::ScopeValue>> canonical;
@@ -385,6 +370,29 @@ std::optional<std::vector<core::ScopeValue>> canonical_scope(const Route& route,
         (*canonical)[i].value = std::move(value);
     }
     return canonical;
+}
+
+std::optional<std::size_t> announced_route(const http::RouteTable& routes, const Config& config,
+                                           const http::RequestHead& head, AnnouncedFilter accepts) {
+    const auto method = http::preflight_method(head);
+    if (!method) return std::nullopt;
+    for (std::size_t index = 0; index < config.routes.size(); ++index) {
+        const auto& route = config.routes[index];
+        if (route.match.headers.empty()) continue;
+        const auto request = announced_request(head, *method, route.match);
+        const auto found = select_route(config, routes, request).route;
+        if (found && *found == index && accepts(route, request)) return index;
+    }
+    const auto request = announced_request(head, *method, {});
+    const auto found = select_route(config, routes, request).route;
+    if (found.has_error() || !accepts(config.routes[*found], request)) return std::nullopt;
+    return *found;
+}
+
+std::optional<std::size_t> preflight_route(const http::RouteTable& routes, const Config& config,
+                                           const http::RequestHead& head) {
+    return announced_route(routes, config, head,
+                           [](const Route& route, const http::RequestHead&) { return route.cors.has_value(); });
 }
 
 }  // namespace oncegate::config

@@ -1,5 +1,6 @@
 #pragma once
-// Detects requests that could reach a protected handler in the upstream without passing through its policy.
+// Selects the route of a request, and detects requests that could reach a protected handler in the upstream without
+// passing through its policy. The server, `oncegate check` and `oncegate explain` share this code.
 
 #include <optional>
 #include <string>
@@ -7,11 +8,15 @@
 
 #include "config/config.hpp"
 #include "core/record/scope.hpp"
+#include "http/routing/route_table.hpp"
 
 namespace oncegate::config {
 
 /// Builds the table that maps a request to an index into Config::routes.
 http::RouteTable make_route_table(const Config& config);
+
+/// Returns true if `head` has all parts of one of the alternatives in `rule.from`.
+bool has_key_in_head(const core::KeyRule& rule, const http::RequestHead& head);
 
 /// Returns true if the upstreams of both routes have a server in common. All loopback addresses count as one host.
 bool share_a_server(const Config& config, const Route& a, const Route& b);
@@ -55,21 +60,24 @@ struct Selection {
 Selection select_route(const Config& config, const http::RouteTable& table, const http::RequestHead& head,
                        RequestDetails details = {}, bool* needs_form = nullptr);
 
-/// Returns true if repeating `head`, a request on `route`, at the URL `location` selects a route with a policy and is
-/// certain to use another record, because the route or the path in its scope differs.
-bool leaves_scope(const Config& config, const http::RouteTable& table, const Route& route,
-                  const http::RequestHead& head, std::string_view location);
-
-/// Returns true if the method is unsafe and the request has an Idempotency-Key header, or a header or query parameter
-/// from which any route reads its key.
-bool expects_deduplication(const Config& config, const http::RequestHead& head);
-
 /// Returns `scope` with the `path` and `method` values that all variants of the request share, or nullopt if it already
 /// has those values. `scope` must be the result of core::read_scope() for the route's policy.
 std::optional<std::vector<core::ScopeValue>> canonical_scope(const Route& route, const http::RequestHead& head,
                                                              const std::vector<core::ScopeValue>& scope);
 
-/// Returns whether the request has a header that satisfies core::is_key_header().
-bool has_key_header(const http::RequestHead& head);
+using AnnouncedFilter = bool (*)(const Route& route, const http::RequestHead& request);
+
+/// If `head` is a CORS preflight, returns the route of the request that it announces, provided that `accepts` is true.
+std::optional<std::size_t> announced_route(const http::RouteTable& routes, const Config& config,
+                                           const http::RequestHead& head, AnnouncedFilter accepts);
+
+/// Returns the index of the route that handles a CORS preflight request. Routes are matched against the method in
+/// Access-Control-Request-Method instead of OPTIONS, and `match.headers` against the names in
+/// Access-Control-Request-Headers.
+///
+/// Returns nullopt if `head` is not a preflight, no route matches, or the route has no `cors` block. The caller then
+/// treats `head` as an ordinary request.
+std::optional<std::size_t> preflight_route(const http::RouteTable& routes, const Config& config,
+                                           const http::RequestHead& head);
 
 }  // namespace oncegate::config

@@ -10,7 +10,6 @@
 #include "config/coverage.hpp"
 #include "config/format.hpp"
 #include "config/load/signature.hpp"
-#include "config/preflight.hpp"
 #include "config/units.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/key/canonical.hpp"

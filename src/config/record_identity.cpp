@@ -9,7 +9,7 @@
 #include <boost/json/value_from.hpp>
 #include <boost/json/value_to.hpp>
 
-#include "base/crypto/sha256.hpp"
+#include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
 #include "config/format.hpp"
 #include "core/key/key.hpp"

@@ -11,7 +11,7 @@
 #include <new>
 
 #include "base/text/ascii.hpp"
-#include "http/field_list.hpp"
+#include "http/field_values.hpp"
 
 namespace oncegate::http {
 

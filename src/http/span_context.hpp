@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <string_view>
-#include "base/text/hex.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::http {
 

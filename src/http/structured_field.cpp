@@ -7,9 +7,7 @@
 #include <optional>
 
 #include "base/text/ascii.hpp"
-#include "base/text/base64.hpp"
-#include "base/text/hex.hpp"
-#include "base/text/utf8.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::http::sf {
 namespace {

@@ -3,7 +3,7 @@
 
 #include <functional>
 
-#include "async/keyed_limiter.hpp"
+#include "async/counters.hpp"
 #include "idempotency/lease_renewer.hpp"
 #include "idempotency/single_flight.hpp"
 #include "store/store.hpp"

@@ -1,7 +1,7 @@
 #include "idempotency/engine.hpp"
 
 #include "base/clock.hpp"
-#include "core/record/owner_token.hpp"
+#include "core/record/tokens.hpp"
 
 namespace oncegate::idempotency {
 

@@ -4,7 +4,7 @@
 #include <optional>
 
 #include "async/blocking_thread.hpp"
-#include "async/keyed_limiter.hpp"
+#include "async/counters.hpp"
 #include "base/clock.hpp"
 #include "idempotency/duplicate_detector.hpp"
 #include "idempotency/finalizer.hpp"

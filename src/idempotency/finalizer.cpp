@@ -1,6 +1,6 @@
 #include "idempotency/finalizer.hpp"
 
-#include "async/reservation.hpp"
+#include "async/counters.hpp"
 #include "base/clock.hpp"
 
 namespace oncegate::idempotency {

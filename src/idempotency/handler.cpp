@@ -2,13 +2,13 @@
 
 #include <fmt/format.h>
 
-#include "base/assert.hpp"
 #include "base/clock.hpp"
+#include "base/result.hpp"
 #include "config/units.hpp"
 #include "core/policy/grpc.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/scope_limit.hpp"
-#include "http/grpc.hpp"
+#include "http/field_values.hpp"
 #include "idempotency/delivery/resend.hpp"
 #include "idempotency/execute.hpp"
 #include "idempotency/probe.hpp"

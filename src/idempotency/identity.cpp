@@ -4,12 +4,12 @@
 
 #include "base/clock.hpp"
 #include "base/text/ascii.hpp"
-#include "config/coverage.hpp"
 #include "core/key/key.hpp"
 #include "core/record/summary.hpp"
 #include "http/content_coding.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/jwt_auth.hpp"
+#include "proxy/routing.hpp"
 
 namespace oncegate::idempotency {
 
@@ -30,7 +30,7 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
                      "forwarded a signed request without an event ID; it is neither queued nor deduplicated");
     }
     ++request.metrics().keyless;
-    if (request.route.deduplicates(request.head().method) && config::has_key_header(request.head()))
+    if (request.route.deduplicates(request.head().method) && proxy::has_key_header(request.head()))
         request.report_unprotected();
     return std::nullopt;
 }

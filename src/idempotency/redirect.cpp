@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "base/clock.hpp"
-#include "config/coverage.hpp"
 #include "core/record/scope.hpp"
 #include "idempotency/response/recording.hpp"
 #include "idempotency/store_call.hpp"
+#include "proxy/routing.hpp"
 
 namespace oncegate::idempotency {
 
@@ -49,7 +49,7 @@ Task<bool> record_redirect(Engine& engine, const proxy::RequestContext& request,
     const auto location = redirect->fields.find("Location");
     if (!location) co_return true;
     const bool takes_key =
-        config::leaves_scope(request.config(), request.snapshot().routes(), request.route, request.head(), *location);
+        proxy::leaves_scope(request.config(), request.snapshot().routes(), request.route, request.head(), *location);
     if (!takes_key) {
         claim.id = redirect_id(claim.id, claim.fingerprint.digest);
         claim.ttl += claim.lease;  // The record of the new target is created later, and must not outlive this one.

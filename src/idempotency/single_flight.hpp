@@ -8,7 +8,7 @@
 #include <variant>
 #include <vector>
 
-#include "async/one_shot.hpp"
+#include "async/event.hpp"
 #include "core/record/record.hpp"
 
 namespace oncegate::idempotency {

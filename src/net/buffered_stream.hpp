@@ -1,12 +1,15 @@
 #pragma once
 // A stream with a read buffer. Data that arrives after a message head, such as the body or a pipelined request, stays
 // in the buffer for the next reader.
+//
+// Closing a socket with unread input sends a TCP reset, which can discard the response before the peer has read it.
+// lingering_close() prevents that (RFC 9112, section 9.6).
 
 #include <cstddef>
 #include <memory>
 #include <string_view>
 
-#include "async/counter_guard.hpp"
+#include "async/counters.hpp"
 #include "async/task.hpp"
 #include "net/stream.hpp"
 
@@ -64,5 +67,20 @@ class BufferedStream {
     std::size_t end_ = 0;
     bool last_read_full_ = false;  ///< The last read filled the buffer, so a larger one would save system calls.
 };
+
+/// Limits how long input is discarded after the last response. There is no size limit, because many clients read the
+/// response only after they have sent the entire request.
+struct LingerTimeouts {
+    milliseconds idle;  ///< The maximum time between two reads.
+    milliseconds total;
+};
+
+/// Shuts down the sending side, discards input until the peer closes or a timeout expires, and then closes the
+/// connection. The caller may shorten `timeouts` while the task is running.
+Task<void> lingering_close(BufferedStream& connection, const LingerTimeouts& timeouts);
+
+/// Discards input until the peer has received everything that was written, has closed the connection, or has received
+/// nothing for `idle`.
+Task<void> wait_until_delivered(BufferedStream& connection, milliseconds idle);
 
 }  // namespace oncegate::net

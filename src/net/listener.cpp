@@ -9,8 +9,6 @@
 #include <boost/asio/ip/v6_only.hpp>
 #include <boost/asio/local/stream_protocol.hpp>
 
-#include "base/text/ascii.hpp"
-
 namespace oncegate::net {
 
 namespace {
@@ -42,11 +40,9 @@ struct ReusePort {
     }
 };
 
-bool is_wildcard(const BindAddress& address) { return address.host.empty() || address.host == "*"; }
-
 /// Returns the endpoint to bind. The wildcard maps to a dual-stack socket, or to IPv4 if IPv6 is unavailable.
-tcp::endpoint bind_endpoint(const BindAddress& address) {
-    if (!is_wildcard(address)) return {asio::ip::make_address(address.host), address.port};
+tcp::endpoint bind_endpoint(const base::BindAddress& address) {
+    if (!address.host.empty()) return {asio::ip::make_address(address.host), address.port};
     const int probe = ::socket(AF_INET6, SOCK_STREAM, 0);
     if (probe < 0) return {tcp::v4(), address.port};
     ::close(probe);
@@ -55,12 +51,12 @@ tcp::endpoint bind_endpoint(const BindAddress& address) {
 
 enum class Port : std::uint8_t { shared, exclusive };
 
-void open_and_bind(TcpAcceptor& acceptor, const BindAddress& address, Port port) {
+void open_and_bind(TcpAcceptor& acceptor, const base::BindAddress& address, Port port) {
     const auto endpoint = bind_endpoint(address);
     acceptor.open(endpoint.protocol());
     acceptor.set_option(asio::socket_base::reuse_address(true));
     if (port == Port::shared) acceptor.set_option(ReusePort());
-    if (endpoint.protocol() == tcp::v6()) acceptor.set_option(asio::ip::v6_only(!is_wildcard(address)));
+    if (endpoint.protocol() == tcp::v6()) acceptor.set_option(asio::ip::v6_only(!address.host.empty()));
     acceptor.bind(endpoint);
 }
 
@@ -88,26 +84,7 @@ bool is_stale_socket(const asio::local::stream_protocol::endpoint& endpoint) {
 
 }  // namespace
 
-std::optional<BindAddress> parse_bind(std::string_view text) {
-    const auto colon = text.rfind(':');
-    if (colon == std::string_view::npos) return std::nullopt;
-    std::string_view host = text.substr(0, colon);
-    const auto port = base::parse_integer<std::uint16_t>(text.substr(colon + 1));
-    if (!port) return std::nullopt;
-    BindAddress address;
-    address.port = *port;
-
-    const bool bracketed = host.size() >= 2 && host.front() == '[' && host.back() == ']';
-    if (bracketed) host = host.substr(1, host.size() - 2);
-    address.host = host;
-    if (!bracketed && is_wildcard(address)) return address;
-    error_code address_error;
-    const auto parsed = asio::ip::make_address(address.host, address_error);
-    if (address_error || parsed.is_v6() != bracketed) return std::nullopt;
-    return address;
-}
-
-error_code probe_bind(const BindAddress& address) {
+error_code probe_bind(const base::BindAddress& address) {
     asio::io_context io;
     TcpAcceptor probe(io);
     try {
@@ -142,7 +119,7 @@ void UnixSocket::close() {
     ::close(descriptor_);
 }
 
-Listener::Listener(Executor executor, const BindAddress& address) : acceptor_(executor), pause_timer_(executor) {
+Listener::Listener(Executor executor, const base::BindAddress& address) : acceptor_(executor), pause_timer_(executor) {
     TcpAcceptor bound(executor);
     open_and_bind(bound, address, Port::shared);
     bound.listen(backlog);

@@ -13,22 +13,15 @@
 #include <string_view>
 
 #include "async/task.hpp"
+#include "base/endpoint.hpp"
 #include "base/result.hpp"
 #include "net/stream.hpp"
 
 namespace oncegate::net {
 
-struct BindAddress {
-    std::string host;  ///< An IPv4 or IPv6 address. "*" or an empty string means all addresses.
-    std::uint16_t port = 0;
-};
-
-/// Parses an address such as "0.0.0.0:8080", "[::1]:8080" or ":8080". Returns nullopt if it is invalid.
-std::optional<BindAddress> parse_bind(std::string_view text);
-
 /// Checks that `address` can be bound exclusively. Call this before creating the first listener, because SO_REUSEPORT
 /// would silently share the port with another process of the same user.
-error_code probe_bind(const BindAddress& address);
+error_code probe_bind(const base::BindAddress& address);
 
 /// Owns a listening unix socket and its file.
 class UnixSocket {
@@ -55,7 +48,7 @@ class Listener {
  public:
     /// Binds `address` and listens. Throws boost::system::system_error on failure.
     /// Port 0 selects a free port. Pass the result of port() to further listeners that should share it.
-    Listener(Executor executor, const BindAddress& address);
+    Listener(Executor executor, const base::BindAddress& address);
 
     /// Accepts from a duplicate of `socket`, which may be destroyed first. Throws boost::system::system_error.
     Listener(Executor executor, const UnixSocket& socket);

@@ -17,7 +17,7 @@
 #include <unordered_map>
 #include <utility>
 
-#include "async/one_shot.hpp"
+#include "async/event.hpp"
 #include "base/clock.hpp"
 
 namespace oncegate::net {

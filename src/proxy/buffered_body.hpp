@@ -3,7 +3,7 @@
 // whole body is read before the key is claimed, so that an incomplete request is never forwarded.
 
 #include "async/blocking_thread.hpp"
-#include "async/reservation.hpp"
+#include "async/counters.hpp"
 #include "core/key/fingerprint.hpp"
 #include "core/key/key.hpp"
 #include "proxy/upstream_request.hpp"

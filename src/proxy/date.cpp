@@ -3,7 +3,7 @@
 #include <ctime>
 #include <string>
 
-#include "http/date.hpp"
+#include "http/field_values.hpp"
 #include "http/routing/rewrite.hpp"
 
 namespace oncegate::proxy {

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "core/policy/grpc.hpp"
-#include "http/grpc.hpp"
+#include "http/field_values.hpp"
 #include "proxy/date.hpp"
 
 namespace oncegate::proxy {

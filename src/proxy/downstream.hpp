@@ -1,7 +1,7 @@
 #pragma once
 // The client's stream with the configured timeouts, body limit, trusted proxies and CORS fields applied.
 
-#include "codec/server_stream.hpp"
+#include "codec/stream.hpp"
 #include "config/config.hpp"
 #include "http/routing/client_address.hpp"
 #include "http/routing/cors.hpp"

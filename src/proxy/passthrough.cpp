@@ -1,18 +1,153 @@
 #include "proxy/passthrough.hpp"
 
-#include "http/grpc.hpp"
+#include <boost/asio/experimental/awaitable_operators.hpp>
+
+#include "async/child_task.hpp"
+#include "async/event.hpp"
+#include "core/policy/grpc.hpp"
+#include "http/field_values.hpp"
 #include "http/routing/rewrite.hpp"
+#include "http/target.hpp"
+#include "net/tls/openssl.hpp"
 #include "proxy/date.hpp"
-#include "proxy/grpc_call.hpp"
-#include "proxy/tunnel.hpp"
+#include "proxy/downstream.hpp"
 
 namespace oncegate::proxy {
 
 namespace {
 
-/// Returns true for a safe method (RFC 9110, section 9.2.1).
-bool is_safe(std::string_view method) {
-    return method == "GET" || method == "HEAD" || method == "OPTIONS" || method == "TRACE";
+struct Tunnel {
+    Downstream& client;
+    net::BufferedStream& upstream;
+    std::chrono::milliseconds idle;
+    net::BufferedStream& downstream = client.stream().upgraded();
+    error_code error = {};
+
+    void set_deadlines(std::chrono::milliseconds timeout) {
+        downstream.stream().deadline(timeout);
+        upstream.stream().deadline(timeout);
+    }
+
+    void stop(const error_code& cause) {
+        if (error) return;
+        error = cause;
+        set_deadlines(std::chrono::milliseconds(0));
+        if (cause == asio::error::timed_out) return;
+        client.stream().reset();
+        upstream.stream().reset();
+    }
+
+    Task<void> copy(net::BufferedStream& from, net::BufferedStream& to) {
+        constexpr std::size_t max_read_bytes = 64U << 10;
+        while (!error) {
+            set_deadlines(idle);
+            const std::array<asio::const_buffer, 1> data{asio::buffer(from.buffered())};
+            net::IoResult step;
+            if (from.buffered().empty()) {
+                step = co_await from.fill(max_read_bytes);
+                // Many TLS peers close without sending close_notify.
+                if (step.error == asio::error::eof || step.error == net::tls_truncated())
+                    co_return to.stream().shutdown_send();
+            } else {
+                step = co_await to.stream().write(data);
+                from.consume(data[0].size());
+                if (&from == &downstream) client.count_received(step.bytes);
+            }
+            if (step.error) stop(step.error);
+        }
+    }
+
+    Task<void> upload_and_join(async::ChildTask& download) {
+        co_await copy(downstream, upstream);
+        co_await download.join();
+    }
+};
+
+/// Relays data until both sides close or the `idle` timeout expires. Forwards a half-close, and resets both connections
+/// if either fails. The caller must close the connections.
+Task<void> tunnel(Downstream& client, net::BufferedStream& upstream, std::chrono::milliseconds idle) {
+    Tunnel state{client, upstream, idle};
+    async::ChildTask download(upstream.stream().executor(), state.copy(upstream, state.downstream));
+    const auto abort = [&] {
+        state.stop(asio::error::operation_aborted);
+        return download.join();
+    };
+    co_await async::on_exception(state.upload_and_join(download), abort);
+}
+
+// Either side of a streaming gRPC call may be silent for a long time, so a call has one idle timeout for both
+// directions.
+
+/// Returns the number of bytes that a call must transfer per `timeouts.body_idle`. Any client can use the gRPC content
+/// type, so the minimum body rate applies unless the upstream has started a response or the route permits long streams.
+std::uint64_t min_call_bytes(const RequestContext& request) {
+    if (request.client.status() != 0 || request.route.body_idle) return 1;
+    const auto milliseconds = static_cast<std::uint64_t>(request.body_idle().count());
+    return std::max<std::uint64_t>(1, request.server().limits.min_body_rate * milliseconds / 1000);
+}
+
+/// Returns when `done` is set or the call has been idle for between one and two times `timeouts.body_idle`.
+Task<void> wait_call_idle(const RequestContext& request, const UpstreamRequest& upstream, async::OneShot<bool>& done) {
+    const auto& client = request.client;
+    for (;;) {
+        const auto bytes = client.bytes_received() + client.stream().bytes_sent();
+        co_await done.get_within(request.body_idle());
+        const bool silent = client.bytes_received() + client.stream().bytes_sent() - bytes < min_call_bytes(request);
+        if (done.is_set() || (silent && upstream.reads_client())) co_return;
+    }
+}
+
+Task<void> cancel_abandoned_call(RequestContext& request, UpstreamRequest& upstream, async::OneShot<bool>& done) {
+    using namespace asio::experimental::awaitable_operators;
+    co_await (request.client.stream().wait_disconnect() || wait_call_idle(request, upstream, done));
+    if (done.is_set()) co_return;
+    upstream.cancel(
+        rejection(core::ProblemKind::bad_request,
+                  "The call was idle or too slow. A long-lived stream needs timeouts.body_idle on its route.", 408));
+}
+
+Task<Result<void, core::Failure>> signal_when_done(Task<Result<void, core::Failure>> work, async::OneShot<bool>& done) {
+    const auto result = co_await std::move(work);
+    done.set(true);
+    co_return result;
+}
+
+/// Returns true if the request is a gRPC call that can stream in both directions.
+bool is_streamed_call(const RequestContext& request) {
+    return request.head().version == http::HttpVersion::http2 && request.upstream().protocol != base::Protocol::http1 &&
+           http::is_grpc(request.head().fields);
+}
+
+/// Awaits `work`, which forwards the call through `upstream`. Cancels `upstream` as soon as the client cancels the
+/// call, or if the request is still open and neither side has sent data for `timeouts.body_idle`.
+Task<Result<void, core::Failure>> watch_call(RequestContext& request, UpstreamRequest& upstream,
+                                             Task<Result<void, core::Failure>> work) {
+    using namespace asio::experimental::awaitable_operators;
+    request.client.disable_read_timeout();
+    const auto executor = co_await asio::this_coro::executor;
+    async::OneShot<bool> done(executor);
+    co_return co_await (signal_when_done(std::move(work), done) && cancel_abandoned_call(request, upstream, done));
+}
+
+/// Like UpstreamRequest::read(), but does not time out while the request is still open. Use it inside watch_call().
+Task<Result<codec::BodyPart, core::Failure>> read_call_response(const RequestContext& request,
+                                                                UpstreamRequest& upstream) {
+    while (upstream.reads_client()) {
+        // A wait below the idle timeout ends with an empty part instead of an error.
+        const auto part = co_await upstream.read_within(request.body_idle() / 2);
+        if (!part || !part->data.empty() || part->last) co_return part;
+    }
+    co_return co_await upstream.read();
+}
+
+/// Ends a response that has already started with trailers that report `failure`, or the client's own error.
+Task<void> fail_call(RequestContext& request, const UpstreamRequest& upstream, const core::Failure& failure) {
+    const auto error = upstream.client_error().value_or(rejection(problem_kind(failure)));
+    // Cancelling is a normal way to end a streaming call.
+    const bool cancelled = upstream.client_error() && request.client.disconnected();
+    request.info.outcome = cancelled ? telemetry::Outcome::passthrough : outcome_of(error.problem.kind);
+    request.client.set_trailers(core::grpc_trailers(error.problem));
+    return request.client.finish("");
 }
 
 Task<Result<codec::BodyPart, core::Failure>> read_response(RequestContext& request, UpstreamRequest& upstream,
@@ -101,7 +236,7 @@ Task<void> passthrough(RequestContext& request, const RequestBody* buffered) {
         body.trailers = request.upstream_trailers();
     } else if (request.route.upgrade && http::wants_upgrade(request.head())) {
         options.upgrade = http::Upgrade::keep;
-    } else if (is_safe(request.head().method)) {
+    } else if (http::is_safe_method(request.head().method)) {
         options.retries = request.route.retries;
     }
 

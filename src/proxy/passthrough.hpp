@@ -1,5 +1,6 @@
 #pragma once
-// Forwards a request without an idempotency record. The request and response bodies are streamed in constant memory.
+// Forwards a request without an idempotency record. The request and response bodies are streamed in constant memory,
+// including those of gRPC calls and upgraded connections.
 
 #include "proxy/upstream_request.hpp"
 

@@ -8,7 +8,7 @@
 #include "telemetry/access_log.hpp"
 #include "telemetry/logger.hpp"
 #include "telemetry/metrics.hpp"
-#include "telemetry/otlp/span_buffer.hpp"
+#include "telemetry/otlp/exporter.hpp"
 #include "telemetry/recent_requests.hpp"
 
 namespace oncegate::proxy {

@@ -3,7 +3,7 @@
 #include <fmt/format.h>
 
 #include "core/key/syntax.hpp"
-#include "http/routing/header_edits.hpp"
+#include "http/routing/edits.hpp"
 #include "http/routing/rewrite.hpp"
 
 namespace oncegate::proxy {

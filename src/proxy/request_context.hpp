@@ -1,7 +1,7 @@
 #pragma once
 // A routed request, with the configuration and telemetry that its handler needs.
 
-#include "http/routing/upgrade.hpp"
+#include "http/routing/connection_options.hpp"
 #include "proxy/config_snapshot.hpp"
 #include "proxy/downstream.hpp"
 #include "proxy/process_context.hpp"

@@ -4,7 +4,7 @@
 #include <boost/asio/experimental/awaitable_operators.hpp>
 
 #include "base/clock.hpp"
-#include "http/grpc.hpp"
+#include "http/field_values.hpp"
 #include "http/routing/rewrite.hpp"
 
 namespace oncegate::proxy {

@@ -2,9 +2,9 @@
 
 #include <fmt/format.h>
 
-#include "async/reservation.hpp"
+#include "async/counters.hpp"
 #include "net/proxy_protocol.hpp"
-#include "net/tls/error.hpp"
+#include "net/tls/openssl.hpp"
 
 namespace oncegate::server {
 

@@ -4,12 +4,9 @@
 
 #include <utility>
 
-#include "async/reservation.hpp"
+#include "async/counters.hpp"
 #include "base/clock.hpp"
-#include "config/coverage.hpp"
 #include "config/load/forwarding.hpp"
-#include "config/preflight.hpp"
-#include "http/authority.hpp"
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
@@ -22,6 +19,7 @@
 #include "proxy/filters/signature_auth.hpp"
 #include "proxy/passthrough.hpp"
 #include "proxy/request_log.hpp"
+#include "proxy/routing.hpp"
 
 namespace oncegate::server {
 
@@ -160,10 +158,10 @@ class ActiveRequest {
             return rejection(ProblemKind::no_route);
         }
         if (client_.stream().declared_length() == 0U)
-            announced_route_ = config::keyed_preflight_route(routes(), config_, head_);
+            announced_route_ = proxy::keyed_preflight_route(routes(), config_, head_);
         auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &needs_form_method_;
         auto [index, bypass] =
-            config::find_forwarding_route(routes(), config_, head_, announced_route_, details(), needs_form);
+            proxy::find_forwarding_route(routes(), config_, head_, announced_route_, details(), needs_form);
         if (bypass) return variant_rejection(std::move(*bypass));
         if (index) return *index;
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
@@ -217,7 +215,7 @@ class ActiveRequest {
         auto verified = co_await proxy::authenticate_sender(*context_, body);
         // The method is not signed, so a captured message must not avoid the policy by changing it.
         const auto& policy = context_->route.policy;
-        const bool is_safe = config::is_safe_method(head_.method);
+        const bool is_safe = http::is_safe_method(head_.method);
         if (verified && is_safe && body.size() > 0 && policy && policy->mode == core::Mode::enforce)
             verified = rejection(ProblemKind::bad_request, "A signed request with a safe method must not have a body.");
         if (!verified) co_return co_await context_->reject(std::move(verified).error());
@@ -232,8 +230,8 @@ class ActiveRequest {
     bool is_closed() const {
         const auto state = context_->gate().state.load();
         if (state == proxy::RouteGate::State::open) return false;
-        if (is_key_status_ || config::expects_deduplication(config_, head_)) return true;
-        return state == proxy::RouteGate::State::refused && !config::is_safe_method(head_.method);
+        if (is_key_status_ || proxy::expects_deduplication(config_, head_)) return true;
+        return state == proxy::RouteGate::State::refused && !http::is_safe_method(head_.method);
     }
 
     Task<void> handle() {
@@ -242,9 +240,9 @@ class ActiveRequest {
         if (context_->route.signature && !context_->signed_payload) return verify_and_handle();
         if (is_key_status_) return idempotency::send_key_status(engine_, *context_);
         if (announced_route_) return proxy::forward_preflight(*context_, config_.routes[*announced_route_]);
-        if (config::is_enforced(context_->route, head_.method))
+        if (proxy::is_enforced(context_->route, head_.method))
             return idempotency::handle(engine_, *context_, body_ ? &*body_ : nullptr);
-        if (config::expects_deduplication(config_, head_)) context_->report_unprotected();
+        if (proxy::expects_deduplication(config_, head_)) context_->report_unprotected();
         return body_ ? forward_buffered() : proxy::passthrough(*context_);
     }
 

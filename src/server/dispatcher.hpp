@@ -1,7 +1,7 @@
 #pragma once
 // Routes each request on a proxy listener to its handler, and logs it when it ends.
 
-#include "codec/server_stream.hpp"
+#include "codec/stream.hpp"
 #include "server/worker.hpp"
 
 namespace oncegate::server {

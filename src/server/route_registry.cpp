@@ -9,7 +9,7 @@
 #include <ranges>
 
 #include "async/with_timeout.hpp"
-#include "base/crypto/sha256.hpp"
+#include "base/crypto/hash.hpp"
 #include "config/format.hpp"
 #include "telemetry/trace_context.hpp"
 

@@ -11,6 +11,7 @@
 #include <fmt/format.h>
 #include "base/clock.hpp"
 #include "base/cpu_count.hpp"
+#include "config/addresses.hpp"
 #include "config/load/server.hpp"
 #include "server/startup_summary.hpp"
 #include "server/task_failure.hpp"
@@ -34,7 +35,7 @@ using Subject = StartupError::Subject;
 
 /// Parses the address `bind` and passes it to `listen`. Throws StartupError on failure.
 void listen_on(const std::string& bind, Subject subject, const auto& listen) {
-    const auto address = net::parse_bind(bind);
+    const auto address = config::parse_bind(bind);
     if (!address) throw StartupError(subject, fmt::format("invalid listen address '{}'", bind));
     try {
         if (const auto in_use = net::probe_bind(*address)) throw boost::system::system_error(in_use);
@@ -102,7 +103,7 @@ void Server::bind_listeners() {
     for (const auto& listener : reloader_.snapshot()->config().server.listeners) {
         auto& bound = addresses.emplace_back(listener.bind);
         if (listener.unix_path().empty()) {
-            listen_on(listener.bind, Subject::listener, [&](net::BindAddress address) {
+            listen_on(listener.bind, Subject::listener, [&](base::BindAddress address) {
                 for (auto& thread : threads_) address.port = thread.listen(address);
                 bound = fmt::format("{}:{}", bound.substr(0, bound.rfind(':')), address.port);
             });
@@ -110,7 +111,7 @@ void Server::bind_listeners() {
             bind_unix_socket(listener);
         }
     }
-    listen_on(config()->admin.bind, Subject::admin, [this](const net::BindAddress& address) {
+    listen_on(config()->admin.bind, Subject::admin, [this](const base::BindAddress& address) {
         admin_listener_ = std::make_unique<net::Listener>(main_context_.get_executor(), address);
     });
     for (const auto& address : addresses) log_.info("listening on " + address);

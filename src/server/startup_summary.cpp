@@ -5,8 +5,8 @@
 
 #include <filesystem>
 
+#include "config/addresses.hpp"
 #include "config/format.hpp"
-#include "net/listener.hpp"
 #include "upstream/health.hpp"
 
 namespace oncegate::server {
@@ -42,8 +42,8 @@ std::string store_location(std::string_view url) {
 }
 
 std::string console_host(const std::string& bind) {
-    const auto host = net::parse_bind(bind).value_or(net::BindAddress()).host;
-    if (host.empty() || host == "*" || host == "0.0.0.0" || host == "::") return "localhost";
+    const auto host = config::parse_bind(bind).value().host;
+    if (host.empty() || host == "0.0.0.0" || host == "::") return "localhost";
     return bind.substr(0, bind.rfind(':'));
 }
 

@@ -21,7 +21,7 @@ class WorkerThread {
     void set_worker(std::unique_ptr<Worker> worker) { worker_ = std::move(worker); }
     Worker& worker() { return *worker_; }
     /// Binds the next listener of the configuration and returns its port. Throws boost::system::system_error.
-    std::uint16_t listen(const net::BindAddress& address) {
+    std::uint16_t listen(const base::BindAddress& address) {
         return listeners_.emplace_back(executor(), address).port();
     }
     /// Accepts the connections of the next listener from `socket`. Throws boost::system::system_error.

@@ -10,7 +10,7 @@
 #include <utility>
 
 #include "base/clock.hpp"
-#include "base/text/json_append.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::telemetry {
 

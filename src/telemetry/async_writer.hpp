@@ -5,15 +5,18 @@
 // bytes and combines many lines into one message.
 
 #include <atomic>
+#include <chrono>
 #include <condition_variable>
+#include <cstddef>
 #include <cstdint>
+#include <cstdio>
 #include <memory>
 #include <mutex>
 #include <string>
 #include <string_view>
 #include <thread>
 
-#include "telemetry/log_sink.hpp"
+#include "base/result.hpp"
 
 namespace spdlog {
 class logger;
@@ -23,6 +26,27 @@ class thread_pool;
 }  // namespace spdlog
 
 namespace oncegate::telemetry {
+
+/// Writes log lines to a file descriptor, with a timeout. Not thread-safe.
+class LogSink {
+ public:
+    /// Opens a file for appending. Creates the file and its directory if necessary.
+    static Result<LogSink, Error> open(const std::string& path);
+    /// Writes to a descriptor that the caller owns.
+    explicit LogSink(int descriptor);
+
+    /// Writes `lines` and removes the written bytes from the view. Returns early if the reader accepts nothing for
+    /// `timeout`. Returns false after a write error, such as a full disk or a closed pipe.
+    bool write(std::string_view& lines, std::chrono::milliseconds timeout);
+    /// Terminates a partly written line, so that it does not corrupt the next one.
+    void end_line(std::chrono::milliseconds timeout);
+
+ private:
+    std::unique_ptr<std::FILE, int (*)(std::FILE*)> file_{nullptr, std::fclose};  ///< owns the descriptor after open()
+    int descriptor_;
+    std::size_t chunk_max_;
+    bool mid_line_ = false;
+};
 
 /// Queues log lines and writes them to a LogSink on a background thread. Thread-safe.
 class AsyncWriter {

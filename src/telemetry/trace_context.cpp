@@ -7,7 +7,7 @@
 #include <charconv>
 #include <cstring>
 #include <random>
-#include "base/text/hex.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::telemetry {
 

@@ -1,12 +1,29 @@
 #pragma once
-// The HTTP/2 connections of one pool to one server, for one kind of request.
+// The HTTP/2 connections of a pool, and the rules for which requests may share one.
 
 #include <memory>
 #include <vector>
 
 #include "codec/http2/client_connection.hpp"
+#include "http/message.hpp"
 
 namespace oncegate::upstream {
+
+/// The kind of request. Only requests of one kind share an HTTP/2 connection, because a server may close the whole
+/// connection over one request, and the outcomes of all keyed requests on it are then unknown.
+enum class Purpose : std::uint8_t {
+    plain,
+    keyed,     ///< At most `max_keyed_streams` share a connection.
+    isolated,  ///< The request uses a connection alone.
+    upgrade,   ///< The request uses HTTP/1.1 if the protocol is negotiated.
+};
+
+/// Returns the kind of the request with `head`.
+///
+/// Servers close the connection over many requests that HTTP permits, and each server over different ones. A request
+/// therefore shares a connection only if it is ordinary: it has a common method, a small head in printable ASCII, valid
+/// gRPC binary metadata and no trailers. Every other request is isolated.
+Purpose purpose_of(const http::RequestHead& head, bool is_keyed, bool may_have_trailers);
 
 /// Provides streams on open connections. A connection that is removed closes after its last stream. Not thread-safe.
 class Http2Connections {

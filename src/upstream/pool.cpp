@@ -9,7 +9,7 @@
 
 #include "async/semaphore.hpp"
 #include "base/clock.hpp"
-#include "net/tls/error.hpp"
+#include "net/tls/openssl.hpp"
 #include "upstream/connector.hpp"
 #include "upstream/http2_connections.hpp"
 

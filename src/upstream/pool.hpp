@@ -20,8 +20,8 @@
 #include "net/resolver.hpp"
 #include "net/tls/client_context.hpp"
 #include "upstream/health.hpp"
+#include "upstream/http2_connections.hpp"
 #include "upstream/idle_connections.hpp"
-#include "upstream/purpose.hpp"
 
 namespace oncegate::upstream {
 

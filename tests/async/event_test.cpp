@@ -1,5 +1,4 @@
 #include "async/event.hpp"
-#include "async/one_shot.hpp"
 #include "async/task_set.hpp"
 #include "support/catch.hpp"
 #include "support/run.hpp"

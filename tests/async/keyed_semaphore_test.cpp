@@ -1,6 +1,6 @@
 // Tests the per-key capacity, first-in, first-out order and interruption of KeyedSemaphore.
 
-#include "async/keyed_semaphore.hpp"
+#include "async/semaphore.hpp"
 
 #include <memory>
 #include <vector>

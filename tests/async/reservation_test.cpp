@@ -1,6 +1,6 @@
-#include "async/reservation.hpp"
 #include <thread>
 #include <vector>
+#include "async/counters.hpp"
 #include "support/catch.hpp"
 
 namespace reservation_test {

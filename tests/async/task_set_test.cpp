@@ -5,7 +5,7 @@
 #include <stdexcept>
 #include <string>
 
-#include "async/one_shot.hpp"
+#include "async/event.hpp"
 #include "async/task.hpp"
 #include "support/catch.hpp"
 #include "support/run.hpp"

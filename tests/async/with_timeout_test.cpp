@@ -2,7 +2,7 @@
 
 #include <boost/asio/post.hpp>
 
-#include "async/one_shot.hpp"
+#include "async/event.hpp"
 #include "async/task.hpp"
 #include "support/catch.hpp"
 #include "support/run.hpp"

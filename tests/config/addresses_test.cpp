@@ -40,6 +40,24 @@ TEST_CASE("a malformed authority is rejected") {
     CHECK_FALSE(is_host_with_port(authority));
 }
 
+TEST_CASE("parse_bind accepts IP and wildcard addresses with a port and rejects other input") {
+    const auto parse_and_format = [](std::string_view text) {
+        const auto address = parse_bind(text);
+        return address ? address->host + " " + std::to_string(address->port) : "none";
+    };
+    CHECK(parse_and_format("0.0.0.0:8080") == "0.0.0.0 8080");
+    CHECK(parse_and_format("127.0.0.1:0") == "127.0.0.1 0");
+    CHECK(parse_and_format("[::1]:65535") == "::1 65535");
+    CHECK(parse_and_format(":8080") == " 8080");
+    CHECK(parse_and_format("*:8080") == " 8080");
+    for (const char* invalid : {"", ":", "8080", "127.0.0.1", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:80x",
+                                "127.0.0.1:65536", "127.0.0.1:-1", "127.0.0.1:+1", "::1:80", "[::1]", "[::1:80",
+                                "[127.0.0.1]:80", "[]:80", "[*]:80", "host:80", "127.0.0.1.5:80", " 127.0.0.1:80"}) {
+        INFO(invalid);
+        CHECK(parse_and_format(invalid) == "none");
+    }
+}
+
 TEST_CASE("only loopback binds are classified as loopback") {
     for (const auto* bind : {"127.0.0.2:1", "[::1]:1", "[0:0::1]:0"}) CHECK(parse_bind(bind).value().is_loopback());
     for (const auto* bind : {"*:1", ":1", "[::]:1", "10.0.0.1:1"}) CHECK_FALSE(parse_bind(bind).value().is_loopback());

@@ -4,7 +4,6 @@
 #include "codec/http2/client_connection.hpp"
 #include "config/coverage.hpp"
 #include "config/explain.hpp"
-#include "config/preflight.hpp"
 #include "config/support.hpp"
 #include "config/warnings.hpp"
 

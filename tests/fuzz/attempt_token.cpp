@@ -1,6 +1,6 @@
 // Fuzzes the parser for attempt tokens received from upstreams. Each attempt must have exactly one valid encoding.
 
-#include "core/record/attempt_token.hpp"
+#include "core/record/tokens.hpp"
 
 #include "fuzz.hpp"
 

@@ -7,8 +7,8 @@
 #include "core/key/fingerprint.hpp"
 #include "fuzz.hpp"
 #include "http/content_coding.hpp"
+#include "http/form/form.hpp"
 #include "http/form/multipart.hpp"
-#include "http/form/urlencoded.hpp"
 
 namespace {
 

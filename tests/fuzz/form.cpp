@@ -4,10 +4,9 @@
 #include <string>
 
 #include "fuzz.hpp"
-#include "http/field_parameters.hpp"
+#include "http/field_values.hpp"
 #include "http/form/form.hpp"
 #include "http/form/multipart.hpp"
-#include "http/form/urlencoded.hpp"
 
 namespace {
 

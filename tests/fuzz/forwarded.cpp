@@ -1,11 +1,10 @@
 // Fuzzes Forwarded and X-Forwarded-For handling. The first input line is the requested host, and each remaining line is
 // a header value. An element appended by the proxy must parse back unchanged as the last element.
 
-#include "http/routing/forwarded.hpp"
+#include "http/routing/client_address.hpp"
 
 #include "fuzz.hpp"
-#include "http/authority.hpp"
-#include "http/routing/client_address.hpp"
+#include "http/target.hpp"
 
 void fuzz::run(std::string_view input) {
     using namespace oncegate::base;

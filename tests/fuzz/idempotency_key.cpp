@@ -2,7 +2,7 @@
 
 #include "core/key/key.hpp"
 
-#include "base/text/utf8.hpp"
+#include "base/text/encoding.hpp"
 #include "fuzz.hpp"
 
 namespace {

@@ -8,8 +8,7 @@
 #include <optional>
 #include <string>
 
-#include "base/json/lookup.hpp"
-#include "base/json/writer.hpp"
+#include "base/json/document.hpp"
 #include "fuzz.hpp"
 #include "support/json_digest.hpp"
 #include "support/json_equality.hpp"

@@ -1,10 +1,10 @@
 // Fuzzes the HTTP/1 request and response parsers. The result must not depend on how the input is split and must match
 // an independent parser. The request that is forwarded to the upstream must also be valid.
 
+#include "codec/http1/parser.hpp"
 #include "codec/http1/serializer.hpp"
-#include "codec/http1/validate.hpp"
+#include "http/message.hpp"
 #include "http/routing/rewrite.hpp"
-#include "http/status.hpp"
 #include "http/target.hpp"
 #include "http1_reference.hpp"
 

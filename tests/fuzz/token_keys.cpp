@@ -1,6 +1,6 @@
 // Fuzzes the parser for JWT verification keys in PEM and JWK Set format.
 
-#include "base/jwt/key_set.hpp"
+#include "base/jwt/parser.hpp"
 #include "fuzz.hpp"
 
 void fuzz::run(std::string_view input) {

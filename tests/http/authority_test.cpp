@@ -1,4 +1,4 @@
-#include "http/authority.hpp"
+#include "http/target.hpp"
 
 #include "support/catch.hpp"
 

@@ -1,5 +1,5 @@
 // Tests for Retry-After parsing (RFC 9110, section 10.2.3).
-#include "http/retry_after.hpp"
+#include "http/field_values.hpp"
 
 #include "support/catch.hpp"
 

@@ -1,4 +1,4 @@
-#include "http/status.hpp"
+#include "http/message.hpp"
 
 #include <map>
 

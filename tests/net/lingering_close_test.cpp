@@ -1,4 +1,4 @@
-#include "net/lingering_close.hpp"
+#include "net/buffered_stream.hpp"
 
 #include <functional>
 #include <thread>

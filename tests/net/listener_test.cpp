@@ -15,7 +15,7 @@ namespace listener_test {
 
 using namespace oncegate;
 namespace asio = boost::asio;
-using net::BindAddress;
+using base::BindAddress;
 using net::Listener;
 using test::RawSocket;
 
@@ -23,7 +23,7 @@ namespace {
 
 /// Runs a listener on the test's event loop and collects the accepted streams.
 struct RunningListener {
-    RunningListener(asio::io_context& loop, const BindAddress& address)
+    RunningListener(asio::io_context& loop, const base::BindAddress& address)
         : io(loop), listener(io.get_executor(), address) {
         auto on_accept = [this](std::unique_ptr<net::Stream> stream) { streams.push_back(std::move(stream)); };
         asio::co_spawn(io, listener.run(on_accept), [this](const std::exception_ptr& error) {
@@ -74,26 +74,7 @@ class DescriptorExhaustion {
     rlimit original_{};
 };
 
-std::string parse_and_format(std::string_view text) {
-    const auto address = net::parse_bind(text);
-    return address ? address->host + " " + std::to_string(address->port) : "none";
-}
-
 }  // namespace
-
-TEST_CASE("parse_bind accepts IP and wildcard addresses with a port and rejects other input") {
-    CHECK(parse_and_format("0.0.0.0:8080") == "0.0.0.0 8080");
-    CHECK(parse_and_format("127.0.0.1:0") == "127.0.0.1 0");
-    CHECK(parse_and_format("[::1]:65535") == "::1 65535");
-    CHECK(parse_and_format(":8080") == " 8080");
-    CHECK(parse_and_format("*:8080") == "* 8080");
-    for (const char* invalid : {"", ":", "8080", "127.0.0.1", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:80x",
-                                "127.0.0.1:65536", "127.0.0.1:-1", "127.0.0.1:+1", "::1:80", "[::1]", "[::1:80",
-                                "[127.0.0.1]:80", "[]:80", "[*]:80", "host:80", "127.0.0.1.5:80", " 127.0.0.1:80"}) {
-        INFO(invalid);
-        CHECK(parse_and_format(invalid) == "none");
-    }
-}
 
 TEST_CASE("a listener accepts until it is closed") {
     asio::io_context io;

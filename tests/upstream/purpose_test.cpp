@@ -1,4 +1,4 @@
-#include "upstream/purpose.hpp"
+#include "upstream/http2_connections.hpp"
 
 #include "support/catch.hpp"
 

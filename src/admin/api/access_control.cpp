@@ -3,9 +3,8 @@
 #include <string_view>
 
 #include "base/cidr.hpp"
-#include "base/crypto/hmac.hpp"
+#include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
-#include "http/authority.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::admin {

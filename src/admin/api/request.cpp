@@ -1,6 +1,6 @@
 #include "admin/api/request.hpp"
 
-#include "http/form/urlencoded.hpp"
+#include "http/form/form.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::admin {

@@ -12,11 +12,9 @@
 #include "admin/records/json.hpp"
 #include "admin/records/supplied_response.hpp"
 #include "base/clock.hpp"
-#include "base/json/pointer.hpp"
-#include "base/json/writer.hpp"
-#include "base/text/utf8.hpp"
-#include "core/record/attempt_token.hpp"
-#include "core/record/derived_key.hpp"
+#include "base/json/document.hpp"
+#include "base/text/encoding.hpp"
+#include "core/record/tokens.hpp"
 
 namespace oncegate::admin {
 

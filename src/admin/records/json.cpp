@@ -9,10 +9,9 @@
 
 #include <fmt/chrono.h>
 #include <ctime>
-#include "base/text/base64.hpp"
-#include "base/text/utf8.hpp"
+#include "base/text/encoding.hpp"
+#include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
-#include "core/record/sort_key.hpp"
 #include "core/record/summary.hpp"
 
 namespace oncegate::admin {

@@ -8,11 +8,11 @@
 #include <fmt/format.h>
 #include "base/cidr.hpp"
 #include "base/text/ascii.hpp"
-#include "base/text/hex.hpp"
+#include "base/text/encoding.hpp"
 #include "core/key/key.hpp"
-#include "core/record/caller.hpp"
-#include "http/authority.hpp"
+#include "core/record/scope.hpp"
 #include "http/routing/route_table.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::admin {
 

@@ -6,10 +6,10 @@
 #include <algorithm>
 #include <boost/json/parse.hpp>
 #include "base/text/ascii.hpp"
-#include "base/text/base64.hpp"
+#include "base/text/encoding.hpp"
 #include "core/policy/problem.hpp"
 #include "http/content_coding.hpp"
-#include "http/grpc.hpp"
+#include "http/field_values.hpp"
 #include "http/routing/rewrite.hpp"
 #include "proxy/date.hpp"
 

@@ -13,8 +13,8 @@
 #include "admin/records/precondition.hpp"
 #include "admin/records/supplied_response.hpp"
 #include "base/clock.hpp"
-#include "core/record/owner_token.hpp"
 #include "core/record/retry_schedule.hpp"
+#include "core/record/tokens.hpp"
 
 namespace oncegate::admin {
 

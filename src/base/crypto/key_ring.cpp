@@ -12,7 +12,7 @@
 
 #include <fmt/format.h>
 #include "base/text/ascii.hpp"
-#include "base/text/base64.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::base {
 namespace {

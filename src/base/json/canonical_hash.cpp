@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "base/json/document.hpp"
 #include "base/json/number.hpp"
-#include "base/json/pointer.hpp"
 
 namespace oncegate::base {
 

@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "base/crypto/sha256.hpp"
+#include "base/crypto/hash.hpp"
 #include "base/json/document.hpp"
 
 namespace oncegate::base {

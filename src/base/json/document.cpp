@@ -1,10 +1,13 @@
 #include "base/json/document.hpp"
 
 #include <algorithm>
-
 #include <boost/json/basic_parser_impl.hpp>
+#include <boost/json/serialize.hpp>
+#include <boost/json/string_view.hpp>
+
+#include "base/json/number.hpp"
 #include "base/text/ascii.hpp"
-#include "base/text/utf8.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::base {
 
@@ -24,6 +27,77 @@ std::string zero_exponents(std::string_view json) {
         if (!is_digit(c) && c != '+' && c != '-') in_exponent = !in_string && lower(c) == 'e';
     }
     return copy;
+}
+
+using Index = JsonDocument::Index;
+
+/// Decodes "~0" and "~1" in a single pass, so "~01" becomes "~1" and not "/" (RFC 6901, section 4).
+std::optional<std::string> unescape_token(std::string_view token) {
+    std::string out;
+    for (std::size_t i = 0; i < token.size(); ++i) {
+        if (token[i] != '~') {
+            out.push_back(token[i]);
+            continue;
+        }
+        const auto code = token.substr(++i, 1);
+        if (code != "0" && code != "1") return std::nullopt;
+        out.push_back(code == "0" ? '~' : '/');
+    }
+    return out;
+}
+
+std::optional<Index> find_member(const JsonDocument& document, Index object, std::string_view name) {
+    const auto names = document.names(object);
+    const auto found = std::lower_bound(names.begin(), names.end(), name, [&](Index candidate, std::string_view key) {
+        return document.text(candidate) < key;
+    });
+    if (found == names.end() || document.text(*found) != name) return std::nullopt;
+    return *found + 1;
+}
+
+/// Returns the array element at index `token`. "-" and indexes with leading zeros never match (RFC 6901, section 4).
+std::optional<Index> find_element(const JsonDocument& document, Index array, std::string_view token) {
+    if (token.size() > 1 && token.front() == '0') return std::nullopt;
+    auto index = parse_integer<Index>(token);
+    if (!index) return std::nullopt;
+    const Index end = document.end(array);
+    for (Index node = array + 1; node < end; node = document.end(node)) {
+        if ((*index)-- == 0) return node;
+    }
+    return std::nullopt;
+}
+
+using Index = JsonDocument::Index;
+using Kind = JsonDocument::Kind;
+
+std::string quoted(std::string_view text) { return boost::json::serialize(boost::json::string_view(text)); }
+
+/// Appends the value at `node` to `out`. json_depth_max bounds the recursion.
+void write(const JsonDocument& document, Index node, std::string& out) {
+    switch (document.kind(node)) {
+        case Kind::null: out.append("null"); return;
+        case Kind::false_value: out.append("false"); return;
+        case Kind::true_value: out.append("true"); return;
+        case Kind::number: out.append(document.text(node)); return;
+        case Kind::string: out.append(quoted(document.text(node))); return;
+        case Kind::array:
+            out.push_back('[');
+            for (Index element = node + 1; element < document.end(node); element = document.end(element)) {
+                if (element != node + 1) out.push_back(',');
+                write(document, element, out);
+            }
+            out.push_back(']');
+            return;
+        case Kind::object:
+            out.push_back('{');
+            for (Index name = node + 1; name < document.end(node); name = document.end(name + 1)) {
+                if (name != node + 1) out.push_back(',');
+                out.append(quoted(document.text(name))).push_back(':');
+                write(document, name + 1, out);
+            }
+            out.push_back('}');
+            return;
+    }
 }
 
 }  // namespace
@@ -138,6 +212,37 @@ std::optional<JsonDocument> JsonDocument::read(std::string_view text) {
 std::string_view JsonDocument::text(Index node) const {
     if (kind(node) == Kind::object) return {};
     return std::string_view(characters_).substr(nodes_[node].offset, nodes_[node].size);
+}
+
+std::optional<Index> json_find(const JsonDocument& document, std::string_view pointer) {
+    std::optional<Index> node = JsonDocument::root;
+    while (node && !pointer.empty()) {
+        if (!consume(pointer, '/')) return std::nullopt;
+        const auto token = unescape_token(take_while(pointer, [](char c) { return c != '/'; }));
+        if (!token) return std::nullopt;
+        // A scalar has no child nodes, so find_element() returns nullopt for it.
+        const bool is_object = document.kind(*node) == JsonDocument::Kind::object;
+        node = is_object ? find_member(document, *node, *token) : find_element(document, *node, *token);
+    }
+    return node;
+}
+
+JsonText json_text_at(std::string_view json, std::string_view pointer) {
+    const auto document = JsonDocument::read(json);
+    if (!document) return {JsonText::Kind::not_json, {}};
+    const auto found = json_find(*document, pointer);
+    if (!found) return {JsonText::Kind::absent, {}};
+    const auto kind = document->kind(*found);
+    if (kind == JsonDocument::Kind::null) return {JsonText::Kind::null, {}};
+    if (kind == JsonDocument::Kind::number) return {JsonText::Kind::number, canonical_number(document->text(*found))};
+    if (kind != JsonDocument::Kind::string) return {JsonText::Kind::other, {}};
+    return {JsonText::Kind::string, std::string(document->text(*found))};
+}
+
+std::string serialize_json(const JsonDocument& document, Index node) {
+    std::string out;
+    write(document, node, out);
+    return out;
 }
 
 }  // namespace oncegate::base

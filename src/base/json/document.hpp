@@ -1,6 +1,9 @@
 #pragma once
-// A JSON document (RFC 8259) that keeps the text of each number, so that no precision is lost. Input that two parsers
-// could interpret differently is rejected.
+// Parses, searches and serialises JSON documents (RFC 8259). A document keeps the text of each number, so that no
+// precision is lost. Input that two parsers could interpret differently is rejected.
+//
+// Values are selected by JSON pointers (RFC 6901), such as "/order/items/0/id". In a member name, "~1" escapes "/" and
+// "~0" escapes "~".
 
 #include <cstdint>
 #include <optional>
@@ -55,5 +58,28 @@ class JsonDocument {
     std::vector<Index> sorted_names_;
     std::string characters_;  ///< the text of all numbers, strings and names
 };
+
+/// Returns the node at `pointer`, or nullopt if the pointer is malformed or matches no value.
+std::optional<JsonDocument::Index> json_find(const JsonDocument& document, std::string_view pointer);
+
+/// The result of looking up a JSON pointer (RFC 6901).
+struct JsonText {
+    enum class Kind : std::uint8_t {
+        not_json,  ///< JsonDocument::read() rejected the input.
+        absent,    ///< The pointer matches no value.
+        other,     ///< The value is a Boolean, an array or an object.
+        null,
+        number,
+        string,
+    };
+    Kind kind = Kind::not_json;
+    std::string value;  ///< the unescaped UTF-8 text of a string, or the canonical_number() of a number
+};
+
+/// Parses `json` and looks up the value at `pointer`.
+JsonText json_text_at(std::string_view json, std::string_view pointer);
+
+/// Returns the value at `node` as compact JSON, with the original order of members and the original text of numbers.
+std::string serialize_json(const JsonDocument& document, JsonDocument::Index node);
 
 }  // namespace oncegate::base

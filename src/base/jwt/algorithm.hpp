@@ -5,7 +5,7 @@
 #include <span>
 #include <string_view>
 
-#include "base/jwt/key_set.hpp"
+#include "base/jwt/parser.hpp"
 
 namespace oncegate::base {
 

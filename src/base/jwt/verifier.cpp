@@ -8,7 +8,7 @@
 
 #include "base/jwt/algorithm.hpp"
 #include "base/jwt/parser.hpp"
-#include "base/text/base64.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::base {
 

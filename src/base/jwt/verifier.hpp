@@ -9,7 +9,7 @@
 #include <string_view>
 #include <vector>
 
-#include "base/jwt/key_set.hpp"
+#include "base/jwt/parser.hpp"
 #include "base/result.hpp"
 
 namespace oncegate::base {

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "base/text/ascii.hpp"
-#include "base/text/hex.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::base {
 

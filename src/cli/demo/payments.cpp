@@ -8,8 +8,8 @@
 #include <optional>
 #include "base/text/ascii.hpp"
 #include "core/policy/problem.hpp"
-#include "http/date.hpp"
-#include "http/form/urlencoded.hpp"
+#include "http/field_values.hpp"
+#include "http/form/form.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
 

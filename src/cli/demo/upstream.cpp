@@ -8,6 +8,7 @@
 #include "cli/demo/payments.hpp"
 #include "cli/exit_code.hpp"
 #include "codec/http1/server_connection.hpp"
+#include "config/addresses.hpp"
 #include "net/listener.hpp"
 
 namespace oncegate::cli {
@@ -59,7 +60,7 @@ class DemoServer final : public codec::RequestHandler {
 }  // namespace
 
 int run_demo_upstream(const std::string& bind, std::ostream& out) {
-    const auto address = net::parse_bind(bind);
+    const auto address = config::parse_bind(bind);
     if (!address) {
         out << "invalid address '" << bind << "': expected ADDRESS:PORT\n";
         return exit_bad_input;

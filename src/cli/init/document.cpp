@@ -4,7 +4,7 @@
 #include <boost/json/parser.hpp>
 
 #include "base/text/ascii.hpp"
-#include "base/text/hex.hpp"
+#include "base/text/encoding.hpp"
 #include "config/yaml/parser.hpp"
 
 namespace oncegate::cli::init {

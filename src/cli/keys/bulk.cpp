@@ -11,7 +11,7 @@
 
 #include <fmt/format.h>
 #include "admin/records/json.hpp"
-#include "base/crypto/sha256.hpp"
+#include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
 #include "cli/keys/api.hpp"
 #include "cli/keys/output.hpp"

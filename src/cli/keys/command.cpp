@@ -11,7 +11,7 @@
 
 #include <fmt/format.h>
 #include "base/text/ascii.hpp"
-#include "base/text/base64.hpp"
+#include "base/text/encoding.hpp"
 #include "cli/admin_client.hpp"
 #include "cli/config_commands.hpp"
 #include "cli/exit_code.hpp"

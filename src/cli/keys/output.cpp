@@ -11,8 +11,7 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include "base/text/base64.hpp"
-#include "base/text/utf8.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::cli {
 

@@ -5,8 +5,8 @@
 
 #include "base/clock.hpp"
 #include "codec/http1/message_stream.hpp"
-#include "codec/http1/validate.hpp"
-#include "http/field_list.hpp"
+#include "codec/http1/parser.hpp"
+#include "http/field_values.hpp"
 #include "http/handoff.hpp"
 
 namespace oncegate::codec::http1 {

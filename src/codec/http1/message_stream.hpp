@@ -8,7 +8,6 @@
 #include "base/json/truncation.hpp"
 #include "codec/http1/parser.hpp"
 #include "codec/http1/serializer.hpp"
-#include "codec/minimum_rate.hpp"
 #include "codec/stream.hpp"
 
 namespace oncegate::codec::http1 {

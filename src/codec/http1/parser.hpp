@@ -1,12 +1,13 @@
 #pragma once
-// Parses HTTP/1.x with Beast. The parser derives from basic_parser because Beast's own field container groups repeated
-// names, which would break exact replay.
+// Parses HTTP/1.x with Beast, and rejects the heads that Beast accepts but that another recipient could interpret
+// differently. The parser derives from basic_parser because Beast's own field container groups repeated names, which
+// would break exact replay.
 
 #include <boost/beast/http/basic_parser.hpp>
 #include <span>
 #include <type_traits>
 
-#include "codec/body.hpp"
+#include "codec/stream.hpp"
 
 namespace oncegate::codec::http1 {
 
@@ -90,5 +91,13 @@ class Parser final : private beast::http::basic_parser<is_request> {
 
 extern template class Parser<true>;
 extern template class Parser<false>;
+
+/// Accepts at most one framing field: a Content-Length with a single value, or `Transfer-Encoding: chunked` in HTTP/1.1
+/// (RFC 9112, section 6.3). Beast treats a request with any other coding as having no body, which allows smuggling.
+Result<void, StreamError> validate_framing(http::HttpVersion version, const http::Fields& fields);
+
+/// Returns true if the connection may carry another message after this one (RFC 9112, section 9.3). Beast's
+/// keep_alive() is not used, because it also considers Proxy-Connection and trailer fields.
+bool keeps_alive(http::HttpVersion version, const http::Fields& fields);
 
 }  // namespace oncegate::codec::http1

@@ -6,7 +6,7 @@
 #include <string>
 #include <type_traits>
 
-#include "codec/body.hpp"
+#include "codec/stream.hpp"
 
 namespace oncegate::codec::http1 {
 

@@ -1,9 +1,9 @@
 #include "codec/http1/server_connection.hpp"
 
 #include "codec/http1/message_stream.hpp"
-#include "codec/http1/validate.hpp"
-#include "http/status.hpp"
-#include "net/tls/error.hpp"
+#include "codec/http1/parser.hpp"
+#include "http/message.hpp"
+#include "net/tls/openssl.hpp"
 
 namespace oncegate::codec::http1 {
 

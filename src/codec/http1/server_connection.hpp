@@ -3,8 +3,8 @@
 
 #include <memory>
 
-#include "codec/server_stream.hpp"
-#include "net/lingering_close.hpp"
+#include "codec/stream.hpp"
+#include "net/buffered_stream.hpp"
 
 namespace oncegate::codec::http1 {
 

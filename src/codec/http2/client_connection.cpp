@@ -5,11 +5,10 @@
 #include <list>
 
 #include "async/event.hpp"
-#include "async/one_shot.hpp"
 #include "base/clock.hpp"
 #include "codec/http2/stream_base.hpp"
-#include "http/grpc.hpp"
-#include "http/status.hpp"
+#include "http/field_values.hpp"
+#include "http/message.hpp"
 
 namespace oncegate::codec::http2 {
 

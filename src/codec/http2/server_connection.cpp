@@ -9,9 +9,9 @@
 #include "base/clock.hpp"
 #include "codec/http2/stream_base.hpp"
 #include "codec/request_target.hpp"
-#include "http/grpc.hpp"
-#include "http/status.hpp"
-#include "net/lingering_close.hpp"
+#include "http/field_values.hpp"
+#include "http/message.hpp"
+#include "net/buffered_stream.hpp"
 
 namespace oncegate::codec::http2 {
 

@@ -3,7 +3,7 @@
 
 #include "base/clock.hpp"
 #include "codec/http2/session.hpp"
-#include "codec/minimum_rate.hpp"
+#include "codec/stream.hpp"
 
 namespace oncegate::codec::http2 {
 

@@ -10,6 +10,7 @@
 #include "config/yaml/section.hpp"
 #include "http/known_fields.hpp"
 #include "http/routing/cors.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::config {
 
@@ -271,7 +272,7 @@ void load_retries(const Node& node, Route& route, Diagnostics& errors) {
     }
     route.retries = static_cast<unsigned>(Integer{}(node, errors).value_or(0));
     if (route.retries > 0 && !route.match.methods.empty() &&
-        std::ranges::none_of(route.match.methods, is_safe_method)) {
+        std::ranges::none_of(route.match.methods, http::is_safe_method)) {
         errors.add(node,
                    "has no effect because only GET, HEAD, OPTIONS and TRACE are retried, and match.methods includes "
                    "none of them");
@@ -335,10 +336,6 @@ const core::KeyLocation* find_key_header(const Route& route, std::string_view na
         }
     }
     return nullptr;
-}
-
-bool is_safe_method(std::string_view method) {
-    return method == "GET" || method == "HEAD" || method == "OPTIONS" || method == "TRACE";
 }
 
 }  // namespace oncegate::config

@@ -17,7 +17,4 @@ Result<void, Error> check_request_edit(std::string_view name);
 /// if there is no such entry.
 const core::KeyLocation* find_key_header(const Route& route, std::string_view name);
 
-/// Returns true for GET, HEAD, OPTIONS and TRACE (RFC 9110, section 9.2.1).
-bool is_safe_method(std::string_view method);
-
 }  // namespace oncegate::config

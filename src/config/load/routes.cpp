@@ -101,7 +101,7 @@ void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) 
 std::vector<std::string> enforced_methods(const http::RouteMatch& match) {
     if (match.methods.empty()) return {"POST", "PATCH"};
     std::vector<std::string> methods = match.methods;
-    std::erase_if(methods, is_safe_method);
+    std::erase_if(methods, http::is_safe_method);
     return methods;
 }
 

@@ -5,7 +5,7 @@
 #include <map>
 #include <set>
 
-#include "base/assert.hpp"
+#include "base/result.hpp"
 #include "config/schema/definition.hpp"
 
 namespace oncegate::config {

@@ -6,10 +6,10 @@
 #include "base/text/ascii.hpp"
 #include "core/credentials/names.hpp"
 #include "core/key/canonical.hpp"
-#include "core/record/caller.hpp"
+#include "core/record/scope.hpp"
 #include "http/cookie.hpp"
-#include "http/form/urlencoded.hpp"
-#include "http/routing/forwarded.hpp"
+#include "http/form/form.hpp"
+#include "http/routing/client_address.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::core {

@@ -9,8 +9,8 @@
 #include <string_view>
 #include <vector>
 
-#include "base/crypto/sha256.hpp"
-#include "core/key/content_digest.hpp"
+#include "base/crypto/hash.hpp"
+#include "core/key/canonical.hpp"
 #include "core/policy/policy.hpp"
 #include "http/message.hpp"
 

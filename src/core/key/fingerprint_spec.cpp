@@ -10,7 +10,7 @@
 #include "base/text/ascii.hpp"
 #include "core/key/fingerprint.hpp"
 #include "core/policy/enum_names.hpp"
-#include "http/form/urlencoded.hpp"
+#include "http/form/form.hpp"
 
 namespace oncegate::core {
 

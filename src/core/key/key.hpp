@@ -6,7 +6,6 @@
 #include <vector>
 
 #include "base/result.hpp"
-#include "core/key/pattern.hpp"
 #include "core/key/syntax.hpp"
 #include "core/policy/policy.hpp"
 #include "http/message.hpp"

@@ -8,7 +8,7 @@
 #include "base/text/ascii.hpp"
 #include "core/key/syntax.hpp"
 #include "http/content_coding.hpp"
-#include "http/form/urlencoded.hpp"
+#include "http/form/form.hpp"
 
 namespace oncegate::core {
 

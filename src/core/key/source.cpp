@@ -6,14 +6,13 @@
 #include <cstring>
 #include <vector>
 
-#include "base/json/lookup.hpp"
+#include "base/json/document.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
 #include "base/text/fold.hpp"
-#include "base/text/hex.hpp"
 #include "http/content_coding.hpp"
 #include "http/form/form.hpp"
 #include "http/form/multipart.hpp"
-#include "http/form/urlencoded.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::core {

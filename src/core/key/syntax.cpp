@@ -3,19 +3,20 @@
 
 #include "core/key/syntax.hpp"
 
+#include <fmt/format.h>
+#include <re2/re2.h>
+
 #include <algorithm>
 
-#include <fmt/format.h>
-#include "base/text/hex.hpp"
-#include "base/text/utf8.hpp"
-#include "core/key/pattern.hpp"
+#include "base/text/encoding.hpp"
 #include "core/key/pii.hpp"
-#include "http/field_parameters.hpp"
-#include "http/form/urlencoded.hpp"
+#include "http/field_values.hpp"
+#include "http/form/form.hpp"
 #include "http/known_fields.hpp"
 #include "http/structured_field.hpp"
 
 namespace oncegate::core {
+
 namespace {
 
 using KeyResult = Result<std::string, KeyError>;
@@ -163,6 +164,21 @@ Result<void, KeyError> check_limits(const KeyRule& rule, const KeyLocation& loca
 }
 
 }  // namespace
+
+Result<std::shared_ptr<const KeyPattern>, Error> KeyPattern::compile(std::string_view expression) {
+    re2::RE2::Options options;
+    options.set_log_errors(false);
+    options.set_never_capture(true);
+    options.set_max_mem(1 << 20);
+    KeyPattern pattern;
+    pattern.expression_ = std::make_shared<re2::RE2>(std::string(expression), options);
+    if (!pattern.expression_->ok()) return Error{pattern.expression_->error()};
+    return std::make_shared<const KeyPattern>(std::move(pattern));
+}
+
+bool KeyPattern::matches(std::string_view key) const {
+    return re2::RE2::FullMatch(re2::StringPiece(key.data(), key.size()), *expression_);
+}
 
 bool is_uuid(std::string_view text) {
     constexpr std::string_view form = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";

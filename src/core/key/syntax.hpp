@@ -2,13 +2,32 @@
 // Validates a key against key.syntax, the length limits, the pattern and the personal data check.
 
 #include <array>
+#include <memory>
 #include <string>
 #include <string_view>
 
 #include "base/result.hpp"
 #include "core/policy/policy.hpp"
 
+namespace re2 {
+class RE2;
+}
+
 namespace oncegate::core {
+
+/// The `key.pattern` setting: a regular expression that must match the whole key. RE2 matches in time linear in the
+/// length of the key, whatever the expression. Immutable and thread-safe.
+class KeyPattern {
+ public:
+    /// Compiles `expression`, or returns the syntax error that RE2 reports.
+    static Result<std::shared_ptr<const KeyPattern>, Error> compile(std::string_view expression);
+    bool matches(std::string_view key) const;
+
+ private:
+    KeyPattern() = default;
+
+    std::shared_ptr<const re2::RE2> expression_;
+};
 
 /// The headers in which API clients send a key. Those that an SDK fills anew for every call come last, so that a key
 /// from the application takes precedence. Only append to this list, because the order determines record IDs.

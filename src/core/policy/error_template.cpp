@@ -9,7 +9,7 @@
 
 #include <fmt/format.h>
 #include "base/text/ascii.hpp"
-#include "base/text/html_escape.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::core {
 

@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "http/message.hpp"
-#include "http/status.hpp"
 
 namespace oncegate::core {
 

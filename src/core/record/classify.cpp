@@ -1,15 +1,66 @@
 #include "core/record/classify.hpp"
 
 #include <algorithm>
-#include <cstdlib>
-
+#include <array>
 #include <boost/url/encode.hpp>
 #include <boost/url/rfc/unreserved_chars.hpp>
+#include <cstdlib>
+
 #include "base/text/ascii.hpp"
+#include "http/structured_field.hpp"
 
 namespace oncegate::core {
 
 namespace {
+
+/// The proxy error types that occur before a connection exists (RFC 9209, section 2.3).
+constexpr auto connect_errors = std::to_array<std::string_view>(
+    {"dns_timeout", "dns_error", "destination_not_found", "destination_unavailable", "destination_ip_prohibited",
+     "destination_ip_unroutable", "connection_refused", "connection_timeout", "connection_limit_reached"});
+
+bool has_text(std::string_view text, std::string_view part) { return text.find(part) != std::string_view::npos; }
+
+bool states_no_attempt(std::string_view proxy_status) {
+    // A list with one member is also an item.
+    const auto member = http::sf::parse_item(proxy_status);
+    if (!member) return false;
+    bool is_connect_error = false;
+    bool has_no_attempts = false;
+    for (const auto& [name, value] : member->parameters) {
+        if (name == "received-status") return false;
+        if (name == "attempts") has_no_attempts = value == http::sf::BareItem(std::int64_t{0});
+        if (const auto* type = std::get_if<http::sf::Token>(&value); type != nullptr && name == "error")
+            is_connect_error = std::ranges::find(connect_errors, type->text) != connect_errors.end();
+    }
+    return is_connect_error && has_no_attempts;
+}
+
+/// Recognizes an error that Envoy generated, unless its text shows that Envoy had no connection to a server.
+bool is_envoy_error(const http::Fields& fields, std::string_view server, std::string_view body) {
+    if (body.starts_with("upstream connect error or disconnect/reset before headers")) {
+        const bool never_connected =
+            has_text(body, "connection failure") || has_text(body, "connection timeout") || has_text(body, "overflow");
+        return !never_connected || has_text(body, "retried");
+    }
+    // Envoy adds this header to the responses that it relays.
+    return has_text(server, "envoy") && !fields.contains("x-envoy-upstream-service-time") &&
+           body != "no healthy upstream";
+}
+
+/// Recognizes the gateways that respond with 503, instead of 502, if a server fails after it has received the request.
+bool is_gateway_error(const http::ResponseHead& head, std::string_view body) {
+    const auto server = base::to_lower(head.fields.find("Server").value_or(""));
+    const bool is_varnish = server.starts_with("varnish") || head.reason == "Backend fetch failed";
+    // Apache httpd sends this page if a FastCGI server, such as PHP-FPM, crashes.
+    const bool is_apache = has_text(body, "request due to maintenance downtime or capacity");
+    return is_varnish || is_apache || is_envoy_error(head.fields, server, body);
+}
+
+/// Recognizes the page that HAProxy sends if it cannot connect to a server, usually after retrying for several seconds.
+bool is_haproxy_without_server(std::string_view body) {
+    return body.starts_with(
+        "<html><body><h1>503 Service Unavailable</h1>\nNo server is available to handle this request.\n");
+}
 
 /// Handles an attempt that the upstream did not execute. The key is released only if this was the first attempt.
 /// Otherwise the outcome stays unknown, because an earlier attempt may have been executed.
@@ -95,6 +146,20 @@ bool has_dot_segment(std::string_view target) {
 }
 
 }  // namespace
+
+Evidence find_evidence(const http::ResponseHead& head, std::string_view body,
+                       std::optional<std::chrono::nanoseconds> delay) {
+    if (head.status < 300) return Evidence::none;
+    if (const auto proxy_status = head.fields.combined("Proxy-Status")) {
+        if (head.status >= 502 && head.status <= 504 && states_no_attempt(*proxy_status))
+            return Evidence::not_forwarded;
+        if (has_text(*proxy_status, "error=")) return Evidence::gateway_error;
+    }
+    if (is_gateway_error(head, body)) return Evidence::gateway_error;
+    const bool is_prompt = delay && *delay <= max_refusal_delay;
+    const bool invites_retry = !head.fields.find("Retry-After").value_or("").empty();
+    return is_prompt || invites_retry || is_haproxy_without_server(body) ? Evidence::refusal : Evidence::none;
+}
 
 Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
     if (policy.delivery == Delivery::async) return classify_async(policy, outcome);

@@ -2,7 +2,7 @@
 #include <openssl/evp.h>
 #include <memory>
 #include <stdexcept>
-#include "base/text/hex.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::core {
 namespace {

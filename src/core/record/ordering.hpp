@@ -1,7 +1,10 @@
 #pragma once
 // Reads the two values that ordered delivery (the `order` setting) needs from a message: the entity, which is the
-// object that the message is about, and the sequence value, such as a version number or a timestamp.
+// object that the message is about, and the sequence value, such as a version number or a timestamp. Sort keys let the
+// store compare sequence values as byte strings without losing precision.
 
+#include <chrono>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -31,5 +34,19 @@ std::string arrival_sort_key(std::string_view sequence, std::int64_t arrival_ms)
 /// each type of sequence value.
 Result<SequenceKey, Error> read_sequence_key(const OrderRule& rule, std::string_view route,
                                              const std::vector<ScopeValue>& scope, std::string_view body);
+
+/// Returns the sort key of a valid JSON number (RFC 8259 §6). Equal numbers have equal keys in any notation.
+std::string number_sort_key(std::string_view number);
+
+struct Timestamp {
+    std::chrono::sys_seconds time;
+    std::string_view fraction;  ///< the digits of the fractional second; a view into the parsed text
+};
+
+/// Parses an RFC 3339 timestamp with any offset and precision. Returns nullopt if `text` is not one.
+std::optional<Timestamp> parse_timestamp(std::string_view text);
+
+/// Returns the sort key of an RFC 3339 timestamp with any offset and precision, or nullopt if `text` is not one.
+std::optional<std::string> timestamp_sort_key(std::string_view text);
 
 }  // namespace oncegate::core

@@ -1,6 +1,6 @@
 #include "core/record/replay_headers.hpp"
 
-#include "http/status.hpp"
+#include "http/message.hpp"
 
 namespace oncegate::core {
 

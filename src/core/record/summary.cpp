@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "base/text/ascii.hpp"
-#include "base/text/utf8.hpp"
+#include "base/text/encoding.hpp"
 #include "core/key/source.hpp"
 #include "core/record/scope.hpp"
 #include "http/content_coding.hpp"

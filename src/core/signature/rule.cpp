@@ -5,8 +5,7 @@
 #include <algorithm>
 
 #include "base/text/ascii.hpp"
-#include "base/text/base64.hpp"
-#include "base/text/hex.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::core {
 

@@ -4,10 +4,9 @@
 
 #include <algorithm>
 
-#include "base/crypto/hmac.hpp"
+#include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
-#include "base/text/base64.hpp"
-#include "base/text/hex.hpp"
+#include "base/text/encoding.hpp"
 #include "http/routing/connection_options.hpp"
 
 namespace oncegate::core {

@@ -6,7 +6,7 @@
 #include <string_view>
 #include <vector>
 
-#include "base/crypto/sha256.hpp"
+#include "base/crypto/hash.hpp"
 #include "core/signature/rule.hpp"
 #include "http/message.hpp"
 

@@ -9,8 +9,8 @@
 #include <utility>
 #include <vector>
 
-#include "base/crypto/sha256.hpp"
-#include "http/field_parameters.hpp"
+#include "base/crypto/hash.hpp"
+#include "http/field_values.hpp"
 
 namespace oncegate::http {
 

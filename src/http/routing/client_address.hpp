@@ -1,6 +1,6 @@
 #pragma once
-// Determines the client's address, scheme, host and certificate identity. Forwarding headers are used only as far as
-// the peer is trusted.
+// Determines the client's address, scheme, host and certificate identity, and reads and writes them in the Forwarded
+// header (RFC 7239). Forwarding headers are used only as far as the peer is trusted.
 
 #include <cstdint>
 #include <optional>
@@ -66,5 +66,20 @@ bool has_untrusted_report(const Peer& peer, const RequestHead& head);
 /// names prefixed with "dns:", "uri:" or "email:", and `fingerprint` is a hexadecimal SHA-256 hash.
 std::string certificate_identity(std::string_view subject, const std::vector<std::string>& names,
                                  std::string_view fingerprint);
+
+/// The element that one proxy added to the Forwarded header. Missing parameters are empty strings.
+struct ForwardedElement {
+    std::string node;   ///< value of `for`, unquoted: "192.0.2.7", "[2001:db8::1]:4711", "unknown", "_hidden"
+    std::string proto;  ///< value of `proto`, unquoted
+    std::string host;   ///< value of `host`, unquoted; repeated values are separated by commas
+};
+
+/// Returns the elements of all Forwarded lines in order, or an empty list if the header is absent. Returns nullopt on
+/// any syntax error, because the elements can then no longer be attributed to individual proxies.
+std::optional<std::vector<ForwardedElement>> parse_forwarded(const Fields& fields);
+
+/// Appends `for=...;host=...;proto=...` to `text`. An empty address is written as `unknown`, and an empty host is
+/// omitted. An IPv6 `address` must not have brackets.
+void append_forwarded(std::string& text, std::string_view address, std::string_view host, std::string_view scheme);
 
 }  // namespace oncegate::http

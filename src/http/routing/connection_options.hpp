@@ -1,6 +1,9 @@
 #pragma once
-// Parses the Connection header (RFC 9110, section 7.6.1), which lists hop-by-hop fields and can request an upgrade.
+// The options of a single connection: the Connection header, which lists hop-by-hop fields (RFC 9110, section 7.6.1),
+// and protocol upgrades (section 7.8).
 
+#include <cstdint>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -28,5 +31,20 @@ class ConnectionOptions {
     std::vector<std::string_view> nominated_;
     bool upgrade_ = false;
 };
+
+/// Specifies whether the Upgrade header is forwarded.
+enum class Upgrade : std::uint8_t { drop, keep };
+
+/// Returns the protocols in Upgrade that may be tunnelled, as a comma-separated list. Protocols that can carry HTTP
+/// (h2c, h2, h3, HTTP and TLS) are removed, because tunnelled requests would bypass all routes and policies. Returns an
+/// empty string if the header is malformed.
+std::string tunnel_protocols(const Fields& fields);
+
+/// Returns true for an HTTP/1.1 request that has `Connection: upgrade` and offers a protocol that may be tunnelled.
+bool wants_upgrade(const RequestHead& head);
+
+/// Returns true if `received` is a 101 response that selects only protocols offered in `sent`. The caller must treat
+/// any other 101 response as an upstream error.
+bool is_valid_upgrade_response(const RequestHead& sent, const ResponseHead& received);
 
 }  // namespace oncegate::http

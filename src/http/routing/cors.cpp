@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "http/field_list.hpp"
+#include "http/field_values.hpp"
 
 namespace oncegate::http {
 

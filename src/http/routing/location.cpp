@@ -5,7 +5,6 @@
 #include <boost/url/parse.hpp>
 #include <boost/url/url_view.hpp>
 #include "base/text/ascii.hpp"
-#include "http/authority.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::http {

@@ -5,8 +5,8 @@
 #include <algorithm>
 
 #include "http/known_fields.hpp"
+#include "http/routing/client_address.hpp"
 #include "http/routing/connection_options.hpp"
-#include "http/routing/forwarded.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::http {

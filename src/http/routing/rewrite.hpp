@@ -8,7 +8,7 @@
 
 #include "http/message.hpp"
 #include "http/routing/client_address.hpp"
-#include "http/routing/upgrade.hpp"
+#include "http/routing/connection_options.hpp"
 
 namespace oncegate::http {
 

@@ -9,9 +9,8 @@
 #include <boost/url/rfc/pchars.hpp>
 #include <boost/url/rfc/unreserved_chars.hpp>
 #include "base/text/ascii.hpp"
-#include "base/text/hex.hpp"
-#include "http/authority.hpp"
-#include "http/field_list.hpp"
+#include "base/text/encoding.hpp"
+#include "http/field_values.hpp"
 #include "http/routing/connection_options.hpp"
 #include "http/target.hpp"
 

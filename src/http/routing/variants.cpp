@@ -7,10 +7,9 @@
 #include <utility>
 
 #include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
 #include "base/text/fold.hpp"
-#include "base/text/hex.hpp"
-#include "http/authority.hpp"
-#include "http/form/urlencoded.hpp"
+#include "http/form/form.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::http {

@@ -1,7 +1,7 @@
 #pragma once
 // One background attempt to deliver a stored request.
 
-#include "async/keyed_semaphore.hpp"
+#include "async/semaphore.hpp"
 #include "base/clock.hpp"
 #include "idempotency/delivery/null_stream.hpp"
 #include "idempotency/recorder.hpp"

@@ -3,7 +3,7 @@
 
 #include <cstdlib>
 
-#include "codec/server_stream.hpp"
+#include "codec/stream.hpp"
 
 namespace oncegate::idempotency {
 

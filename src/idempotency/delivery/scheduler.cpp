@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 
 #include "base/clock.hpp"
-#include "core/record/owner_token.hpp"
 #include "core/record/retry_schedule.hpp"
+#include "core/record/tokens.hpp"
 #include "idempotency/delivery/job.hpp"
 
 namespace oncegate::idempotency {

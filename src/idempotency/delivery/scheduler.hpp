@@ -4,7 +4,7 @@
 
 #include <map>
 
-#include "async/keyed_semaphore.hpp"
+#include "async/semaphore.hpp"
 #include "idempotency/engine.hpp"
 
 namespace oncegate::idempotency {

@@ -10,7 +10,7 @@
 #include "base/text/ascii.hpp"
 #include "config/coverage.hpp"
 #include "core/key/key.hpp"
-#include "http/authority.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::idempotency {
 

@@ -7,7 +7,7 @@
 #include <map>
 #include <vector>
 
-#include "base/text/html_escape.hpp"
+#include "base/text/encoding.hpp"
 #include "config/units.hpp"
 #include "idempotency/discovery/page.hpp"
 

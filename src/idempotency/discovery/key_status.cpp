@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "http/form/urlencoded.hpp"
+#include "http/form/form.hpp"
 #include "http/target.hpp"
 #include "idempotency/identity.hpp"
 #include "idempotency/store_call.hpp"

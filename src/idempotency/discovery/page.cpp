@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <charconv>
 
-#include "http/field_list.hpp"
+#include "http/field_values.hpp"
 #include "http/target.hpp"
 #include "idempotency/discovery/example.hpp"
 #include "proxy/request_context.hpp"

@@ -2,9 +2,7 @@
 
 #include "base/text/ascii.hpp"
 #include "core/policy/grpc.hpp"
-#include "http/field_list.hpp"
-#include "http/grpc.hpp"
-#include "http/retry_after.hpp"
+#include "http/field_values.hpp"
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/routing/route_table.hpp"

@@ -1,18 +1,71 @@
 #include "net/tls/client_context.hpp"
 
 #include <fmt/format.h>
-
 #include <openssl/err.h>
+#include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 
+#include <map>
+#include <mutex>
 #include <string_view>
+#include <vector>
 
-#include "net/tls/error.hpp"
-#include "net/tls/pem.hpp"
-#include "net/tls/session_cache.hpp"
+#include "net/tls/certificates.hpp"
+#include "net/tls/openssl.hpp"
 #include "net/tls/stream.hpp"
 
 namespace oncegate::net {
+
+/// Stores TLS sessions for resumption. Thread-safe. The cache must outlive every SSL object of its context.
+class TlsSessionCache {
+ public:
+    /// Makes `context` store new sessions in this cache. Call it once per context.
+    void install(SSL_CTX& context);
+
+    /// Makes `ssl` resume a cached session for `server_name`, if there is one, and cache new sessions under that name.
+    void attach(SSL& ssl, const std::string& server_name);
+
+ private:
+    static constexpr std::size_t max_servers = 256;
+    static constexpr std::size_t max_sessions_per_server = 8;
+
+    struct Entry {
+        explicit Entry(TlsSessionCache& cache) : owner(cache) {}
+        TlsSessionCache& owner;
+        std::vector<Openssl<SSL_SESSION>> sessions;  ///< Ordered from oldest to newest.
+    };
+
+    static int on_new_session(SSL* ssl, SSL_SESSION* session);
+
+    std::mutex mutex_;
+    std::map<std::string, Entry> servers_;  ///< SSL objects point to the entries, so entries are never removed.
+};
+
+void TlsSessionCache::install(SSL_CTX& context) {
+    SSL_CTX_set_session_cache_mode(&context, SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL);
+    SSL_CTX_sess_set_new_cb(&context, on_new_session);
+}
+
+void TlsSessionCache::attach(SSL& ssl, const std::string& server_name) {
+    const std::lock_guard<std::mutex> lock(mutex_);
+    if (servers_.size() >= max_servers && servers_.count(server_name) == 0) return;
+    Entry& entry = servers_.try_emplace(server_name, *this).first->second;
+    SSL_set_app_data(&ssl, &entry);
+    if (entry.sessions.empty()) return;
+    SSL_set_session(&ssl, entry.sessions.back().get());
+    // Reusing a TLS 1.3 ticket would let observers correlate connections (RFC 8446, appendix C.4). The server issues
+    // new tickets on each connection.
+    if (SSL_SESSION_get_protocol_version(entry.sessions.back().get()) == TLS1_3_VERSION) entry.sessions.pop_back();
+}
+
+int TlsSessionCache::on_new_session(SSL* ssl, SSL_SESSION* session) {
+    auto* entry = static_cast<Entry*>(SSL_get_app_data(ssl));
+    if (entry == nullptr) return 0;
+    const std::lock_guard<std::mutex> lock(entry->owner.mutex_);
+    if (entry->sessions.size() == max_sessions_per_server) entry->sessions.erase(entry->sessions.begin());
+    entry->sessions.emplace_back(session);
+    return 1;  // The cache takes ownership of the reference.
+}
 
 struct TlsClient::Context {
     TlsSessionCache sessions;  ///< Declared first because it must outlive `context`.

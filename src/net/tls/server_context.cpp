@@ -6,8 +6,7 @@
 #include <map>
 #include <string_view>
 
-#include "net/tls/peer_identity.hpp"
-#include "net/tls/pem.hpp"
+#include "net/tls/certificates.hpp"
 #include "net/tls/stream.hpp"
 
 namespace oncegate::net {

@@ -1,14 +1,13 @@
 #include "proxy/filters/cors.hpp"
 
-#include "async/reservation.hpp"
+#include "async/counters.hpp"
 #include "async/with_timeout.hpp"
-#include "config/coverage.hpp"
-#include "config/preflight.hpp"
 #include "core/credentials/names.hpp"
-#include "http/field_list.hpp"
-#include "http/routing/header_edits.hpp"
+#include "http/field_values.hpp"
+#include "http/routing/edits.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
+#include "proxy/routing.hpp"
 #include "proxy/subrequest.hpp"
 #include "proxy/upstream_request.hpp"
 
@@ -84,7 +83,7 @@ http::CorsHeaders configured_headers(const config::Route& route, const http::Req
 std::optional<std::string_view> foreign_origin(const Downstream& client, const config::Route& route) {
     const auto& head = client.request();
     const auto origin = http::request_origin(head);
-    if (!origin || !config::inherits_cors(route, head) || head.fields.find("Sec-Fetch-Site") == "same-origin" ||
+    if (!origin || !inherits_cors(route, head) || head.fields.find("Sec-Fetch-Site") == "same-origin" ||
         *origin == std::string(client.scheme()).append("://").append(client.host()))
         return std::nullopt;
     return origin;
@@ -131,8 +130,7 @@ std::optional<std::size_t> own_preflight_route(const RequestContext& request) {
     convert_to_preflight(head, request.head().method);
     const auto& routes = request.snapshot().routes();
     const config::RequestDetails details{request.client.peer().trust >= http::Peer::Trust::host};
-    const auto [index, bypass] =
-        config::find_forwarding_route(routes, request.config(), head, request.route_index, details);
+    const auto [index, bypass] = find_forwarding_route(routes, request.config(), head, request.route_index, details);
     if (!index || bypass) return std::nullopt;
     const auto& route = request.config().routes[*index];
     if (route.authorize || route.signature) return std::nullopt;

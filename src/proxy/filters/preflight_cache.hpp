@@ -8,7 +8,7 @@
 #include <optional>
 
 #include "base/clock.hpp"
-#include "base/crypto/sha256.hpp"
+#include "base/crypto/hash.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::proxy {

@@ -8,7 +8,7 @@
 #include <boost/json/value.hpp>
 #include <mutex>
 
-#include "async/reservation.hpp"
+#include "async/counters.hpp"
 #include "base/clock.hpp"
 #include "base/jwt/parser.hpp"
 #include "config/addresses.hpp"

@@ -4,7 +4,7 @@
 
 #include <iterator>
 
-#include "base/text/json_append.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::telemetry {
 

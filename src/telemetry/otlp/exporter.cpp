@@ -5,10 +5,9 @@
 #include <algorithm>
 #include <boost/json/parse.hpp>
 #include <random>
-#include <utility>
 
 #include "base/clock.hpp"
-#include "http/retry_after.hpp"
+#include "http/field_values.hpp"
 
 namespace oncegate::telemetry {
 

@@ -5,7 +5,6 @@
 #include <charconv>
 
 #include "base/clock.hpp"
-#include "http/authority.hpp"
 #include "http/target.hpp"
 #include "telemetry/otlp/encoder.hpp"
 
@@ -16,11 +15,7 @@ namespace {
 using Kind = SpanEncoder::Kind;
 
 /// Nonstandard methods are reported as `_OTHER`, so that clients cannot create an unlimited number of span names.
-bool is_standard_method(std::string_view method) {
-    constexpr std::array<std::string_view, 9> known{"GET",     "HEAD",    "POST",  "PUT",  "DELETE",
-                                                    "CONNECT", "OPTIONS", "TRACE", "PATCH"};
-    return std::find(known.begin(), known.end(), method) != known.end();
-}
+bool is_standard_method(std::string_view method) { return std::ranges::count(http::common_methods, method) > 0; }
 
 std::string_view span_name(std::string_view method) { return is_standard_method(method) ? method : "HTTP"; }
 

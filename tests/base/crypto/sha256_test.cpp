@@ -1,4 +1,4 @@
-#include "base/crypto/sha256.hpp"
+#include "base/crypto/hash.hpp"
 
 #include "support/catch.hpp"
 

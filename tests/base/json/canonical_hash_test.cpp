@@ -5,7 +5,7 @@
 #include <boost/json.hpp>
 #include <set>
 
-#include "base/json/lookup.hpp"
+#include "base/json/document.hpp"
 #include "support/catch.hpp"
 #include "support/json_digest.hpp"
 

@@ -4,7 +4,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/json/lookup.hpp"
+#include "base/json/document.hpp"
 #include "support/catch.hpp"
 #include "support/json_digest.hpp"
 

@@ -1,9 +1,8 @@
 // Tests for JSON validation (RFC 8259) and JSON pointers (RFC 6901). Ambiguous documents must be rejected.
 
-#include "base/json/lookup.hpp"
+#include "base/json/document.hpp"
 
 #include "base/json/canonical_hash.hpp"
-#include "base/json/pointer.hpp"
 #include "support/catch.hpp"
 #include "support/json_digest.hpp"
 

@@ -5,7 +5,7 @@
 #include <optional>
 #include <random>
 
-#include "base/json/lookup.hpp"
+#include "base/json/document.hpp"
 #include "support/catch.hpp"
 #include "support/json_digest.hpp"
 #include "support/json_equality.hpp"

@@ -1,4 +1,4 @@
-#include "base/json/writer.hpp"
+#include "base/json/document.hpp"
 
 #include "support/catch.hpp"
 

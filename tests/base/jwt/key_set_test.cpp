@@ -1,6 +1,6 @@
 // Tests for parsing JWT verification keys from PEM files and JWK Sets.
 
-#include "base/jwt/key_set.hpp"
+#include "base/jwt/parser.hpp"
 
 #include "base/jwt/token_signer.hpp"
 #include "support/catch.hpp"

@@ -7,7 +7,7 @@
 #include "base/jwt/algorithm.hpp"
 #include "base/jwt/parser.hpp"
 #include "base/jwt/token_signer.hpp"
-#include "base/text/base64.hpp"
+#include "base/text/encoding.hpp"
 #include "support/catch.hpp"
 
 namespace jwt_verifier_test {

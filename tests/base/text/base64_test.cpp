@@ -1,4 +1,4 @@
-#include "base/text/base64.hpp"
+#include "base/text/encoding.hpp"
 
 #include <utility>
 #include <vector>

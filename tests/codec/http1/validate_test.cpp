@@ -1,7 +1,7 @@
 // Targets, Host and framing (RFC 9112, sections 3.2, 6 and 9.3). The cases go through the parser, because Beast applies
 // some of the rules and the validation applies the others.
 
-#include "codec/http1/validate.hpp"
+#include "codec/http1/parser.hpp"
 
 #include <fmt/format.h>
 

@@ -1,11 +1,11 @@
 // Tests which requests have the same credentials, and the `caller` and `cookie` scope parts.
 #include "core/credentials/selection.hpp"
 
-#include "base/text/base64.hpp"
+#include "base/text/encoding.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/policy/presets.hpp"
-#include "core/record/caller.hpp"
 #include "core/record/decide.hpp"
+#include "core/record/scope.hpp"
 #include "support/catch.hpp"
 
 namespace oncegate::core::credentials_test {

@@ -2,7 +2,7 @@
 
 #include <set>
 
-#include "base/text/hex.hpp"
+#include "base/text/encoding.hpp"
 #include "core/key/fingerprint.hpp"
 #include "core/key/key.hpp"
 #include "http/content_coding.hpp"

@@ -4,7 +4,7 @@
 
 #include "core/policy/presets.hpp"
 #include "core/record/classify.hpp"
-#include "http/grpc.hpp"
+#include "http/field_values.hpp"
 #include "support/catch.hpp"
 
 namespace policy_grpc_test {

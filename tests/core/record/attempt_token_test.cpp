@@ -1,10 +1,9 @@
 // Tests attempt tokens and derived keys. Their encodings must match those of the SQL functions in the store schema.
 
-#include "core/record/attempt_token.hpp"
+#include "core/record/tokens.hpp"
 
 #include <numeric>
 
-#include "core/record/derived_key.hpp"
 #include "support/catch.hpp"
 
 namespace record_attempt_token_test {

@@ -4,7 +4,6 @@
 
 #include <vector>
 
-#include "core/record/sort_key.hpp"
 #include "support/catch.hpp"
 
 namespace record_ordering_test {

@@ -1,6 +1,6 @@
 // Tests for a route's `headers` setting.
 
-#include "http/routing/header_edits.hpp"
+#include "http/routing/edits.hpp"
 
 #include "support/catch.hpp"
 

@@ -1,6 +1,6 @@
 // Tests the replacement of a path prefix.
 
-#include "http/routing/prefix_rewrite.hpp"
+#include "http/routing/edits.hpp"
 #include "support/catch.hpp"
 
 namespace routing_prefix_rewrite_test {

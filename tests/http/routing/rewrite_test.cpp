@@ -1,7 +1,7 @@
 // Tests for header rewriting in forwarded requests and responses (RFC 9110, section 7.6; RFC 7239).
 
 #include "http/routing/rewrite.hpp"
-#include "http/date.hpp"
+#include "http/field_values.hpp"
 
 #include "support/catch.hpp"
 

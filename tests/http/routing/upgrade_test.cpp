@@ -1,6 +1,6 @@
 // Tests for protocol upgrade requests and responses (RFC 9110, section 7.8).
 
-#include "http/routing/upgrade.hpp"
+#include "http/routing/connection_options.hpp"
 
 #include "http/routing/rewrite.hpp"
 #include "support/catch.hpp"

@@ -6,8 +6,8 @@
 #include <boost/asio/error.hpp>
 
 #include "async/task.hpp"
-#include "net/tls/error.hpp"
-#include "net/tls/record_packer.hpp"
+#include "net/tls/openssl.hpp"
+#include "net/tls/stream.hpp"
 #include "support/catch.hpp"
 #include "support/net/full_stream.hpp"
 #include "support/net/raw_socket.hpp"

@@ -7,7 +7,7 @@
 #include <map>
 #include <sstream>
 
-#include "base/crypto/sha256.hpp"
+#include "base/crypto/hash.hpp"
 #include "store/migrations.hpp"
 #include "store/postgres/sql/statements.hpp"
 #include "support/catch.hpp"

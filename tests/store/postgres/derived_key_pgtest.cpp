@@ -2,8 +2,7 @@
 
 #include <string>
 
-#include "core/record/attempt_token.hpp"
-#include "core/record/derived_key.hpp"
+#include "core/record/tokens.hpp"
 #include "store/postgres/client/handles.hpp"
 #include "support/catch.hpp"
 #include "support/store/postgres_store.hpp"

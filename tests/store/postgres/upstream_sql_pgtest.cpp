@@ -2,7 +2,7 @@
 // upstream's own changes must commit atomically.
 #include <string>
 
-#include "core/record/attempt_token.hpp"
+#include "core/record/tokens.hpp"
 #include "store/encryption/encrypted_store.hpp"
 #include "store/postgres/client/handles.hpp"
 #include "support/catch.hpp"

@@ -4,7 +4,7 @@
 #include <stdexcept>
 
 #include "async/task.hpp"
-#include "core/record/attempt_token.hpp"
+#include "core/record/tokens.hpp"
 #include "store/batcher.hpp"
 #include "store/cache/cached_store.hpp"
 #include "support/run.hpp"
@@ -81,7 +81,7 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust, Wra
     worker_ = std::make_unique<server::Worker>(executor, *process_, idempotency_, snapshot_, std::move(store),
                                                proxy::WorkerIndex{});
     services_ = std::make_unique<async::TaskSet>(executor, [](std::exception_ptr) {});
-    listener_ = std::make_unique<net::Listener>(executor, net::BindAddress{"127.0.0.1", 0});
+    listener_ = std::make_unique<net::Listener>(executor, base::BindAddress{"127.0.0.1", 0});
     port_ = listener_->port();
     services_->spawn(listener_->run(
         [this](std::unique_ptr<net::Stream> stream) { worker_->tasks.spawn(serve(std::move(stream))); }));

@@ -4,7 +4,7 @@
 #include <boost/asio/post.hpp>
 #include <utility>
 
-#include "async/one_shot.hpp"
+#include "async/event.hpp"
 #include "async/task.hpp"
 #include "store/record_codec.hpp"
 

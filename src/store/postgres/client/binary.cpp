@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/text/utf8.hpp"
+#include "base/text/encoding.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {

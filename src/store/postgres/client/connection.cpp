@@ -11,7 +11,7 @@
 #include <string_view>
 #include <utility>
 
-#include "async/one_shot.hpp"
+#include "async/event.hpp"
 #include "base/clock.hpp"
 
 namespace oncegate::store {

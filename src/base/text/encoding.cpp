@@ -1,0 +1,153 @@
+#include "base/text/encoding.hpp"
+
+#include <array>
+#include <cstring>
+
+#include "base/text/ascii.hpp"
+
+namespace oncegate::base {
+
+namespace {
+
+/// Returns the six-bit value of a base64 character, or -1 if it is not in the alphabet (RFC 4648, section 4).
+constexpr int sextet(char c, Base64 alphabet) {
+    if (c >= 'A' && c <= 'Z') return c - 'A';
+    if (c >= 'a' && c <= 'z') return c - 'a' + 26;
+    if (is_digit(c)) return c - '0' + 52;
+    if (c == (alphabet == Base64::url ? '-' : '+')) return 62;
+    return c == (alphabet == Base64::url ? '_' : '/') ? 63 : -1;
+}
+
+/// Returns the length of the UTF-8 sequence at the start of `text`, or 0 if it is malformed, overlong, a surrogate or
+/// above U+10FFFF.
+std::size_t utf8_sequence_length(std::string_view text) {
+    const auto byte = [&](std::size_t i) { return static_cast<unsigned char>(text[i]); };
+    const auto lead = byte(0);
+    if (lead < 0x80) return 1;
+    const std::size_t length = lead >= 0xC2 && lead <= 0xDF   ? 2U
+                               : lead >= 0xE0 && lead <= 0xEF ? 3U
+                               : lead >= 0xF0 && lead <= 0xF4 ? 4U
+                                                              : 0U;
+    if (length == 0 || text.size() < length) return 0;
+    // The valid range of the second byte depends on the lead byte (RFC 3629, section 4).
+    const unsigned char low = lead == 0xE0 ? 0xA0 : lead == 0xF0 ? 0x90 : 0x80;
+    const unsigned char high = lead == 0xED ? 0x9F : lead == 0xF4 ? 0x8F : 0xBF;
+    if (byte(1) < low || byte(1) > high) return 0;
+    for (std::size_t i = 2; i < length; ++i) {
+        if (byte(i) < 0x80 || byte(i) > 0xBF) return 0;
+    }
+    return length;
+}
+
+/// Returns the number of leading ASCII bytes in `text`, rounded down to a multiple of eight. Most input is ASCII, so
+/// checking eight bytes at a time speeds up UTF-8 validation.
+std::size_t ascii_prefix_length(std::string_view text) {
+    constexpr std::uint64_t high_bits = 0x8080'8080'8080'8080;
+    std::size_t length = 0;
+    std::uint64_t word = 0;
+    for (; text.size() - length >= sizeof word; length += sizeof word) {
+        std::memcpy(&word, text.data() + length, sizeof word);
+        if ((word & high_bits) != 0) break;
+    }
+    return length;
+}
+
+/// Lookup table for the bytes that need no escaping in a JSON string.
+constexpr auto plain_bytes = [] {
+    std::array<bool, 256> plain{};
+    for (std::size_t byte = 0x20; byte < 0x7F; ++byte) plain[byte] = byte != '"' && byte != '\\';
+    return plain;
+}();
+
+}  // namespace
+
+Result<std::string, std::size_t> decode_base64(std::string_view text, Base64 alphabet) {
+    std::size_t length = text.size();
+    while (alphabet == Base64::standard && length > 0 && text[length - 1] == '=') --length;
+    const auto padding = text.size() - length;
+    if (length % 4 == 1 || (padding != 0 && (padding > 2 || text.size() % 4 != 0))) return text.size();
+    std::string out;
+    out.reserve(length * 3 / 4);
+    std::uint32_t bits = 0;
+    int bit_count = 0;
+    for (std::size_t i = 0; i < length; ++i) {
+        const int value = sextet(text[i], alphabet);
+        if (value < 0) return i;
+        bits = (bits << 6 | static_cast<std::uint32_t>(value)) & 0xFFFFFF;
+        bit_count += 6;
+        if (bit_count < 8) continue;
+        bit_count -= 8;
+        out += static_cast<char>(bits >> bit_count & 0xFF);
+    }
+    if (alphabet == Base64::url && (bits & ((1U << bit_count) - 1U)) != 0) return length - 1;
+    return out;
+}
+
+std::string encode_base64(std::string_view bytes, Base64 alphabet) {
+    const std::string_view digits = alphabet == Base64::url
+                                        ? "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+                                        : "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    constexpr std::size_t group = 3;
+    std::string out;
+    out.reserve((bytes.size() + group - 1) / group * 4);
+    for (std::size_t i = 0; i < bytes.size(); i += group) {
+        const auto byte_count = std::min(group, bytes.size() - i);
+        std::uint32_t bits = 0;
+        for (std::size_t j = 0; j < group; ++j)
+            bits = bits << 8 | (j < byte_count ? static_cast<unsigned char>(bytes[i + j]) : 0U);
+        for (std::size_t j = 0; j <= byte_count; ++j) out += digits[bits >> (18 - 6 * j) & 0x3F];
+        if (alphabet == Base64::standard) out.append(group - byte_count, '=');
+    }
+    return out;
+}
+
+bool is_utf8(std::string_view text) {
+    while (!text.empty()) {
+        text.remove_prefix(ascii_prefix_length(text));
+        if (text.empty()) break;
+        const auto length = utf8_sequence_length(text);
+        if (length == 0) return false;
+        text.remove_prefix(length);
+    }
+    return true;
+}
+
+std::string html_escape(std::string_view text) {
+    std::string out;
+    for (const char c : text) {
+        switch (c) {
+            case '&': out.append("&amp;"); break;
+            case '<': out.append("&lt;"); break;
+            case '>': out.append("&gt;"); break;
+            case '"': out.append("&quot;"); break;
+            case '\'': out.append("&#39;"); break;
+            default: out.push_back(c);
+        }
+    }
+    return out;
+}
+
+void append_quoted(std::string& out, std::string_view text) {
+    out.push_back('"');
+    while (!text.empty()) {
+        std::size_t plain = 0;
+        while (plain < text.size() && plain_bytes[static_cast<unsigned char>(text[plain])]) ++plain;
+        out.append(text.substr(0, plain));
+        text.remove_prefix(plain);
+        if (text.empty()) break;
+        const char c = text.front();
+        const auto byte = static_cast<unsigned char>(c);
+        if (c == '"' || c == '\\') {
+            out.push_back('\\');
+            out.push_back(c);
+        } else {
+            out.append("\\u00");
+            out.push_back(hex_digit(byte >> 4));
+            out.push_back(hex_digit(byte));
+        }
+        text.remove_prefix(1);
+    }
+    out.push_back('"');
+}
+
+}  // namespace oncegate::base

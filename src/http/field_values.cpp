@@ -1,0 +1,77 @@
+#include "http/field_values.hpp"
+
+#include <fmt/chrono.h>
+
+#include <algorithm>
+
+namespace oncegate::http {
+
+namespace {
+
+/// Consumes a token or a quoted string. Unlike take_quoted_string(), it preserves a backslash before an ordinary
+/// character, because browsers do not escape backslashes in file names.
+std::optional<std::string> take_parameter_value(std::string_view& rest) {
+    if (!base::consume(rest, '"')) {
+        const auto token = base::take_while(rest, base::is_tchar);
+        return token.empty() ? std::nullopt : std::optional<std::string>(token);
+    }
+    for (std::string value; !rest.empty(); rest.remove_prefix(1)) {
+        if (base::consume(rest, '"')) return value;
+        if (rest.starts_with("\\\"") || rest.starts_with("\\\\")) rest.remove_prefix(1);
+        const auto byte = static_cast<unsigned char>(rest.front());
+        if ((byte < 0x20 && byte != '\t') || byte == 0x7F) break;
+        value.push_back(rest.front());
+    }
+    return std::nullopt;
+}
+
+}  // namespace
+
+const FieldParameter* ParameterizedValue::find(std::string_view name) const {
+    const auto found = std::find_if(parameters.begin(), parameters.end(),
+                                    [&](const FieldParameter& parameter) { return parameter.name == name; });
+    return found == parameters.end() ? nullptr : &*found;
+}
+
+std::optional<ParameterizedValue> parse_parameters(std::string_view field_value) {
+    ParameterizedValue result;
+    const auto head = field_value.substr(0, field_value.find(';'));
+    result.value = base::to_lower(base::trim_ows(head));
+    if (result.value.empty()) return std::nullopt;
+    for (auto rest = field_value.substr(head.size()); !rest.empty();) {
+        const auto begin = field_value.size() - rest.size();
+        if (result.parameters.size() == parameters_max || !base::consume(rest, ';')) return std::nullopt;
+        base::skip_ows(rest);
+        if (rest.empty()) break;  // Accept a trailing semicolon, because many clients send one.
+        auto name = base::to_lower(base::take_while(rest, base::is_tchar));
+        if (name.empty() || result.find(name) != nullptr || !base::consume(rest, '=')) return std::nullopt;
+        auto value = take_parameter_value(rest);
+        if (!value) return std::nullopt;
+        base::skip_ows(rest);
+        result.parameters.push_back({std::move(name), std::move(*value), begin, field_value.size() - rest.size()});
+    }
+    return result;
+}
+
+std::optional<std::string> take_quoted_string(std::string_view& text) {
+    if (!base::consume(text, '"')) return std::nullopt;
+    for (std::string value; !text.empty(); text.remove_prefix(1)) {
+        if (base::consume(text, '"')) return value;
+        if (base::consume(text, '\\') && text.empty()) break;
+        value.push_back(text.front());
+    }
+    return std::nullopt;
+}
+
+std::string http_date(std::int64_t unix_seconds) {
+    // HTTP requires English day and month names. fmt produces them because it uses the "C" locale by default.
+    return fmt::format("{:%a, %d %b %Y %H:%M:%S} GMT", fmt::gmtime(unix_seconds));
+}
+
+std::chrono::seconds retry_after(const Fields& fields) {
+    constexpr std::chrono::seconds max_delay = std::chrono::hours(24);
+    const auto seconds = base::parse_integer<std::uint32_t>(fields.find("Retry-After").value_or("")).value_or(0);
+    return std::min(std::chrono::seconds(seconds), max_delay);
+}
+
+}  // namespace oncegate::http

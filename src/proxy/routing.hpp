@@ -1,0 +1,41 @@
+#pragma once
+// The routing decisions that only a running proxy needs. config/coverage has those that `oncegate check` and
+// `oncegate explain` share with it.
+
+#include <optional>
+#include <string_view>
+
+#include "config/coverage.hpp"
+
+namespace oncegate::proxy {
+
+/// Returns true if the route's policy applies to `method`. Unlike Route::deduplicates(), it includes shadow mode.
+bool is_enforced(const config::Route& route, std::string_view method);
+
+/// Returns true if the upstream's preflight response determines the CORS headers for `head`. That is the case if the
+/// route has neither `cors` nor `signature`, and its policy may replay or reject the request.
+bool inherits_cors(const config::Route& route, const http::RequestHead& head);
+
+/// If `head` is a preflight that announces a request for which inherits_cors() is true, returns that request's route.
+std::optional<std::size_t> keyed_preflight_route(const http::RouteTable& routes, const config::Config& config,
+                                                 const http::RequestHead& head);
+
+/// Extends config::select_route(). `announced` is the result of keyed_preflight_route(). A preflight that
+/// matches no route uses the announced one, unless that route authenticates its requests.
+config::Selection find_forwarding_route(const http::RouteTable& routes, const config::Config& config,
+                                        const http::RequestHead& head, std::optional<std::size_t> announced,
+                                        config::RequestDetails details, bool* needs_form = nullptr);
+
+/// Returns true if repeating `head`, a request on `route`, at the URL `location` selects a route with a policy and is
+/// certain to use another record, because the route or the path in its scope differs.
+bool leaves_scope(const config::Config& config, const http::RouteTable& table, const config::Route& route,
+                  const http::RequestHead& head, std::string_view location);
+
+/// Returns true if the method is unsafe and the request has an Idempotency-Key header, or a header or query parameter
+/// from which any route reads its key.
+bool expects_deduplication(const config::Config& config, const http::RequestHead& head);
+
+/// Returns whether the request has a header that satisfies core::is_key_header().
+bool has_key_header(const http::RequestHead& head);
+
+}  // namespace oncegate::proxy
