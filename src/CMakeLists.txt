@@ -71,8 +71,7 @@ if(NOT CMAKE_UNITY_BUILD)
   target_precompile_headers(oncegate_config REUSE_FROM oncegate_core)
 endif()
 
-include(${CMAKE_CURRENT_SOURCE_DIR}/store/schema/embed.cmake)
-include(${CMAKE_CURRENT_SOURCE_DIR}/store/postgres/sql/embed.cmake)
+include(${CMAKE_CURRENT_SOURCE_DIR}/store/embed.cmake)
 include(${CMAKE_CURRENT_SOURCE_DIR}/admin/console/embed.cmake)
 
 add_executable(oncegate cli/main.cpp)

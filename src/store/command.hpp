@@ -337,8 +337,4 @@ struct Probe {
     static constexpr bool is_batched = false;
 };
 
-/// Returns the names with a newline before and after each, so that SQL can test membership with a substring search.
-/// Names must not contain newlines.
-std::string join_with_newlines(const std::vector<std::string>& names);
-
 }  // namespace oncegate::store

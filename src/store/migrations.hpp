@@ -1,5 +1,5 @@
 #pragma once
-// The schema migrations, which schema/embed.cmake embeds from schema/*.sql. Migrations are forward-only. To change the
+// The schema migrations, which embed.cmake embeds from schema/*.sql. Migrations are forward-only. To change the
 // schema, add a migration instead of editing a released one.
 //
 // During a rolling upgrade, two releases share a database. A release therefore adds at most one migration, which must
@@ -14,7 +14,7 @@
 namespace oncegate::store {
 
 struct Migration {
-    int version;  ///< consecutive, starting at 9; lower numbers belong to development builds
+    int version;  ///< consecutive; numbers below the first migration belong to development builds
     std::string_view name;
     std::string_view sql;
 };

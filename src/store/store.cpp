@@ -60,10 +60,4 @@ void StoredRoute::merge(const StoredRoute& other) {
     revision = std::max(revision, other.revision);
 }
 
-std::string join_with_newlines(const std::vector<std::string>& names) {
-    std::string text = "\n";
-    for (const auto& name : names) text.append(name).append("\n");
-    return text;
-}
-
 }  // namespace oncegate::store

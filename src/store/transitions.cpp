@@ -1,7 +1,6 @@
 #include "store/transitions.hpp"
 
 #include <algorithm>
-#include <limits>
 
 #include "store/record_codec.hpp"
 
@@ -24,38 +23,43 @@ bool is_running(const StoredRecord& row, std::int64_t now_ms) {
     return row.state == State::in_flight && row.lease_until_ms > now_ms;
 }
 
+/// An acknowledged request does not expire until it is delivered or becomes a dead letter, even during a long outage.
+bool is_expired(const StoredRecord& row, std::int64_t now_ms) {
+    return row.expires_ms <= now_ms && !row.awaits_delivery && !is_running(row, now_ms);
+}
+
+/// An in-flight or `unknown` record gets a full TTL after its lease ends, regardless of how long the attempt ran.
+std::int64_t expiry_while_open(std::int64_t created_ms, std::int64_t lease_until_ms, std::int64_t ttl_ms) {
+    return std::max(created_ms, lease_until_ms) + ttl_ms;
+}
+
+Transition write_if_open(const FencingToken& token, const StoredRecord* row) {
+    return row != nullptr && matches_token(*row, token) && is_open(row->state) ? Transition::write : Transition::stale;
+}
+
 }  // namespace
 
-/// Three rules extend the original expiry time:
-/// - An acknowledged request does not expire until it is delivered or becomes a dead letter, even during a long outage.
-/// - An in-flight or `unknown` record gets a full TTL after its lease ends, regardless of how long the attempt ran.
-/// - A record completed in the second half of its TTL gets a full TTL from then, so waiting clients have time to retry.
 std::int64_t expiry(const StoredRecord& row) {
-    if (row.awaits_delivery) return std::numeric_limits<std::int64_t>::max();
-    const auto ttl = row.expires_ms - row.created_ms;
-    if (is_open(row.state)) return std::max(row.expires_ms, row.lease_until_ms + ttl);
-    const bool completed_late =
-        row.completed_ms && *row.completed_ms - row.created_ms >= row.expires_ms - *row.completed_ms;
-    return completed_late ? *row.completed_ms + ttl : row.expires_ms;
+    if (is_open(row.state)) return expiry_while_open(row.created_ms, row.lease_until_ms, row.ttl_ms);
+    if (row.state == State::tombstone) return row.expires_ms;
+    // A record completed in the second half of its TTL gets a full TTL from then, so waiting clients have time to
+    // retry.
+    const bool completed_late = row.completed_ms && 2 * (*row.completed_ms - row.created_ms) >= row.ttl_ms;
+    return (completed_late ? *row.completed_ms : row.created_ms) + row.ttl_ms;
+}
+
+std::int64_t expiry(const Record& record) {
+    if (!is_open(record.state)) return record.expires_ms;
+    return expiry_while_open(record.created_ms, record.lease_until_ms, record.expires_ms - record.created_ms);
 }
 
 std::int64_t purge_at(const StoredRecord& row) {
-    if (row.awaits_delivery) return expiry(row);
-    return expiry(row) + (row.tombstone_until_ms - row.expires_ms);
-}
-
-bool is_open_for(const FencingToken& token, const StoredRecord* row) {
-    return row != nullptr && matches_token(*row, token) && is_open(row->state);
+    return row.state == State::tombstone ? row.expires_ms : row.expires_ms + row.tombstone_ms;
 }
 
 std::optional<State> effective_state(const StoredRecord& row, std::int64_t now_ms) {
-    if (is_running(row, now_ms)) return State::in_flight;  // The TTL does not apply while the lease is valid.
-    if (expiry(row) <= now_ms) {
-        if (purge_at(row) <= now_ms) return std::nullopt;
-        return State::tombstone;
-    }
-    if (row.state == State::in_flight) return State::unknown;
-    return row.state;
+    if (is_expired(row, now_ms)) return purge_at(row) > now_ms ? std::optional(State::tombstone) : std::nullopt;
+    return row.state == State::in_flight && !is_running(row, now_ms) ? State::unknown : row.state;
 }
 
 ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::string_view fingerprint,
@@ -85,6 +89,7 @@ StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision,
         ++row.attempt;
         row.owner = claim.owner;
         row.lease_until_ms = now_ms + claim.lease.count();
+        row.expires_ms = expiry(row);
         row.reason.clear();
         row.trace = claim.trace;
         return row;
@@ -95,9 +100,9 @@ StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision,
     row.fingerprint = std::move(fingerprint);
     row.created_ms = now_ms;
     row.lease_until_ms = now_ms + claim.lease.count();
-    row.expires_ms = now_ms + claim.ttl.count();
-    row.tombstone_until_ms = row.expires_ms + claim.tombstone.count();
-    row.due_ms = row.expires_ms;
+    row.ttl_ms = claim.ttl.count();
+    row.tombstone_ms = claim.tombstone.count();
+    row.expires_ms = expiry(row);
     row.summary = claim.summary;
     row.trace = claim.trace;
     return row;
@@ -145,6 +150,7 @@ StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std:
         row.attempt = operation.restore_attempt->attempt;
         row.lease_until_ms = operation.restore_attempt->lease_until_ms;
     }
+    row.expires_ms = expiry(row);
     return row;
 }
 
@@ -154,7 +160,11 @@ Transition transition_for(const Renew& operation, const StoredRecord* row) {
 }
 
 Transition transition_for(const PutChunk& operation, const StoredRecord* row) {
-    return is_open_for(operation.token, row) ? Transition::write : Transition::stale;
+    return write_if_open(operation.token, row);
+}
+
+Transition transition_for(const PutCheckpoint& operation, const StoredRecord* row) {
+    return write_if_open(operation.token, row);
 }
 
 Transition transition_for(const Delete& operation, const StoredRecord* row, std::int64_t now_ms) {
@@ -164,9 +174,8 @@ Transition transition_for(const Delete& operation, const StoredRecord* row, std:
 }
 
 Removal decide_removal(const StoredRecord& row, std::int64_t now_ms) {
-    if (expiry(row) > now_ms || is_running(row, now_ms)) return Removal::keep;
-    if (purge_at(row) <= now_ms) return Removal::remove;
-    return row.state == State::tombstone ? Removal::keep : Removal::make_tombstone;
+    if (!is_expired(row, now_ms)) return Removal::keep;
+    return purge_at(row) <= now_ms ? Removal::remove : Removal::make_tombstone;
 }
 
 std::optional<Record> make_record(const RecordId& id, const StoredRecord& row, State state) {
@@ -181,7 +190,8 @@ std::optional<Record> make_record(const RecordId& id, const StoredRecord& row, S
     record.fingerprint = std::move(*fingerprint);
     record.created_ms = row.created_ms;
     record.lease_until_ms = row.lease_until_ms;
-    record.expires_ms = is_open(row.state) ? row.expires_ms : expiry(row);
+    record.expires_ms =
+        is_open(row.state) || row.state == State::tombstone ? row.created_ms + row.ttl_ms : row.expires_ms;
     record.completed_ms = row.completed_ms;
     record.reason = row.reason;
     record.upstream_committed = is_committed(row);

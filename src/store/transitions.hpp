@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "store/command.hpp"
 #include "store/operation.hpp"
 
 namespace oncegate::store {
@@ -20,9 +21,9 @@ struct StoredRecord {
     std::string fingerprint;  ///< the output of encode_fingerprint()
     std::int64_t created_ms = 0;
     std::int64_t lease_until_ms = 0;
-    std::int64_t expires_ms = 0;
-    std::int64_t tombstone_until_ms = 0;  ///< expires_ms plus the tombstone period; see purge_at()
-    std::int64_t due_ms = 0;              ///< when the reaper next checks the record
+    std::int64_t expires_ms = 0;  ///< the result of expiry() at the last write; for a tombstone, the end of its period
+    std::int64_t ttl_ms = 0;
+    std::int64_t tombstone_ms = 0;  ///< how long the key is retained as a tombstone after the record expires
     std::optional<std::int64_t> completed_ms;
     std::string reason;
     http::SpanContext trace;
@@ -35,14 +36,15 @@ struct StoredRecord {
 /// have expired.
 std::optional<core::State> effective_state(const StoredRecord& row, std::int64_t now_ms);
 
-/// Returns the time at which the record expires, unless it still has a valid lease then.
+/// Returns the value that a write must store in `expires_ms` after it has changed the lease or finished the record. A
+/// record that awaits delivery does not expire at that time.
 std::int64_t expiry(const StoredRecord& row);
 
-/// Returns the time at which the record can be deleted: expiry() plus the claim's tombstone period.
-std::int64_t purge_at(const StoredRecord& row);
+/// Returns the time at which a record that the store returned expires, unless it awaits delivery.
+std::int64_t expiry(const Record& record);
 
-/// Returns whether `row` is in flight or unknown and still belongs to `token`. `row` may be null.
-bool is_open_for(const FencingToken& token, const StoredRecord* row);
+/// Returns the time at which an expired record and its tombstone can be deleted.
+std::int64_t purge_at(const StoredRecord& row);
 
 /// The effect of a claim on the current row.
 enum class ClaimDecision : std::uint8_t {
@@ -77,6 +79,7 @@ Transition transition_for(const Release& operation, const StoredRecord* row);
 Transition transition_for(const MarkUnknown& operation, const StoredRecord* row);
 Transition transition_for(const Renew& operation, const StoredRecord* row);
 Transition transition_for(const PutChunk& operation, const StoredRecord* row);
+Transition transition_for(const PutCheckpoint& operation, const StoredRecord* row);
 /// Returns `row` with `operation` applied.
 StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std::int64_t now_ms);
 /// Returns the effect of deleting `row`. Unless the result is Transition::stale, the backend must also write an

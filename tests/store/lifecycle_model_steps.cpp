@@ -20,8 +20,8 @@ store::StoredRecord to_stored_record(const Row& row) {
     record.owner = {row.token.owner};
     record.created_ms = now - lease_ms;
     record.lease_until_ms = row.lease_valid ? now + lease_ms : now;
+    record.ttl_ms = ttl_ms;
     record.expires_ms = record.created_ms + ttl_ms;
-    record.tombstone_until_ms = record.expires_ms;
     return record;
 }
 

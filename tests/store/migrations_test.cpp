@@ -6,9 +6,9 @@
 namespace oncegate::store::migrations_test {
 namespace {
 
-TEST_CASE("the migrations of each backend are numbered from 9") {
+TEST_CASE("the migrations of each backend are numbered consecutively") {
     for (const auto migrations : {postgres_migrations(), sqlite_migrations()}) {
-        int expected = 9;
+        int expected = migrations.front().version;
         for (const auto& migration : migrations) {
             CHECK(migration.version == expected++);
             CHECK_FALSE(migration.name.empty());

@@ -23,9 +23,9 @@ StoredRecord make_row(State state) {
     row.fingerprint = "same";
     row.created_ms = created;
     row.lease_until_ms = lease_until;
-    row.expires_ms = expires;
-    row.tombstone_until_ms = tombstone_until;
-    row.due_ms = expires;
+    row.ttl_ms = expires - created;
+    row.tombstone_ms = tombstone_until - expires;
+    row.expires_ms = state == State::tombstone ? tombstone_until : expiry(row);
     return row;
 }
 
@@ -131,7 +131,8 @@ TEST_CASE("a takeover preserves the creation time and a claim after expiry reset
     CHECK(next.state == State::in_flight);
     CHECK(next.owner == claim.owner);
     CHECK(next.created_ms == created);
-    CHECK(next.expires_ms == expires);
+    CHECK(next.ttl_ms == row.ttl_ms);
+    CHECK(next.expires_ms == unknown_expires + 500);
     CHECK(next.lease_until_ms == lease_until + 500);
     CHECK(next.reason.empty());
 
@@ -139,9 +140,8 @@ TEST_CASE("a takeover preserves the creation time and a claim after expiry reset
     CHECK(recreated.attempt == 1);
     CHECK(recreated.fingerprint == "other");
     CHECK(recreated.created_ms == tombstone_until);
-    CHECK(recreated.expires_ms == tombstone_until + 10'000);
-    CHECK(recreated.tombstone_until_ms == tombstone_until + 11'000);
-    CHECK(recreated.due_ms == recreated.expires_ms);
+    CHECK(recreated.expires_ms == tombstone_until + 10'500);
+    CHECK(purge_at(recreated) == tombstone_until + 11'500);
 }
 
 TEST_CASE("a write requires an unfinished record with a matching owner and attempt", "[R68]") {

@@ -253,6 +253,9 @@ class Command(IncidentCase):
                 WITH RECURSIVE copies(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM copies WHERE n < 1010)
                 INSERT INTO records (id, {names}) SELECT randomblob(32), {names} FROM copies, records
                 WHERE records.rowid = (SELECT max(rowid) FROM records)""")
+            database.execute("""
+                INSERT OR IGNORE INTO responses SELECT records.number, head, body FROM records, responses
+                WHERE responses.number = (SELECT max(number) FROM responses)""")
         listed = self.keys_json(proxy, "list", "--label", "order=filler", "--limit", "1005")
         rest = self.keys_json(proxy, "list", "--label", "order=filler", "--cursor", listed["next"])
         self.assertEqual((len(listed["records"]), len(rest["records"]), rest["next"]), (1005, 6, None))

@@ -206,9 +206,9 @@ class Restart(IdentityCase):
                        "lease_until_ms, expires_ms, ttl_ms, tombstone_ms) SELECT int4send(n), '', '', '', 'other', "
                        "'completed', 4e12, 0, 5e12, 0, 0 FROM s")
         else:
-            self.query(later + "INSERT INTO records (id, owner, fingerprint, route, state, attempt, created_at, "
-                       "lease_until, expires_at, remembered_until, due_at) SELECT randomblob(32), x'', x'', 'other', "
-                       "2, 1, 4e12, 0, 5e12, 5e12, 5e12 FROM s")
+            self.query(later + "INSERT INTO records (id, owner, fingerprint, route, state, created_ms, "
+                       "lease_until_ms, expires_ms, ttl_ms, tombstone_ms) SELECT randomblob(32), x'', x'', 'other', "
+                       "'completed', 4e12, 0, 5e12, 0, 0 FROM s")
         proxy = self.proxy(config)
         proxy.reload(with_routes(config, NEW_SCOPE), expect="failure")
         self.assertIn("has unexpired keys", proxy.stderr_text())

@@ -124,7 +124,7 @@ class Formats:
         self.app.wait_for(1)
         self.assertIsNone(proxy.stop())
         self.app.respond_with(response_bytes(201))
-        self.change("UPDATE requests SET %s = 0; %s" % (self.due_column, OLDER))
+        self.change(f"UPDATE requests SET due_ms = 0; {OLDER}")
         before, attempts = self.contents(), self.app.hits('"queued"')
         proxy.restart("alive")
         self.assert_refuses(proxy, NEW_STORE)
@@ -135,8 +135,6 @@ class Formats:
 
 
 class Sqlite(Formats, SystemCase):
-    due_column = "due_at"
-
     def setUp(self):
         super().setUp()
         self.app = self.upstream()
@@ -184,8 +182,6 @@ class Sqlite(Formats, SystemCase):
 
 
 class Postgres(Formats, OnPostgres, SystemCase):
-    due_column = "due_ms"
-
     def setUp(self):
         super().setUp()
         self.app = self.upstream()

@@ -13,6 +13,7 @@
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "core/record/summary.hpp"
+#include "store/transitions.hpp"
 
 namespace oncegate::admin {
 
@@ -50,13 +51,6 @@ json::array headers_json(const http::Fields& fields) {
     json::array pairs;
     for (const auto field : fields) pairs.push_back(json::array{field.name, as_utf8(field.value)});
     return pairs;
-}
-
-/// Returns the time at which the record expires. An in-flight or `unknown` record is retained for a full TTL after its
-/// lease expires (see store/transitions).
-std::int64_t effective_expiry(const Record& record) {
-    if (!is_unresolved(record.state)) return record.expires_ms;
-    return std::max(record.expires_ms, record.lease_until_ms + (record.expires_ms - record.created_ms));
 }
 
 json::value delivery_json(const RecordDetails& details) {
@@ -157,7 +151,7 @@ std::string record_json(const Record& record, const RecordDetails& details, cons
                      {"created_at", time_or_null(record.created_ms)},
                      {"lease_until", is_unresolved(record.state) ? time_or_null(record.lease_until_ms) : json::value()},
                      {"completed_at", time_or_null(record.completed_ms.value_or(0))},
-                     {"expires_at", time_or_null(effective_expiry(record))},
+                     {"expires_at", time_or_null(store::expiry(record))},
                      {"reason", text_or_null(display_reason(record, details))},
                      {"fingerprint", base::to_hex(record.fingerprint.digest)},
                      {"key_hash", log_ids.encode_record(record.id)},

@@ -68,7 +68,7 @@ Transition write_transition(const Call& operation, const StoredRecord* row) {
     return std::visit(decide, operation);
 }
 
-CallResult lookup_result(const PgRecord* row) {
+CallResult lookup_result(const RecordRow* row) {
     const auto state = row == nullptr ? std::nullopt : effective_state(row->stored, row->now_ms);
     if (!state) return std::optional<Record>();
     auto record = decode_record(*row, *state);
@@ -253,7 +253,7 @@ void PgBatch::handle_row(std::size_t index, PgRow* row) {
 }
 
 /// Decides an operation from its current record, which is null if there is none.
-void PgBatch::inspect(std::size_t index, const PgRecord* record) {
+void PgBatch::inspect(std::size_t index, const RecordRow* record) {
     const auto& operation = (*batch_)[index];
     if (record != nullptr && record->id != record_id(operation)) {
         results_[index] = not_applied(StoreError::Kind::unreadable, "another key has the same short ID");
@@ -262,7 +262,7 @@ void PgBatch::inspect(std::size_t index, const PgRecord* record) {
     if (record != nullptr) {
         progress_[index].found_owner = record->stored.owner;
         progress_[index].found_lease_until_ms = record->stored.lease_until_ms;
-        progress_[index].found_expires_ms = record->stored.due_ms;
+        progress_[index].found_expires_ms = record->stored.expires_ms;
     }
     if (std::holds_alternative<Lookup>(operation)) {
         results_[index] = lookup_result(record);
@@ -281,7 +281,7 @@ void PgBatch::inspect(std::size_t index, const PgRecord* record) {
     }
 }
 
-void PgBatch::resolve_claim(std::size_t index, const PgRecord& record) {
+void PgBatch::resolve_claim(std::size_t index, const RecordRow& record) {
     const auto& claim = std::get<Claim>((*batch_)[index]);
     const auto& stored = record.stored;
     switch (decide_claim(&stored, claim, encode_fingerprint(claim.fingerprint), record.now_ms)) {

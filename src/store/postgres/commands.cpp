@@ -22,43 +22,17 @@ WriteResult applied_if_any_row(const PgResult& rows) {
     return row_count(rows) > 0 ? WriteResult::applied : WriteResult::stale;
 }
 
-DeliveryStatus read_status(PgRow row) {
-    DeliveryStatus status;
-    status.id = row.full_id();
-    status.created_ms = row.integer();
-    status.route = row.bytes();
-    status.tries = row.count();
-    status.dead_lettered = row.boolean();
-    const auto due_ms = row.integer();
-    const auto expires_ms = row.integer();
-    status.due_ms = status.dead_lettered ? expires_ms : due_ms;
-    status.reason = row.bytes();
-    status.maybe_executed = row.boolean();
-    status.missing_route_count = row.count();
-    return status;
-}
-
-std::int64_t read_time(PgRow row) { return row.integer(); }
-
-Checkpoint read_checkpoint(PgRow row) { return {std::string(row.bytes()), std::string(row.bytes())}; }
-
-StoredRoute read_stored_route(PgRow row) {
-    const auto text = [&row] { return std::string(row.bytes()); };
-    return {text(), text(), text(), row.integer(), row.integer(), row.integer(), text()};
-}
-
-StoredInstance read_instance(PgRow row) { return {std::string(row.bytes()), std::string(row.bytes()), row.integer()}; }
-
-template <class Item, Item (*read)(PgRow)>
-std::vector<Item> all_rows(const PgResult& rows) {
-    std::vector<Item> items;
-    for (const auto& row : pg_rows(rows)) items.push_back(read(row));
+template <auto read>
+auto all_rows(const PgResult& rows) {
+    std::vector<std::invoke_result_t<decltype(read), PgRow&>> items;
+    for (auto& row : pg_rows(rows)) items.push_back(read(row));
     return items;
 }
 
-template <class Item, Item (*read)(PgRow)>
-std::optional<Item> first_row(const PgResult& rows) {
-    return row_count(rows) > 0 ? std::optional(read(PgRow(rows))) : std::nullopt;
+template <auto read>
+auto first_row(const PgResult& rows) {
+    PgRow row(rows);
+    return row_count(rows) > 0 ? std::optional(read(row)) : std::nullopt;
 }
 
 /// A row of find_due_requests.sql.
@@ -69,20 +43,7 @@ struct DueCandidate {
     std::string route;
 };
 
-DueCandidate read_candidate(PgRow row) { return {row.full_id(), row.integer(), row.count(), std::string(row.bytes())}; }
-
-DueRequest read_due(const DueCandidate& candidate, PgRow row) {
-    DueRequest due;
-    due.id = candidate.id;
-    due.route = candidate.route;
-    due.created_ms = row.integer();
-    due.tries = row.count();
-    due.request.entity = row.bytes();
-    due.request.sequence = row.bytes();
-    due.request.head = row.bytes();
-    due.request.body = row.bytes();
-    return due;
-}
+DueCandidate read_candidate(RowReader& row) { return {row.full_id(), row.integer(), row.count(), row.text()}; }
 
 /// Executes one command. The object and the command must outlive the task that run() returns.
 class PgCommand {
@@ -100,7 +61,7 @@ class PgCommand {
                                                         excluded_routes, command.limit);
             if (!found) co_return found.error();
             if (row_count(*found) == 0) break;
-            const auto candidates = all_rows<DueCandidate, read_candidate>(*found);
+            const auto candidates = all_rows<read_candidate>(*found);
             const auto dequeued = co_await dequeue(candidates, command.visibility_timeout, due);
             if (!dequeued && due.empty()) co_return dequeued.error();
         }
@@ -108,8 +69,7 @@ class PgCommand {
     }
 
     Reply run(const FindScanBound& command) {
-        return convert(database_.query(Sql::find_scan_bound, command.from_ms, command.offset),
-                       first_row<std::int64_t, read_time>);
+        return convert(database_.query(Sql::find_scan_bound, command.from_ms, command.offset), first_row<read_integer>);
     }
 
     Reply run(const Reschedule& command) {
@@ -127,20 +87,19 @@ class PgCommand {
     }
 
     Reply run(const FindRequest& command) {
-        return convert(database_.query(Sql::find_request, command.id), first_row<DeliveryStatus, read_status>);
+        return convert(database_.query(Sql::find_request, command.id), first_row<read_status>);
     }
 
     Reply run(const ListDeadLetters& command) {
         std::string after;
         if (command.after) append_short_id(after, *command.after);
-        return convert(database_.query(Sql::list_dead_letters, after, command.limit),
-                       all_rows<DeliveryStatus, read_status>);
+        return convert(database_.query(Sql::list_dead_letters, after, command.limit), all_rows<read_status>);
     }
 
     Reply run(const FindEarlierRequest& command) {
         return convert(
             database_.query(Sql::find_earlier_request, full_id(command.entity), command.sequence, command.created_ms),
-            first_row<DeliveryStatus, read_status>);
+            first_row<read_status>);
     }
 
     /// Reads the current holder, checks that it is no longer in flight, and replaces it. The last step is a
@@ -186,7 +145,7 @@ class PgCommand {
 
     Reply run(const GetCheckpoint& command) {
         return convert(database_.query(Sql::get_checkpoint, command.id, command.created_ms),
-                       first_row<Checkpoint, read_checkpoint>);
+                       first_row<read_checkpoint>);
     }
 
     Reply run(const PollInvalidations&) {
@@ -200,8 +159,7 @@ class PgCommand {
         invalidations.now_ms = clock.integer();
         invalidations.schema_version = clock.integer();
         invalidations.too_many = row_count(results->back()) > invalidations_listed_max;
-        if (!invalidations.too_many)
-            for (auto row : pg_rows(results->back())) invalidations.listed.push_back({row.full_id(), row.integer()});
+        if (!invalidations.too_many) invalidations.listed = all_rows<read_invalidation>(results->back());
         co_return invalidations;
     }
 
@@ -210,8 +168,8 @@ class PgCommand {
         auto transaction = make_transaction(make_query(Sql::read_clock), make_query(Sql::list_instances),
                                             make_query(Sql::list_routes));
         return convert(database_.execute(std::move(transaction)), [](const std::vector<PgResult>& results) {
-            return ListRoutes::Output{PgRow(results[0]).integer(), all_rows<StoredRoute, read_stored_route>(results[2]),
-                                      all_rows<StoredInstance, read_instance>(results[1])};
+            return ListRoutes::Output{PgRow(results[0]).integer(), all_rows<read_stored_route>(results[2]),
+                                      all_rows<read_instance>(results[1])};
         });
     }
 
@@ -264,7 +222,9 @@ class PgCommand {
             for (std::size_t index = start; index < start + group_size; ++index) {
                 const auto& rows =
                     (*results)[static_cast<std::size_t>(std::ranges::find(order, index) - order.begin())];
-                if (row_count(rows) > 0) due.push_back(read_due(candidates[index], PgRow(rows)));
+                PgRow row(rows);
+                if (row_count(rows) > 0)
+                    due.push_back(read_due_request(candidates[index].id, candidates[index].route, row));
             }
         }
         co_return StoreResult<void>();

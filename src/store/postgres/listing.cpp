@@ -69,7 +69,7 @@ PgTransaction scan_queries(const ListRecords& command, const ListPosition& posit
          {State::in_flight, State::unknown, State::completed, State::not_replayable, State::tombstone}) {
         if (!may_match(command, state)) continue;
         scans.queries.push_back(
-            make_query(Sql::list_newest, PgText(pg_state_name(state)), position.created_ms, position.id, rows));
+            make_query(Sql::list_newest, PgText(stored_state_name(state)), position.created_ms, position.id, rows));
     }
     return scans;
 }

@@ -23,7 +23,7 @@ const core::StoredResponse* response_of(const Complete& operation) {
 auto record_values(const Complete& operation) {
     const auto* response = response_of(operation);
     const auto& token = operation.token;
-    return std::tuple(token.id, token.owner, token.attempt, PgText(pg_state_name(operation.state)),
+    return std::tuple(token.id, token.owner, token.attempt, PgText(stored_state_name(operation.state)),
                       PgText(operation.reason), operation.by == Complete::By::upstream, response ? response->chunks : 0,
                       response ? response->body_bytes : 0);
 }

@@ -133,12 +133,12 @@ StoreResult<SqliteStatement> SqliteConnection::prepare(std::string_view sql) {
     return SqliteStatement(statement);
 }
 
-StoreResult<void> SqliteConnection::prepare_all(
-    std::initializer_list<std::pair<SqliteStatement*, std::string_view>> statements) {
-    for (const auto& [statement, sql] : statements) {
-        auto prepared = prepare(sql);
-        if (!prepared) return prepared.error();
-        *statement = std::move(*prepared);
+StoreResult<void> SqliteConnection::prepare_named_statements() {
+    named_.resize(sqlite_sql_files().size());
+    for (const auto& file : sqlite_sql_files()) {
+        auto statement = prepare(sql_text(file.statement));
+        if (!statement) return statement.error();
+        prepared(file.statement) = std::move(*statement);
     }
     return {};
 }

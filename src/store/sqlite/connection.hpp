@@ -1,12 +1,11 @@
 #pragma once
-// RAII wrappers for an SQLite connection and its prepared statements, independent of the schema. Only one thread may
-// use a connection at a time.
+// RAII wrappers for an SQLite connection and its prepared statements. Only one thread may use it at a time.
 
 #include <sqlite3.h>
 
 #include <array>
+#include <concepts>
 #include <cstdint>
-#include <initializer_list>
 #include <memory>
 #include <optional>
 #include <string>
@@ -15,7 +14,8 @@
 #include <utility>
 #include <vector>
 
-#include "store/store.hpp"
+#include "store/rows.hpp"
+#include "store/sqlite/sql/statements.hpp"
 
 namespace oncegate::store {
 
@@ -39,37 +39,44 @@ struct Blob {
 
 /// A reusable prepared statement. Parameters are numbered from 1 and columns from 0. Bound strings and blobs are not
 /// copied and must remain valid until the statement is reset.
-class SqliteStatement {
+class SqliteStatement final : public RowReader {
  public:
     SqliteStatement() = default;
     explicit SqliteStatement(sqlite3_stmt* statement) : statement_(statement) {}
 
-    void bind(int parameter, std::int64_t value) { sqlite3_bind_int64(statement_.get(), parameter, value); }
+    void bind(int parameter, std::integral auto value) {
+        sqlite3_bind_int64(statement_.get(), parameter, static_cast<std::int64_t>(value));
+    }
     void bind(int parameter, std::string_view value);
     void bind(int parameter, Blob value);
-    void bind(int parameter, std::nullopt_t) { sqlite3_bind_null(statement_.get(), parameter); }
     template <std::size_t size>
     void bind(int parameter, const std::array<std::uint8_t, size>& value) {
         sqlite3_bind_blob(statement_.get(), parameter, value.data(), static_cast<int>(size), SQLITE_STATIC);
     }
 
     /// Advances to the next row. Returns SQLITE_ROW, SQLITE_DONE or an error code.
-    int step() { return sqlite3_step(statement_.get()); }
+    int step() {
+        next_column_ = 0;
+        return sqlite3_step(statement_.get());
+    }
     void reset() {
         sqlite3_reset(statement_.get());
         sqlite3_clear_bindings(statement_.get());
     }
 
     std::int64_t integer(int column) const { return sqlite3_column_int64(statement_.get(), column); }
-    bool is_null(int column) const { return sqlite3_column_type(statement_.get(), column) == SQLITE_NULL; }
     /// Returns the bytes of a text or blob column. They are valid until the next step() or reset().
     std::string_view bytes(int column) const;
+
+    std::int64_t integer() override { return integer(next_column_++); }
+    std::string_view bytes() override { return bytes(next_column_++); }
 
  private:
     struct Finalize {
         void operator()(sqlite3_stmt* statement) const { sqlite3_finalize(statement); }
     };
     std::unique_ptr<sqlite3_stmt, Finalize> statement_;
+    int next_column_ = 0;
 };
 
 /// Binds `values` to ?1, ?2 and so on, and resets the statement on destruction. The values must outlive this object.
@@ -108,20 +115,34 @@ class SqliteConnection {
     }
 
     StoreResult<SqliteStatement> prepare(std::string_view sql);
-    /// Prepares each SQL string into the statement paired with it. Stops at the first error.
-    StoreResult<void> prepare_all(std::initializer_list<std::pair<SqliteStatement*, std::string_view>> statements);
+    /// Prepares each SqliteSql statement. Fails if the schema is missing. The next four functions then accept such a
+    /// name as well as a SqliteStatement, and bind `values` to ?1, ?2 and so on.
+    StoreResult<void> prepare_named_statements();
+
+    /// Calls `visit` for each row until it returns false. Returns true if the query had no more rows before that.
+    template <class Statement, class Visit, class... Values>
+    StoreResult<bool> query_while(Statement&& query, Visit visit, const Values&... values) {
+        auto& statement = prepared(query);
+        const StatementUse use(statement, values...);
+        int code = statement.step();
+        while (code == SQLITE_ROW && visit(statement)) code = statement.step();
+        if (code != SQLITE_ROW && code != SQLITE_DONE) return error(code);
+        return code == SQLITE_DONE;
+    }
 
     /// Runs a statement that returns no rows. Returns the number of rows that it changed.
-    template <class... Values>
-    StoreResult<std::size_t> execute(SqliteStatement& statement, const Values&... values) {
+    template <class Statement, class... Values>
+    StoreResult<std::size_t> execute(Statement&& write, const Values&... values) {
+        auto& statement = prepared(write);
         const StatementUse use(statement, values...);
         if (const int code = statement.step(); code != SQLITE_DONE) return error(code);
         return static_cast<std::size_t>(sqlite3_changes64(handle_.get()));
     }
 
     /// Runs a query and converts its first row with `read`. Returns nullopt if there is no row.
-    template <class Read, class... Values, class Row = std::invoke_result_t<Read, SqliteStatement&>>
-    StoreResult<std::optional<Row>> query_one(SqliteStatement& statement, Read read, const Values&... values) {
+    template <class Statement, class Read, class... Values, class Row = std::invoke_result_t<Read, SqliteStatement&>>
+    StoreResult<std::optional<Row>> query_one(Statement&& query, Read read, const Values&... values) {
+        auto& statement = prepared(query);
         const StatementUse use(statement, values...);
         const int code = statement.step();
         if (code == SQLITE_DONE) return std::optional<Row>();
@@ -130,13 +151,14 @@ class SqliteConnection {
     }
 
     /// Runs a query and converts every row with `read`.
-    template <class Read, class... Values, class Row = std::invoke_result_t<Read, SqliteStatement&>>
-    StoreResult<std::vector<Row>> query_all(SqliteStatement& statement, Read read, const Values&... values) {
-        const StatementUse use(statement, values...);
+    template <class Statement, class Read, class... Values, class Row = std::invoke_result_t<Read, SqliteStatement&>>
+    StoreResult<std::vector<Row>> query_all(Statement&& query, Read read, const Values&... values) {
         std::vector<Row> rows;
-        int code = statement.step();
-        for (; code == SQLITE_ROW; code = statement.step()) rows.push_back(read(statement));
-        if (code != SQLITE_DONE) return error(code);
+        const auto append = [&](SqliteStatement& row) {
+            rows.push_back(read(row));
+            return true;
+        };
+        if (const auto result = query_while(query, append, values...); !result) return result.error();
         return rows;
     }
 
@@ -164,8 +186,11 @@ class SqliteConnection {
     };
     SqliteConnection(sqlite3* handle, std::string path) : handle_(handle), path_(std::move(path)) {}
     StoreResult<void> set_up(milliseconds busy_timeout);
+    SqliteStatement& prepared(SqliteSql name) { return named_[static_cast<std::size_t>(name)]; }
+    static SqliteStatement& prepared(SqliteStatement& statement) { return statement; }
 
     std::unique_ptr<sqlite3, Close> handle_;
+    std::vector<SqliteStatement> named_;  ///< indexed by SqliteSql, and destroyed before `handle_`
     std::string path_;
     ErrorClass error_class_ = ErrorClass::none;
 };

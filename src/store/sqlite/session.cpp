@@ -5,14 +5,8 @@
 namespace oncegate::store {
 
 StoreResult<std::unique_ptr<SqliteSession>> SqliteSession::open(SqliteConnection connection) {
-    std::unique_ptr<SqliteSession> session(new SqliteSession(std::move(connection)));
-    auto records = SqliteRecords::prepare(session->connection_);
-    if (!records) return records.error();
-    auto commands = SqliteCommands::prepare(session->connection_);
-    if (!commands) return commands.error();
-    session->records_.emplace(std::move(*records));
-    session->commands_.emplace(std::move(*commands));
-    return session;
+    if (const auto prepared = connection.prepare_named_statements(); !prepared) return prepared.error();
+    return std::unique_ptr<SqliteSession>(new SqliteSession(std::move(connection)));
 }
 
 StoreResult<std::unique_ptr<SqliteSession>> SqliteSession::open_in_memory() {
@@ -36,10 +30,6 @@ std::vector<CallResult> SqliteSession::apply(const Batch& batch, std::int64_t no
     }
     if (const auto committed = commit(); !committed) return fail_all(committed.error());
     return results;
-}
-
-CallResult SqliteSession::execute(const Call& call, std::int64_t now_ms) {
-    return commands_->run(call, *records_, now_ms);
 }
 
 bool SqliteSession::aborts_transaction(const StoreError& error) const {

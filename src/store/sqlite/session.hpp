@@ -4,14 +4,11 @@
 
 #include <cstdint>
 #include <memory>
-#include <optional>
 #include <utility>
 #include <vector>
 
 #include "store/backend.hpp"
-#include "store/sqlite/commands.hpp"
 #include "store/sqlite/connection.hpp"
-#include "store/sqlite/records.hpp"
 
 namespace oncegate::store {
 
@@ -41,8 +38,6 @@ class SqliteSession {
     explicit SqliteSession(SqliteConnection connection) : connection_(std::move(connection)) {}
 
     SqliteConnection connection_;
-    std::optional<SqliteRecords> records_;
-    std::optional<SqliteCommands> commands_;
 };
 
 }  // namespace oncegate::store

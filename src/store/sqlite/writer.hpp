@@ -2,23 +2,63 @@
 // The thread that runs all store operations on an SQLite file. Jobs that arrive from any io_context during a commit are
 // combined into the next transaction (group commit). Commands can share that transaction because each one is atomic.
 
+#include <sys/eventfd.h>
+#include <unistd.h>
+
 #include <atomic>
+#include <cerrno>
 #include <chrono>
 #include <condition_variable>
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
 #include <string>
+#include <system_error>
 #include <thread>
 #include <vector>
 
 #include "store/backend.hpp"
-#include "store/sqlite/event_fd.hpp"
 #include "store/sqlite/file_lock.hpp"
 #include "store/sqlite/session.hpp"
 
 namespace oncegate::store {
+
+/// Wakes an io_context from another thread through an eventfd. Unlike posting to an executor, notify() is safe after
+/// the io_context has been destroyed, because each side owns its own descriptor.
+class EventFd {
+ public:
+    /// Creates the eventfd. Throws std::system_error on failure, for example at the file descriptor limit.
+    EventFd() : descriptor_(::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) {
+        if (descriptor_ < 0) throw std::system_error(errno, std::generic_category(), "eventfd");
+    }
+    ~EventFd() { ::close(descriptor_); }
+    EventFd(const EventFd&) = delete;
+    EventFd& operator=(const EventFd&) = delete;
+
+    /// Makes the descriptor readable. Thread-safe.
+    void notify() noexcept {
+        const std::uint64_t one = 1;
+        [[maybe_unused]] const auto written = ::write(descriptor_, &one, sizeof one);
+    }
+
+    /// Clears any pending notification.
+    void reset() noexcept {
+        std::uint64_t count = 0;
+        [[maybe_unused]] const auto read = ::read(descriptor_, &count, sizeof count);
+    }
+
+    /// Returns a duplicate of the descriptor. The caller must close it.
+    int duplicate() const {
+        const int copy = ::dup(descriptor_);
+        if (copy < 0) throw std::system_error(errno, std::generic_category(), "dup");
+        return copy;
+    }
+
+ private:
+    int descriptor_;
+};
 
 /// A unit of work for the writer thread. After submitting a job, the backend must not access it until `done` is set.
 struct WriterJob {

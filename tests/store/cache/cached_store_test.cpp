@@ -23,8 +23,6 @@ using store::WriteResult;
 using Clock = ResponseCache::Clock;
 using namespace std::chrono_literals;
 
-const auto every_store = {Kind::memory, Kind::sqlite, Kind::postgres};
-
 /// Simulates one process, with its own cache and a store that uses it.
 class Replica {
  public:

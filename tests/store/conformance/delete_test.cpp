@@ -236,7 +236,7 @@ TEST_CASE("a returned record includes the time at which it was read, according t
 }
 
 TEST_CASE("a poll for invalidations reports the schema version") {
-    const auto kind = GENERATE(Kind::sqlite, Kind::postgres);
+    const auto kind = GENERATE(values(every_store));
     const auto sut = make_store(kind);
     Client client(sut->database());
     CHECK(read_invalidations(client).schema_version >= 1);

@@ -225,7 +225,7 @@ TEST_CASE("deleting records between pages does not cause a listing to skip any")
 }
 
 TEST_CASE("a listing returns the newest records first") {
-    const auto sut = make_store(GENERATE(Kind::sqlite, Kind::postgres));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 50; ++number) {
         if (number == 40) sut->advance(1s);  // Records that share a millisecond have no order by age.

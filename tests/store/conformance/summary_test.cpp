@@ -74,7 +74,7 @@ TEST_CASE("a deletion does not apply to a later use of the key") {
 }
 
 TEST_CASE("open records, queued requests and dead letters are counted") {
-    const auto sut = make_store(GENERATE(Kind::sqlite, Kind::postgres));
+    const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     CHECK(client.execute(store::CountRecords{}).value().unknown == 0);
     auto expired = make_claim(make_id(0));

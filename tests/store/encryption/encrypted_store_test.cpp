@@ -4,6 +4,7 @@
 
 #include "store/record_codec.hpp"
 #include "support/catch.hpp"
+#include "support/store/memory_backend.hpp"
 #include "support/store/stores.hpp"
 
 namespace oncegate::test::encryption_encrypted_store_test {
@@ -11,8 +12,6 @@ namespace {
 
 using store::StoreError;
 using store::WriteResult;
-
-const auto store_kinds = {Kind::memory, Kind::sqlite};
 
 const std::string key_1 = "k1:AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=\n";
 const std::string key_2 = "k2:AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI=\n";
@@ -22,7 +21,7 @@ const std::string secret = "a recognisable secret";
 /// One database with two clients: `encrypted` uses the encryption layer and `raw` bypasses it.
 class EncryptionFixture {
  public:
-    explicit EncryptionFixture(Kind kind) : sut(make_store(kind)), raw(sut->database()), encrypted(sut->database()) {
+    EncryptionFixture() : raw(database), encrypted(database) {
         encrypted.store = store::make_encrypted_store(std::move(encrypted.store), keys, encrypted.observer);
     }
 
@@ -68,7 +67,7 @@ class EncryptionFixture {
         return require_record(raw.lookup(make_id(number)));
     }
 
-    std::unique_ptr<StoreUnderTest> sut;
+    MemoryDatabase database;
     base::CurrentKeys keys;
     Client raw;
     Client encrypted;
@@ -83,7 +82,7 @@ std::string require_unreadable(const store::StoreResult<std::optional<store::Rec
 }
 
 TEST_CASE("a response is stored encrypted and read back unchanged", "[R94][R74]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, secret);
 
@@ -108,7 +107,7 @@ TEST_CASE("a response is stored encrypted and read back unchanged", "[R94][R74]"
 }
 
 TEST_CASE("empty bodies and binary body chunks round-trip through encryption", "[R94][R74]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, "");
     CHECK(require_record(fixture.encrypted.lookup(make_id(1))).response->body.empty());
@@ -125,7 +124,7 @@ TEST_CASE("empty bodies and binary body chunks round-trip through encryption", "
 }
 
 TEST_CASE("encryption does not affect in-flight and not replayable records", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto token = fixture.claim_key(make_claim(make_id(1)));
     CHECK(require_record(fixture.encrypted.lookup(make_id(1))).state == core::State::in_flight);
@@ -139,7 +138,7 @@ TEST_CASE("encryption does not affect in-flight and not replayable records", "[R
 }
 
 TEST_CASE("plaintext records remain readable after encryption is enabled", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.record(1, secret);
     fixture.record_chunks(2, {secret, "end"});
     CHECK(require_record(fixture.raw.lookup(make_id(1))).response->body == secret);
@@ -149,7 +148,7 @@ TEST_CASE("plaintext records remain readable after encryption is enabled", "[R94
 }
 
 TEST_CASE("a plaintext body chunk that resembles ciphertext is read back unchanged", "[R94][R74]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record_chunks(1, {secret});
     const auto ciphertext = *chunk_data(fixture.raw.get_chunk(require_record(fixture.raw.lookup(make_id(1))), 0));
@@ -164,7 +163,7 @@ TEST_CASE("a plaintext body chunk that resembles ciphertext is read back unchang
 }
 
 TEST_CASE("old records remain readable after key rotation while their key is listed", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, "old");
     fixture.set_keys(key_2 + key_1);
@@ -177,7 +176,7 @@ TEST_CASE("old records remain readable after key rotation while their key is lis
 }
 
 TEST_CASE("a body is readable if the key was rotated between its chunks", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto token = fixture.claim_key(make_claim(make_id(1)));
     REQUIRE(write_status(fixture.encrypted.put_chunk(token, 0, "first")) == WriteResult::applied);
@@ -195,7 +194,7 @@ TEST_CASE("a body is readable if the key was rotated between its chunks", "[R94]
 }
 
 TEST_CASE("a record that cannot be decrypted is reported as unreadable and retained", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, secret);
     fixture.record_chunks(2, {secret});
@@ -227,7 +226,7 @@ TEST_CASE("a record that cannot be decrypted is reported as unreadable and retai
 }
 
 TEST_CASE("an encrypted response that was copied to another record is unreadable", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, secret);
     auto moved = *require_record(fixture.raw.lookup(make_id(1))).response;
@@ -235,7 +234,7 @@ TEST_CASE("an encrypted response that was copied to another record is unreadable
         "decryption with key k1 failed: the data is corrupt, modified or from another record";
     SECTION("another record ID") { fixture.insert_raw(2, std::make_shared<core::StoredResponse>(moved)); }
     SECTION("the same ID reused after expiry") {
-        fixture.sut->advance(store::milliseconds(86'400'001));
+        fixture.database.advance(store::milliseconds(86'400'001));
         fixture.insert_raw(1, std::make_shared<core::StoredResponse>(moved));
     }
     const auto id = is_absent(fixture.raw.lookup(make_id(2))) ? make_id(1) : make_id(2);
@@ -275,13 +274,13 @@ std::vector<std::string> encrypt_chunks(EncryptionFixture& fixture, std::uint32_
 }
 
 TEST_CASE("encrypted body chunks that were copied to another record are unreadable", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto ciphertexts = encrypt_chunks(fixture, 1, {secret, "another chunk"});
     auto claim = make_claim(make_id(2));
     SECTION("another record ID") {}
     SECTION("the same ID reused after expiry") {
-        fixture.sut->advance(store::milliseconds(86'400'001));
+        fixture.database.advance(store::milliseconds(86'400'001));
         claim = make_claim(make_id(1));
     }
     for (const auto& decrypted : decrypt_raw_chunks(fixture, fixture.claim_key(claim), ciphertexts))
@@ -289,15 +288,15 @@ TEST_CASE("encrypted body chunks that were copied to another record are unreadab
 }
 
 TEST_CASE("the type byte of a stored chunk selects how it is read", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     CHECK(decrypt_raw_chunks(fixture, fixture.claim_key(make_claim(make_id(1))), {"Pbody", "Sbody", "body", ""}) ==
           std::vector<std::optional<std::string>>{"body", std::nullopt, std::nullopt, std::nullopt});
 }
 
 // All in-memory stores start with the same clock, so the record has the same creation time in both fixtures.
 TEST_CASE("body chunks that are reordered or belong to another attempt are unreadable", "[R94]") {
-    EncryptionFixture fixture(Kind::memory);
-    EncryptionFixture source(Kind::memory);
+    EncryptionFixture fixture;
+    EncryptionFixture source;
     fixture.set_keys(key_1);
     source.set_keys(key_1);
     auto ciphertexts = encrypt_chunks(source, 1, {secret, "another chunk"});
@@ -323,12 +322,17 @@ TEST_CASE("body chunks that are reordered or belong to another attempt are unrea
 }
 
 TEST_CASE("a response with a tampered body or length is unreadable", "[R94]") {
-    EncryptionFixture fixture(Kind::memory);
+    EncryptionFixture fixture;
+    EncryptionFixture source;
     fixture.set_keys(key_1);
-    fixture.record(1, secret);
-    const auto stored = require_record(fixture.raw.lookup(make_id(1)));
-    // The in-memory backend returns a pointer to its own data, so this modifies the stored record.
-    auto& response = const_cast<core::StoredResponse&>(*stored.response);
+    source.set_keys(key_1);
+    source.record(1, secret);
+    auto response = *require_record(source.raw.lookup(make_id(1))).response;
+    SECTION("an unchanged copy is readable") {
+        fixture.insert_raw(1, std::make_shared<core::StoredResponse>(response));
+        CHECK(require_record(fixture.encrypted.lookup(make_id(1))).response->body == secret);
+        return;
+    }
     SECTION("body removed") { response.body.clear(); }
     SECTION("body removed and length set to zero") {
         response.body.clear();
@@ -337,11 +341,12 @@ TEST_CASE("a response with a tampered body or length is unreadable", "[R94]") {
     SECTION("chunk count changed") { response.chunks = 1; }
     SECTION("body modified") { response.body.back() = static_cast<char>(response.body.back() ^ 1); }
     SECTION("head and body swapped") { std::swap(response.body, response.sealed_head); }
+    fixture.insert_raw(1, std::make_shared<core::StoredResponse>(response));
     require_unreadable(fixture.encrypted.lookup(make_id(1)));
 }
 
 TEST_CASE("encrypted writes are rejected if the fencing token lacks the record's creation time", "[R94]") {
-    EncryptionFixture fixture(Kind::memory);
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto claim = make_claim(make_id(1));
     require_claimed(fixture.encrypted.claim(claim));
@@ -359,7 +364,7 @@ store::DueRequest dequeue_one(Client& client) {
 }
 
 TEST_CASE("a request is stored encrypted and dequeued unchanged", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto body = GENERATE(values<std::string>({secret, ""}));
     const auto claim = with_request(make_claim(make_id(1)), body);
@@ -369,7 +374,7 @@ TEST_CASE("a request is stored encrypted and dequeued unchanged", "[R94]") {
     auto ordered = claim;
     ordered.request = request;
     require_claimed(fixture.encrypted.claim(ordered));
-    fixture.sut->advance(std::chrono::hours(1));
+    fixture.database.advance(std::chrono::hours(1));
 
     const auto stored = dequeue_one(fixture.raw).request;
     CHECK(stored.head.find("payments") == std::string::npos);
@@ -383,21 +388,21 @@ TEST_CASE("a request is stored encrypted and dequeued unchanged", "[R94]") {
 }
 
 TEST_CASE("a plaintext stored request remains readable after encryption is enabled", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     require_claimed(fixture.encrypted.claim(with_request(make_claim(make_id(1)), secret)));
-    fixture.sut->advance(std::chrono::hours(1));
+    fixture.database.advance(std::chrono::hours(1));
     CHECK(dequeue_one(fixture.raw).request.body == secret);
     fixture.set_keys(key_1);
     CHECK(dequeue_one(fixture.encrypted).request.body == secret);
 }
 
 TEST_CASE("an undecryptable request is reported and retained without blocking other requests", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     require_claimed(fixture.encrypted.claim(with_request(make_claim(make_id(1)), "old")));
     fixture.set_keys(key_2);
     require_claimed(fixture.encrypted.claim(with_request(make_claim(make_id(2)), "new")));
-    fixture.sut->advance(std::chrono::hours(1));
+    fixture.database.advance(std::chrono::hours(1));
     const auto dequeued = fixture.encrypted.execute(store::DequeueDue{8, std::chrono::hours(1)});
     REQUIRE(dequeued.size() == 1);
     CHECK(dequeued[0].request.body == "new");
@@ -405,16 +410,16 @@ TEST_CASE("an undecryptable request is reported and retained without blocking ot
     CHECK(fixture.encrypted.execute(store::FindRequest{make_id(1)}));
 
     fixture.set_keys(key_2 + key_1);
-    fixture.sut->advance(std::chrono::hours(1));
+    fixture.database.advance(std::chrono::hours(1));
     CHECK(fixture.encrypted.execute(store::DequeueDue{8, std::chrono::hours(1)}).size() == 2);
     CHECK(fixture.encrypted.observer.errors == 1);
 }
 
 TEST_CASE("a stored request that was moved or modified is not returned", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     require_claimed(fixture.encrypted.claim(with_request(make_claim(make_id(1)), secret)));
-    fixture.sut->advance(std::chrono::hours(1));
+    fixture.database.advance(std::chrono::hours(1));
     auto stored = std::make_shared<store::StoredRequest>(dequeue_one(fixture.raw).request);
     auto id = make_id(1);
     SECTION("moved") { id = make_id(2); }
@@ -432,7 +437,7 @@ TEST_CASE("a stored request that was moved or modified is not returned", "[R94]"
 }
 
 TEST_CASE("a listing decrypts response heads and omits those that it cannot decrypt", "[R94]") {
-    EncryptionFixture fixture(GENERATE(values(store_kinds)));
+    EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, secret);
     fixture.record(2, secret);

@@ -83,7 +83,7 @@ Row record_row(std::uint8_t number, State state = State::unknown, std::uint8_t o
     stored.owner = {owner};
     stored.fingerprint = encode_fingerprint(make_claim(number).fingerprint);
     stored.created_ms = stored.lease_until_ms = now - age_ms;
-    stored.expires_ms = stored.tombstone_until_ms = stored.created_ms + 3'600'000;
+    stored.ttl_ms = 3'600'000;
     return test::record_row(now, make_id(number), stored);
 }
 

@@ -3,7 +3,7 @@
 
 #include <sstream>
 
-#include "store/postgres/rows.hpp"
+#include "store/rows.hpp"
 #include "support/catch.hpp"
 #include "support/store/postgres_store.hpp"
 
@@ -41,9 +41,11 @@ std::vector<store::StoredRecord> make_records(std::int64_t tombstone_ms, bool aw
             record.state = history.state;
             record.created_ms = now_ms - age;
             record.lease_until_ms = record.created_ms + history.lease_until_ms;
-            record.expires_ms = record.created_ms + ttl_ms;
-            record.tombstone_until_ms = record.expires_ms + tombstone_ms;
+            record.ttl_ms = ttl_ms;
+            record.tombstone_ms = tombstone_ms;
             if (history.completed_ms) record.completed_ms = record.created_ms + *history.completed_ms;
+            record.expires_ms =
+                history.state == State::tombstone ? record.created_ms + ttl_ms + tombstone_ms : store::expiry(record);
             record.awaits_delivery = awaits_delivery && is_open(history.state);
         }
     }
@@ -53,7 +55,7 @@ std::vector<store::StoredRecord> make_records(std::int64_t tombstone_ms, bool aw
 /// Returns the expression with which the store's statements set the column expires_ms.
 std::string expiry_sql(const store::StoredRecord& record) {
     if (is_open(record.state)) return fmt::format("expiry_while_open({}, {})", record.lease_until_ms, ttl_ms);
-    if (record.state == State::tombstone) return std::to_string(record.tombstone_until_ms);
+    if (record.state == State::tombstone) return std::to_string(record.expires_ms);
     return fmt::format("expiry_when_finished({}, {}, {})", record.created_ms, *record.completed_ms, ttl_ms);
 }
 
@@ -61,8 +63,8 @@ std::string insert_sql(const std::vector<store::StoredRecord>& records) {
     std::vector<std::string> rows;
     for (const auto& record : records) {
         rows.push_back(fmt::format("(int4send({}), '{}', {}, {}, {}, {}, {}, '', '', '', '')", rows.size(),
-                                   store::pg_state_name(record.state), record.created_ms, record.lease_until_ms,
-                                   expiry_sql(record), ttl_ms, record.tombstone_until_ms - record.expires_ms));
+                                   store::stored_state_name(record.state), record.created_ms, record.lease_until_ms,
+                                   expiry_sql(record), ttl_ms, record.tombstone_ms));
     }
     return fmt::format(
         "INSERT INTO records (id, state, created_ms, lease_until_ms, expires_ms, ttl_ms, tombstone_ms, owner,"
@@ -91,8 +93,8 @@ TEST_CASE("the view record_status computes the same effective state as store/tra
         std::string actual;
         states >> actual;
         const auto expected = store::effective_state(record, now_ms);
-        CAPTURE(request, store::pg_state_name(record.state), record.created_ms, expiry_sql(record));
-        REQUIRE(actual == (expected ? std::string(store::pg_state_name(*expected)) : "absent"));
+        CAPTURE(request, store::stored_state_name(record.state), record.created_ms, expiry_sql(record));
+        REQUIRE(actual == (expected ? std::string(store::stored_state_name(*expected)) : "absent"));
     }
 }
 

@@ -114,6 +114,15 @@ TEST_CASE("an SQLite schema from a much newer release is rejected") {
     CHECK(test::error_message(database->migrate()).find("newer oncegate") != std::string::npos);
 }
 
+TEST_CASE("an SQLite file with the earlier layout of version 9 is refused") {
+    const TempDirectory directory;
+    const auto database = open(directory.path / "a.db");
+    REQUIRE(database->migrate().has_value());
+    auto connection = store::SqliteConnection::open(directory.path / "a.db", 2s);
+    REQUIRE(connection->run("UPDATE schema_migrations SET version = 9") == SQLITE_OK);
+    CHECK(test::error_message(database->migrate()).find("version 9 from a development build") != std::string::npos);
+}
+
 TEST_CASE("a claim times out while another connection holds the write lock", "[R70]") {
     const TempDirectory directory;
     const auto database =
@@ -210,7 +219,7 @@ TEST_CASE("a corrupt record does not affect lookups of other records") {
                 store::WriteResult::applied);
     }
     auto other = store::SqliteConnection::open(directory.path / "a.db", 2s);
-    REQUIRE(other->run("UPDATE records SET head = x'00' WHERE rowid = 1") == SQLITE_OK);
+    REQUIRE(other->run("UPDATE responses SET head = x'00' WHERE number = 1") == SQLITE_OK);
 
     const auto corrupt = client.lookup(make_id(0));
     REQUIRE(corrupt.has_error());

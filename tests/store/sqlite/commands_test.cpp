@@ -1,10 +1,10 @@
-// Tests command behaviour specific to SQLite: reads work on a full disk, and dependent rows are deleted with their
-// record.
+// Tests command behaviour specific to SQLite: reads work on a full disk, dependent rows are deleted with their record,
+// and statements use indexes.
 #include <sys/resource.h>
 
 #include <csignal>
 
-#include "store/sqlite/connection.hpp"
+#include "store/sqlite/session.hpp"
 #include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
@@ -78,17 +78,17 @@ TEST_CASE("read-only commands succeed while the database cannot be written", "[R
     CHECK(client.execute(Reschedule{make_id(1), 0, 1h, "again"}) == WriteResult::applied);
 }
 
-/// Returns the total number of rows for stored requests and checkpoints.
+/// Returns the total number of rows for stored requests, checkpoints and responses.
 std::int64_t dependent_rows(const StoreUnderTest& sut) {
     auto connection = store::SqliteConnection::open(database_path(sut), 2s);
     auto count = connection->prepare(
         "SELECT (SELECT count(*) FROM requests) + (SELECT count(*) FROM request_contents) +"
-        " (SELECT count(*) FROM checkpoints)");
+        " (SELECT count(checkpoint_name) FROM records) + (SELECT count(*) FROM responses)");
     REQUIRE(count->step() == SQLITE_ROW);
     return count->integer(0);
 }
 
-TEST_CASE("stored requests and checkpoints are always deleted with their record") {
+TEST_CASE("stored requests, checkpoints and responses are always deleted with their record") {
     const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());
     auto claim = with_request(make_claim(make_id(1)));
@@ -98,9 +98,9 @@ TEST_CASE("stored requests and checkpoints are always deleted with their record"
     const auto token = make_token(claim);
     REQUIRE(client.execute(store::PutCheckpoint{token, {"STARTED", "null"}}) == WriteResult::applied);
     REQUIRE(dependent_rows(*sut) == 3);
-    SECTION("completed, which retains the checkpoint until expiry") {
+    SECTION("completed, which retains the checkpoint and the response until expiry") {
         REQUIRE(write_status(client.complete(make_completion(token, "done"))) == WriteResult::applied);
-        CHECK(dependent_rows(*sut) == 1);
+        CHECK(dependent_rows(*sut) == 2);
         sut->advance(3h);
         CHECK(reap_all(client) == 1);
     }
@@ -136,7 +136,7 @@ TEST_CASE("stored requests count towards the byte limit of an expiry cleanup ste
 }
 
 TEST_CASE("an expired record is kept during the grace period, so that the reuse of its key is detected", "[R107]") {
-    const auto sut = make_store(GENERATE(Kind::memory, Kind::sqlite));
+    const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 2; ++number) {
         auto claim = make_claim(make_id(number));
@@ -162,6 +162,36 @@ TEST_CASE("large stored requests that are due for delivery are returned over sev
     CHECK(client.execute(DequeueDue{8, 1h}).size() == 2);
     CHECK(client.execute(DequeueDue{8, 1h}).size() == 1);
     CHECK(client.execute(DequeueDue{8, 1h}).empty());
+}
+
+TEST_CASE("a late completion is stale once SQLite has deleted some chunks of its expired record", "[R74][R107]") {
+    const auto sut = make_store(Kind::sqlite);
+    Client client(sut->database());
+    const auto claim = make_claim(make_id(1));
+    require_claimed(client.claim(claim));
+    for (std::uint32_t index = 0; index <= store::reap_chunks_max; ++index)
+        REQUIRE(write_status(client.put_chunk(make_token(claim), index, "chunk")) == WriteResult::applied);
+    sut->advance(48h);
+    REQUIRE(reaped_count(client.reap(100)) == 0);
+    CHECK(write_status(client.complete(make_completion(make_token(claim), ""))) == WriteResult::stale);
+}
+
+TEST_CASE("no SQLite statement scans or sorts a table that grows with the number of records") {
+    const auto session = store::SqliteSession::open_in_memory();
+    auto& connection = (*session)->connection();
+    const auto read_detail = [](const store::SqliteStatement& row) { return std::string(row.bytes(3)); };
+    for (const auto& file : store::sqlite_sql_files()) {
+        auto explain = connection.prepare("EXPLAIN QUERY PLAN " + store::sql_text(file.statement));
+        REQUIRE(explain.has_value());
+        const auto plan = connection.query_all(*explain, read_detail);
+        for (const auto& step : *plan) {
+            CAPTURE(file.path, step);
+            CHECK(step.find("TEMP B-TREE") == std::string::npos);
+            CHECK(step.find("AUTOMATIC") == std::string::npos);
+            if (step.starts_with("SCAN") && step.find("subquery") == std::string::npos)
+                CHECK((step == "SCAN route_settings" || step == "SCAN instances"));
+        }
+    }
 }
 
 }  // namespace

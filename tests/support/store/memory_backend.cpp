@@ -2,19 +2,27 @@
 
 #include <algorithm>
 #include <boost/asio/post.hpp>
+#include <stdexcept>
 #include <utility>
 
 #include "async/event.hpp"
 #include "async/task.hpp"
-#include "store/record_codec.hpp"
+#include "store/sqlite/session.hpp"
 
 namespace oncegate::test {
 
 namespace asio = boost::asio;
-using core::State;
 using store::CallResult;
-using store::Transition;
-using store::WriteResult;
+
+namespace {
+
+template <class T>
+T value_or_throw(store::StoreResult<T> result) {
+    if (!result) throw std::runtime_error(result.error().detail);
+    return std::move(*result);
+}
+
+}  // namespace
 
 struct MemoryDatabase::Waiter {
     explicit Waiter(const Executor& owner) : executor(owner), resumed(owner) {}
@@ -50,7 +58,7 @@ class MemoryBackend final : public store::Backend {
     Executor executor_;
 };
 
-MemoryDatabase::MemoryDatabase() = default;
+MemoryDatabase::MemoryDatabase() : session_(value_or_throw(store::SqliteSession::open_in_memory())) {}
 MemoryDatabase::~MemoryDatabase() = default;
 
 std::unique_ptr<store::Backend> MemoryDatabase::connect(Executor executor) {
@@ -65,11 +73,6 @@ std::int64_t MemoryDatabase::now_ms() const {
 void MemoryDatabase::advance(store::milliseconds duration) {
     const std::lock_guard lock(mutex_);
     now_ms_ += duration.count();
-}
-
-void MemoryDatabase::set_schema_version(std::int64_t version) {
-    const std::lock_guard lock(mutex_);
-    schema_version_ = version;
 }
 
 void MemoryDatabase::fail_next(store::StoreError error, When when, std::string_view operation, std::size_t times) {
@@ -127,21 +130,15 @@ std::size_t MemoryDatabase::batches() const {
     return batches_;
 }
 
-std::size_t MemoryDatabase::records() const {
-    const std::lock_guard lock(mutex_);
-    return rows_.size();
-}
+std::size_t MemoryDatabase::records() const { return ids().size(); }
+std::vector<store::RecordId> MemoryDatabase::ids() const { return select_ids("SELECT id FROM records ORDER BY id"); }
+std::size_t MemoryDatabase::chunks() const { return select_ids("SELECT id FROM chunks").size(); }
 
-std::vector<store::RecordId> MemoryDatabase::ids() const {
+std::vector<store::RecordId> MemoryDatabase::select_ids(std::string_view sql) const {
     const std::lock_guard lock(mutex_);
-    std::vector<store::RecordId> ids;
-    for (const auto& [id, row] : rows_) ids.push_back(id);
-    return ids;
-}
-
-std::size_t MemoryDatabase::chunks() const {
-    const std::lock_guard lock(mutex_);
-    return chunks_.size();
+    auto& connection = session_->connection();
+    const auto read = [](store::RowReader& row) { return row.full_id(); };
+    return value_or_throw(connection.query_all(value_or_throw(connection.prepare(sql)), read));
 }
 
 std::vector<CallResult> MemoryDatabase::apply(const store::Batch& batch) {
@@ -158,13 +155,13 @@ std::vector<CallResult> MemoryDatabase::apply(const store::Batch& batch) {
     }
     if (store::is_batched(batch.front())) ++batches_;
     std::vector<CallResult> results;
-    for (const auto& operation : batch)
-        results.push_back(apply_or_fail<CallResult>(store::call_name(operation), [&] { return apply_one(operation); }));
+    for (const auto& operation : batch) results.push_back(apply_or_fail(operation));
     return results;
 }
 
-template <class Output, class Apply>
-Output MemoryDatabase::apply_or_fail(std::string_view name, Apply apply) {
+CallResult MemoryDatabase::apply_or_fail(const store::Call& call) {
+    const auto apply = [&] { return std::move(session_->apply({call}, now_ms_).front()); };
+    const auto name = store::call_name(call);
     ++call_counts_[std::string(name)];
     if (outage_) return *outage_;
     for (auto failure = failures_.begin(); failure != failures_.end(); ++failure) {
@@ -176,179 +173,6 @@ Output MemoryDatabase::apply_or_fail(std::string_view name, Apply apply) {
         return error;
     }
     return apply();
-}
-
-CallResult MemoryDatabase::apply_one(const store::Call& operation) {
-    return std::visit([this](const auto& alternative) { return run(alternative); }, operation);
-}
-
-MemoryDatabase::Row* MemoryDatabase::find(const store::RecordId& id) {
-    const auto found = rows_.find(id);
-    return found == rows_.end() ? nullptr : &found->second;
-}
-
-store::Record MemoryDatabase::read(const store::RecordId& id, const Row& row, State state) const {
-    auto record = store::make_record(id, row.record, state);
-    record->now_ms = now_ms_;
-    if (state == State::completed) record->response = row.response;
-    return std::move(*record);
-}
-
-CallResult MemoryDatabase::run(const store::Claim& operation) {
-    auto* row = find(operation.id);
-    auto fingerprint = store::encode_fingerprint(operation.fingerprint);
-    const auto* before = row == nullptr ? nullptr : &row->record;
-    const auto decision = store::decide_claim(before, operation, fingerprint, now_ms_);
-    if (decision == store::ClaimDecision::existing) {
-        const auto state = store::effective_state(*before, now_ms_).value_or(State::tombstone);
-        return store::ClaimOutcome(read(operation.id, *row, state));
-    }
-    if (decision == store::ClaimDecision::repeat) return store::ClaimOutcome(store::make_claimed(decision, *before));
-    // A takeover preserves the stored request and the checkpoint.
-    Row next = decision == store::ClaimDecision::take_over ? *row : Row();
-    next.record = store::begin_attempt(before, decision, operation, std::move(fingerprint), now_ms_);
-    if (operation.request && next.record.attempt == 1) {
-        next.delivery = Delivery{operation.request, now_ms_ + operation.request->after.count(), 0, false, {}};
-        next.record.awaits_delivery = operation.request->acknowledged;
-    } else if (operation.request && operation.request->acknowledged) {
-        if (!next.delivery)
-            next.delivery = Delivery{nullptr, next.record.created_ms + operation.request->after.count(), 0, false, {}};
-        next.delivery->request = operation.request;
-        next.record.awaits_delivery = !next.delivery->dead_lettered;
-    }
-    const auto claimed = store::make_claimed(decision, next.record);
-    if (!claimed.took_over) std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });
-    rows_[operation.id] = std::move(next);
-    return store::ClaimOutcome(claimed);
-}
-
-CallResult MemoryDatabase::run(const store::Complete& operation) {
-    auto* row = find(operation.token.id);
-    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (transition != Transition::write) return store::write_result(transition);
-    row->record.state = operation.state;
-    row->record.completed_ms = now_ms_;
-    row->record.reason = operation.reason;
-    row->record.upstream_committed = operation.by == store::Complete::By::upstream;
-    row->record.awaits_delivery = false;
-    row->response = operation.response;
-    row->delivery.reset();
-    return WriteResult::applied;
-}
-
-CallResult MemoryDatabase::run(const store::Release& operation) {
-    auto* row = find(operation.token.id);
-    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (transition != Transition::write) return store::write_result(transition);
-    std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.token.id; });
-    rows_.erase(operation.token.id);
-    return WriteResult::applied;
-}
-
-CallResult MemoryDatabase::run(const store::MarkUnknown& operation) {
-    auto* row = find(operation.token.id);
-    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (transition != Transition::write) return store::write_result(transition);
-    row->record = store::marked_unknown(row->record, operation, now_ms_);
-    return WriteResult::applied;
-}
-
-CallResult MemoryDatabase::run(const store::Renew& operation) {
-    auto* row = find(operation.token.id);
-    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (transition != Transition::write) return store::write_result(transition);
-    row->record.lease_until_ms = now_ms_ + operation.lease.count();
-    return WriteResult::applied;
-}
-
-CallResult MemoryDatabase::run(const store::PutChunk& operation) {
-    const auto* row = find(operation.token.id);
-    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record);
-    if (transition != Transition::write) return WriteResult::stale;
-    chunks_[{operation.token.id, operation.token.owner, operation.index}] = operation.bytes;
-    return WriteResult::applied;
-}
-
-CallResult MemoryDatabase::run(const store::Lookup& operation) {
-    const auto* row = find(operation.id);
-    if (row == nullptr) return std::optional<store::Record>();
-    const auto state = store::effective_state(row->record, now_ms_);
-    if (!state) return std::optional<store::Record>();
-    return std::optional<store::Record>(read(operation.id, *row, *state));
-}
-
-CallResult MemoryDatabase::run(const store::GetChunk& operation) {
-    const auto* row = find(operation.id);
-    if (row == nullptr || row->record.state != State::completed || row->record.attempt != operation.attempt ||
-        row->record.created_ms != operation.created_ms)
-        return std::optional<std::string>();
-    const auto chunk = chunks_.find({operation.id, row->record.owner, operation.index});
-    if (chunk == chunks_.end()) return std::optional<std::string>();
-    return std::optional<std::string>(chunk->second);
-}
-
-CallResult MemoryDatabase::run(const store::Delete& operation) {
-    const auto* row = find(operation.id);
-    const auto transition = store::transition_for(operation, row == nullptr ? nullptr : &row->record, now_ms_);
-    if (transition == Transition::stale) return WriteResult::stale;
-    if (operation.unless_delivery_pending && row != nullptr && row->delivery && !row->delivery->dead_lettered)
-        return WriteResult::stale;
-    std::erase_if(chunks_, [&](const auto& chunk) { return chunk.first.id == operation.id; });
-    rows_.erase(operation.id);
-    const auto invalidation = invalidations_.find(operation.id);
-    const auto earlier = invalidation == invalidations_.end() ? std::nullopt : std::optional(invalidation->second);
-    invalidations_[operation.id] = earlier ? std::max(now_ms_, *earlier + 1) : now_ms_;
-    return WriteResult::applied;
-}
-
-store::CallResult MemoryDatabase::run(const store::Probe&) { return store::Probe::Output(); }
-
-store::CallResult MemoryDatabase::run(const store::CountRecords&) { return store::CountRecords::Output(); }
-
-store::CallResult MemoryDatabase::run(const store::PollInvalidations&) {
-    store::Invalidations result;
-    result.now_ms = now_ms_;
-    result.schema_version = schema_version_;
-    for (const auto& [id, at_ms] : invalidations_) {
-        if (at_ms > now_ms_ - store::invalidation_window.count()) result.listed.push_back({id, at_ms});
-    }
-    result.too_many = result.listed.size() > store::invalidations_listed_max;
-    if (result.too_many) result.listed.clear();
-    return result;
-}
-
-store::CallResult MemoryDatabase::run(const store::Reap& command) {
-    const auto limit = command.limit;
-    std::erase_if(invalidations_, [&](const auto& invalidation) {
-        return invalidation.second <= now_ms_ - store::invalidation_window.count();
-    });
-    store::Reaped reaped;
-    std::size_t chunks = 0;
-    std::size_t bytes = 0;
-    for (auto next = rows_.begin(); next != rows_.end();) {
-        const auto current = next++;
-        const auto removal = store::decide_removal(current->second.record, now_ms_ - command.grace.count());
-        if (removal == store::Removal::keep) continue;
-        auto chunk = chunks_.lower_bound({current->first, {}, 0});
-        for (; chunk != chunks_.end() && chunk->first.id == current->first && chunks < store::reap_chunks_max; ++chunks)
-            chunk = chunks_.erase(chunk);
-        reaped.more = reaped.records == limit || chunks == store::reap_chunks_max || bytes >= store::reap_bytes_max;
-        if (reaped.more) break;
-        ++reaped.records;
-        if (current->second.response) bytes += current->second.response->body.size();
-        if (removal == store::Removal::remove) {
-            rows_.erase(current);
-            continue;
-        }
-        Row tombstone;
-        tombstone.record = std::move(current->second.record);
-        tombstone.record.tombstone_until_ms = store::purge_at(tombstone.record);
-        tombstone.record.completed_ms.reset();
-        tombstone.record.state = State::tombstone;
-        current->second = std::move(tombstone);
-    }
-    reaped.more = purge_entity_locks(limit) == limit || reaped.more;
-    return reaped;
 }
 
 }  // namespace oncegate::test

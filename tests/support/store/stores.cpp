@@ -10,25 +10,10 @@
 #include "store/sqlite/connection.hpp"
 #include "store/sqlite/database.hpp"
 #include "support/catch.hpp"
-#include "support/store/memory_backend.hpp"
 #include "support/store/postgres_store.hpp"
 
 namespace oncegate::test {
 namespace {
-
-class MemoryStoreUnderTest final : public StoreUnderTest {
- public:
-    store::Database& database() override { return database_; }
-    std::unique_ptr<store::Database> open() override {
-        throw std::logic_error("an in-memory store cannot be reopened");
-    }
-    void advance(store::milliseconds duration) override { database_.advance(duration); }
-    std::string url() const override { return {}; }
-    std::size_t chunks() override { return database_.chunks(); }
-
- private:
-    MemoryDatabase database_;
-};
 
 class SqliteStoreUnderTest final : public StoreUnderTest {
  public:
@@ -74,7 +59,6 @@ std::size_t SqliteStoreUnderTest::chunks() {
 
 std::unique_ptr<StoreUnderTest> make_store(Kind kind) {
     switch (kind) {
-        case Kind::memory: return std::make_unique<MemoryStoreUnderTest>();
         case Kind::sqlite: return std::make_unique<SqliteStoreUnderTest>();
         case Kind::postgres: return make_postgres_store();
     }

@@ -22,16 +22,16 @@ class StoreUnderTest {
     virtual std::unique_ptr<store::Database> open() = 0;
     /// Advances the store's clock.
     virtual void advance(store::milliseconds duration) = 0;
-    /// Returns the URL for open_database(), or an empty string if the store cannot be opened by URL.
+    /// Returns the URL for open_database().
     virtual std::string url() const = 0;
     virtual std::string schema() const { return "oncegate"; }
     /// Returns the number of body chunks from all attempts.
     virtual std::size_t chunks() = 0;
 };
 
-enum class Kind { memory, sqlite, postgres };
+enum class Kind { sqlite, postgres };
 
-inline const auto every_store = {Kind::memory, Kind::sqlite, Kind::postgres};
+inline const auto every_store = {Kind::sqlite, Kind::postgres};
 
 std::unique_ptr<StoreUnderTest> make_store(Kind kind);
 

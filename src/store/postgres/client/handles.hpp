@@ -24,10 +24,6 @@ inline std::string_view pg_bytes(const PgResult& result, int row, int column) {
     return {PQgetvalue(result.get(), row, column), static_cast<std::size_t>(PQgetlength(result.get(), row, column))};
 }
 
-inline bool pg_is_null(const PgResult& result, int row, int column) {
-    return PQgetisnull(result.get(), row, column) == 1;
-}
-
 /// Converts a libpq message to a single line without trailing whitespace. `text` may be null.
 inline std::string pg_message(const char* text) {
     std::string message(text == nullptr ? "" : text);

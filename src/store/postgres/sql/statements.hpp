@@ -1,6 +1,6 @@
 #pragma once
-// The SQL of the PostgreSQL backend. embed.cmake compiles each file in this folder into the program. README.md has the
-// rules that the statements follow.
+// The SQL of the PostgreSQL backend. store/embed.cmake compiles each file in this folder into the program. README.md
+// has the rules that the statements follow.
 
 #include <cstdint>
 #include <span>

@@ -1,0 +1,472 @@
+// Implements SqliteSession::execute. A write reads the record, applies the rules of store/transitions, and stores the
+// result. The statements are in the folder sql.
+#include <algorithm>
+#include <charconv>
+#include <limits>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "store/record_codec.hpp"
+#include "store/rows.hpp"
+#include "store/sqlite/session.hpp"
+
+namespace oncegate::store {
+namespace {
+
+/// The limit on body bytes per DequeueDue result. The last request may exceed it. Any remaining requests are left for
+/// the next call.
+constexpr std::size_t due_bytes_max = 16U << 20;
+
+/// The maximum number of rows scanned for one page of ListRecords, which takes a few milliseconds. Claims run on the
+/// same thread and wait until it returns.
+constexpr std::size_t rows_per_page = 2000;
+
+/// A row of the view record_status, which does not include the response.
+struct SqliteRecord : RecordRow {
+    std::int64_t number = 0;
+    bool has_request = false;
+};
+
+SqliteRecord read_sqlite_record(RowReader& row) {
+    SqliteRecord record;
+    record.number = row.integer();
+    record.has_request = row.boolean();
+    record.id = row.full_id();
+    read_record_columns(row, record);
+    return record;
+}
+
+const StoredRecord* stored_or_null(const std::optional<SqliteRecord>& row) { return row ? &row->stored : nullptr; }
+
+/// A row of get_entity_lock.sql.
+struct EntityLock {
+    std::string sequence;
+    RecordId holder{};
+    bool is_held = false;
+};
+
+/// The start position of a page. The cursor holds the sort key (number or ID) of the last row scanned, so it stays
+/// valid if that row is deleted.
+struct RowCursor {
+    std::int64_t before_number = std::numeric_limits<std::int64_t>::max();
+    RecordId after_id{};
+    RecordId last_id{};
+};
+
+RowCursor parse_row_cursor(const ListRecords& call) {
+    RowCursor position;
+    const std::string_view cursor = call.cursor;
+    if (call.id_prefix.empty()) {
+        std::from_chars(cursor.data(), cursor.data() + cursor.size(), position.before_number);
+        return position;
+    }
+    position.last_id.fill(0xFF);
+    std::copy(call.id_prefix.begin(), call.id_prefix.end(), position.after_id.begin());
+    std::copy(call.id_prefix.begin(), call.id_prefix.end(), position.last_id.begin());
+    for (std::size_t i = 0; i < position.after_id.size() && 2 * i + 2 <= cursor.size(); ++i)
+        std::from_chars(cursor.data() + 2 * i, cursor.data() + 2 * i + 2, position.after_id[i], 16);
+    return position;
+}
+
+template <class T>
+CallResult call_result(StoreResult<T> result) {
+    if (!result) return result.error();
+    return std::move(*result);
+}
+
+/// The number of rows that a statement changed.
+using Changes = StoreResult<std::size_t>;
+
+CallResult applied(const Changes& changes) { return changes ? CallResult(WriteResult::applied) : changes.error(); }
+
+/// Executes one call. A write stores large values before it changes an unexpired record, so that the record is
+/// unchanged if a size limit rejects them.
+class SqliteCall {
+ public:
+    SqliteCall(SqliteConnection& connection, std::int64_t now_ms) : db_(connection), now_ms_(now_ms) {}
+
+    CallResult run(const Claim& call) {
+        auto found = find(call.id);
+        if (!found) return found.error();
+        auto fingerprint = encode_fingerprint(call.fingerprint);
+        const auto* previous = stored_or_null(*found);
+        const auto decision = decide_claim(previous, call, fingerprint, now_ms_);
+        if (decision == ClaimDecision::existing) {
+            auto record = load_record(**found, effective_state(*previous, now_ms_).value_or(core::State::tombstone));
+            return record ? CallResult(ClaimOutcome(std::move(*record))) : record.error();
+        }
+        if (decision == ClaimDecision::repeat) return ClaimOutcome(make_claimed(decision, *previous));
+        const auto next = begin_attempt(previous, decision, call, std::move(fingerprint), now_ms_);
+        Changes written;
+        if (decision == ClaimDecision::after_expiry) written = db_.execute(SqliteSql::delete_record, (*found)->number);
+        if (written && call.request && (next.attempt == 1 || call.request->acknowledged))
+            written = store_request(call.id, *call.request, next.created_ms);
+        if (!written) return written.error();
+        if (decision == ClaimDecision::take_over) {
+            written = db_.execute(SqliteSql::take_over, (*found)->number, next.owner, next.attempt, next.trace.trace(),
+                                  next.lease_until_ms, next.expires_ms);
+        } else {
+            written = db_.execute(SqliteSql::claim, call.id, next.owner, next.route, Blob{next.fingerprint},
+                                  next.trace.trace(), Blob{next.summary}, next.ttl_ms, next.tombstone_ms,
+                                  next.created_ms, next.lease_until_ms, next.expires_ms);
+        }
+        return written ? CallResult(ClaimOutcome(make_claimed(decision, next))) : written.error();
+    }
+
+    CallResult run(const Complete& call) {
+        const auto* response = call.state == core::State::completed ? call.response.get() : nullptr;
+        if (call.state == core::State::completed && response == nullptr)
+            return not_applied(StoreError::Kind::rejected, "a completed record requires a response");
+        return fenced_write(call, [&](SqliteRecord& row) {
+            Changes written;
+            if (response != nullptr) {
+                written = db_.execute(SqliteSql::put_response, row.number, Blob{encode_head(*response)},
+                                      Blob{response->body});
+            }
+            if (written && row.has_request) written = drop_request(row);
+            if (!written) return written;
+            row.stored.state = call.state;
+            row.stored.completed_ms = now_ms_;
+            return db_.execute(SqliteSql::complete, row.number, stored_state_name(call.state), call.reason,
+                               call.by == Complete::By::upstream, response ? response->chunks : 0,
+                               response ? response->body_bytes : 0, now_ms_, expiry(row.stored));
+        });
+    }
+
+    CallResult run(const Release& call) {
+        return fenced_write(call, [&](SqliteRecord& row) { return db_.execute(SqliteSql::delete_record, row.number); });
+    }
+
+    CallResult run(const MarkUnknown& call) {
+        return fenced_write(call, [&](SqliteRecord& row) {
+            const auto next = marked_unknown(std::move(row.stored), call, now_ms_);
+            return db_.execute(SqliteSql::mark_unknown, row.number, next.owner, next.attempt, next.reason,
+                               next.lease_until_ms, next.expires_ms);
+        });
+    }
+
+    CallResult run(const Renew& call) {
+        return fenced_write(call, [&](SqliteRecord& row) {
+            row.stored.lease_until_ms = now_ms_ + call.lease.count();
+            return db_.execute(SqliteSql::renew, row.number, row.stored.lease_until_ms, expiry(row.stored));
+        });
+    }
+
+    CallResult run(const PutChunk& call) {
+        return fenced_write(call, [&](SqliteRecord& row) {
+            return db_.execute(SqliteSql::put_chunk, row.id, call.token.owner, call.index, Blob{call.bytes});
+        });
+    }
+
+    CallResult run(const PutCheckpoint& call) {
+        return fenced_write(call, [&](SqliteRecord& row) {
+            return db_.execute(SqliteSql::put_checkpoint, row.number, call.checkpoint.name, call.checkpoint.state);
+        });
+    }
+
+    CallResult run(const Lookup& call) {
+        auto found = find(call.id);
+        if (!found) return found.error();
+        const auto state = *found ? effective_state((*found)->stored, now_ms_) : std::nullopt;
+        if (!state) return std::optional<Record>();
+        auto record = load_record(**found, *state);
+        return record ? CallResult(std::optional(std::move(*record))) : record.error();
+    }
+
+    CallResult run(const GetChunk& call) {
+        const auto read = [](RowReader& row) { return row.text(); };
+        return call_result(
+            db_.query_one(SqliteSql::get_chunk, read, call.id, call.attempt, call.created_ms, call.index));
+    }
+
+    CallResult run(const GetCheckpoint& call) {
+        return call_result(db_.query_one(SqliteSql::get_checkpoint, read_checkpoint, call.id, call.created_ms));
+    }
+
+    CallResult run(const Delete& call) {
+        const auto found = find(call.id);
+        if (!found) return found.error();
+        const auto transition = transition_for(call, stored_or_null(*found), now_ms_);
+        if (transition == Transition::stale) return WriteResult::stale;
+        if (transition == Transition::write) {
+            if (call.unless_delivery_pending && (*found)->is_queued) return WriteResult::stale;
+            if (const auto deleted = db_.execute(SqliteSql::delete_record, (*found)->number); !deleted)
+                return deleted.error();
+        }
+        return applied(db_.execute(SqliteSql::invalidate, call.id, call.reason, now_ms_));
+    }
+
+    CallResult run(const PollInvalidations&) {
+        const auto version = db_.query_one(SqliteSql::read_version, read_integer);
+        if (!version) return version.error();
+        auto listed = db_.query_all(SqliteSql::poll_invalidations, read_invalidation,
+                                    now_ms_ - invalidation_window.count(), invalidations_listed_max + 1);
+        if (!listed) return listed.error();
+        const bool too_many = listed->size() > invalidations_listed_max;
+        if (too_many) listed->clear();
+        return Invalidations{now_ms_, version->value_or(0), too_many, std::move(*listed)};
+    }
+
+    CallResult run(const DequeueDue& call) {
+        std::string excluded_routes = "\n";  // A route ID cannot contain a newline.
+        for (const auto& route : call.excluded_routes) excluded_routes.append(route).append("\n");
+        std::vector<DueRequest> requests;
+        std::size_t bytes = 0;
+        const auto collect = [&](RowReader& row) {
+            const auto id = row.full_id();
+            requests.push_back(read_due_request(id, row.text(), row));
+            bytes += requests.back().request.body.size();
+            return bytes < due_bytes_max;
+        };
+        const auto until_ms = std::min(now_ms_, call.until_ms.value_or(now_ms_));
+        const auto found = db_.query_while(SqliteSql::find_due_requests, collect, now_ms_, call.from_ms, until_ms,
+                                           excluded_routes, call.limit);
+        if (!found) return found.error();
+        for (const auto& due : requests) {
+            const auto hidden =
+                db_.execute(SqliteSql::dequeue_request, due.id, now_ms_ + call.visibility_timeout.count());
+            if (!hidden) return hidden.error();
+        }
+        return requests;
+    }
+
+    CallResult run(const FindScanBound& call) {
+        return call_result(db_.query_one(SqliteSql::find_scan_bound, read_integer, now_ms_, call.from_ms, call.offset));
+    }
+
+    CallResult run(const Reschedule& call) {
+        const auto changes = db_.execute(SqliteSql::reschedule, now_ms_, call.id, call.created_ms, call.attempt,
+                                         call.unless_dead_lettered, call.after.value_or(milliseconds(0)).count(),
+                                         !call.after, call.reason, call.tries == Reschedule::RetryCount::reset,
+                                         call.maybe_executed, call.missing_route_count);
+        return changes && *changes == 0 ? WriteResult::stale : applied(changes);
+    }
+
+    CallResult run(const DropRequest& call) {
+        return applied(db_.execute(SqliteSql::drop_request, call.id, call.created_ms));
+    }
+
+    CallResult run(const FindRequest& call) {
+        return call_result(db_.query_one(SqliteSql::find_request, read_status, now_ms_, call.id));
+    }
+
+    CallResult run(const ListDeadLetters& call) {
+        const auto after = call.after ? std::string(call.after->begin(), call.after->end()) : std::string();
+        return call_result(db_.query_all(SqliteSql::list_dead_letters, read_status, now_ms_, Blob{after}, call.limit));
+    }
+
+    CallResult run(const FindEarlierRequest& call) {
+        return call_result(db_.query_one(SqliteSql::find_earlier_request, read_status, now_ms_, call.entity,
+                                         Blob{call.sequence}, call.created_ms));
+    }
+
+    CallResult run(const LockEntity& call) {
+        const auto lock = find_lock(call.entity);
+        if (!lock) return lock.error();
+        if (lock->is_held && lock->holder != call.id) return LockEntity::Status::busy;
+        if (lock->sequence > call.sequence) return LockEntity::Status::superseded;
+        const auto written = db_.execute(SqliteSql::put_entity_lock, call.entity, Blob{lock->sequence}, call.id,
+                                         now_ms_ + call.retention.count());
+        return written ? CallResult(LockEntity::Status::acquired) : written.error();
+    }
+
+    CallResult run(const AdvanceSequence& call) {
+        const auto lock = find_lock(call.entity);
+        if (!lock) return lock.error();
+        const auto& next = lock->sequence == call.replaces ? call.sequence : std::max(lock->sequence, call.sequence);
+        const auto written = db_.execute(SqliteSql::put_entity_lock, call.entity, Blob{next}, lock->holder,
+                                         now_ms_ + call.retention.count());
+        return written ? CallResult(lock->sequence) : written.error();
+    }
+
+    CallResult run(const ListRecords& call) {
+        ListRecords::Page page;
+        std::vector<std::pair<SqliteRecord, core::State>> matches;
+        std::size_t scanned = 0;
+        const auto collect = [&](RowReader& reader) {
+            auto row = read_sqlite_record(reader);
+            page.next = call.id_prefix.empty() ? std::to_string(row.number) : base::to_hex(row.id);
+            const auto state =
+                call.listed_state(effective_state(row.stored, now_ms_), row.stored.route, row.stored.created_ms);
+            if (state) matches.emplace_back(std::move(row), *state);
+            return ++scanned < rows_per_page && matches.size() < call.limit;
+        };
+        const auto reached_end = scan_records(call, collect);
+        if (!reached_end) return reached_end.error();
+        if (*reached_end) page.next.clear();
+        for (auto& [row, state] : matches) {
+            row.now_ms = now_ms_;
+            auto record = call.with_response_heads ? load_record(row, state, false) : decode_record(row, state, false);
+            if (!record && record.error().kind != StoreError::Kind::unreadable) return record.error();
+            if (!record) record = decode_record(row, state, false);  // The operator must be able to find it.
+            if (record) page.records.push_back(std::move(*record));
+        }
+        return page;
+    }
+
+    CallResult run(const Reap& call) {
+        const auto old = db_.execute(SqliteSql::delete_old_invalidations, now_ms_ - invalidation_window.count());
+        if (!old) return old.error();
+        auto reaped = reap_records(call.limit, now_ms_ - call.grace.count());
+        if (!reaped) return reaped.error();
+        const auto locks = db_.execute(SqliteSql::delete_expired_locks, now_ms_, call.limit);
+        if (!locks) return locks.error();
+        reaped->more = reaped->more || *locks == call.limit;
+        return *reaped;
+    }
+
+    CallResult run(const CountRecords&) {
+        const auto read = [](RowReader& row) {
+            RecordCounts counts;
+            counts.in_flight = row.count();
+            counts.unknown = row.count();
+            counts.queued = row.count();
+            counts.dead_letters = row.count();
+            counts.open_only = true;
+            return counts;
+        };
+        return call_result(db_.query_one(SqliteSql::count_open_records, read, now_ms_, exact_count_max));
+    }
+
+    CallResult run(const ListRoutes&) {
+        auto routes = db_.query_all(SqliteSql::list_routes, read_stored_route);
+        if (!routes) return routes.error();
+        auto instances = db_.query_all(SqliteSql::list_instances, read_instance);
+        if (!instances) return instances.error();
+        return ListRoutes::Output{now_ms_, std::move(*routes), std::move(*instances)};
+    }
+
+    CallResult run(const UpdateRoutes& call) {
+        Changes written;
+        const auto write = [&](SqliteSql statement, const auto&... values) {
+            if (written) written = db_.execute(statement, values...);
+        };
+        for (const auto& row : call.merge) {
+            write(SqliteSql::merge_route, row.id, row.route, row.settings, row.first_used_ms, row.last_used_ms,
+                  row.revision, row.acknowledged);
+        }
+        if (const auto& row = call.put_instance)
+            write(SqliteSql::put_instance, row->name, row->settings_ids, row->renewed_ms);
+        for (const auto& row : call.delete_instances) write(SqliteSql::delete_instance, row.name, row.renewed_ms);
+        if (const auto& row = call.delete_route) write(SqliteSql::delete_route, row->id, row->last_used_ms);
+        return written ? CallResult(UpdateRoutes::Output()) : written.error();
+    }
+
+    /// Needs no statement: the writer has opened the file and prepared the claim statements, and it checks that the
+    /// file was not replaced. Waiting for the write lock would delay replays while another process holds that lock.
+    static CallResult run(const Probe&) { return Probe::Output(); }
+
+ private:
+    StoreResult<std::optional<SqliteRecord>> find(const RecordId& id) {
+        return db_.query_one(SqliteSql::lookup, read_sqlite_record, id);
+    }
+
+    /// Converts a row to a record with the effective state `state`, and reads its response if it is completed.
+    StoreResult<Record> load_record(SqliteRecord& row, core::State state, bool with_body = true) {
+        row.now_ms = now_ms_;
+        if (state != core::State::completed) return decode_record(row, state);
+        StoreResult<Record> record = not_applied(StoreError::Kind::unreadable, "the recorded response is missing");
+        const auto decode = [&](RowReader& response) {
+            row.head = response.bytes();
+            row.body = response.bytes();
+            record = decode_record(row, state);
+            return false;
+        };
+        if (const auto found = db_.query_while(SqliteSql::get_response, decode, row.number, with_body); !found)
+            return found.error();
+        return record;
+    }
+
+    /// Calls `write` with the current row if the transition rules allow the owner to apply `call` to it.
+    template <class OwnerCall, class Write>
+    CallResult fenced_write(const OwnerCall& call, Write write) {
+        auto found = find(call.token.id);
+        if (!found) return found.error();
+        const auto transition = transition_for(call, stored_or_null(*found));
+        return transition == Transition::write ? applied(write(**found)) : write_result(transition);
+    }
+
+    Changes store_request(const RecordId& id, const StoredRequest& request, std::int64_t created_ms) {
+        auto stored = db_.execute(SqliteSql::store_request_contents, id, Blob{request.head}, Blob{request.body});
+        if (!stored) return stored;
+        return db_.execute(SqliteSql::store_request, id, created_ms, created_ms + request.after.count(),
+                           request.acknowledged, Blob{request.entity}, Blob{request.sequence});
+    }
+
+    Changes drop_request(const SqliteRecord& row) {
+        return db_.execute(SqliteSql::drop_request, row.id, row.stored.created_ms);
+    }
+
+    /// Returns the lock of an entity, which is free and has no sort key if the entity has no row.
+    StoreResult<EntityLock> find_lock(const RecordId& entity) {
+        const auto read = [](RowReader& row) { return EntityLock{row.text(), row.full_id(), row.boolean()}; };
+        const auto lock = db_.query_one(SqliteSql::get_entity_lock, read, now_ms_, entity);
+        if (!lock) return lock.error();
+        return lock->value_or(EntityLock());
+    }
+
+    /// Passes the rows after the call's cursor to `visit`, as SqliteConnection::query_while does.
+    template <class Visit>
+    StoreResult<bool> scan_records(const ListRecords& call, Visit visit) {
+        const auto start = parse_row_cursor(call);
+        if (!call.id_prefix.empty())
+            return db_.query_while(SqliteSql::list_by_id, visit, start.after_id, start.last_id);
+        if (call.matches_state(core::State::completed) || call.matches_state(core::State::not_replayable) ||
+            call.matches_state(core::State::tombstone))
+            return db_.query_while(SqliteSql::list_newest, visit, start.before_number, call.created_until_ms);
+        return db_.query_while(SqliteSql::list_newest_open, visit, start.before_number);
+    }
+
+    StoreResult<Reaped> reap_records(std::size_t limit, std::int64_t cutoff_ms) {
+        // The number is the size of the bodies that are deleted with the record, excluding chunks.
+        const auto read = [](RowReader& reader) {
+            auto row = read_sqlite_record(reader);
+            const auto bytes = static_cast<std::uint64_t>(reader.integer()) + (row.chunks == 0 ? row.body_bytes : 0);
+            return std::pair(std::move(row), bytes);
+        };
+        const auto expired = db_.query_all(SqliteSql::find_expired_records, read, cutoff_ms, limit);
+        if (!expired) return expired.error();
+        Reaped reaped;
+        std::size_t chunks_left = reap_chunks_max;
+        std::uint64_t bytes = 0;
+        for (const auto& [row, row_bytes] : *expired) {
+            const auto removal = decide_removal(row.stored, cutoff_ms);
+            if (removal == Removal::keep) continue;
+            if (bytes >= reap_bytes_max) return Reaped{reaped.records, true};
+            auto changes = db_.execute(SqliteSql::delete_expired_chunks, row.id, chunks_left);
+            if (!changes) return changes.error();
+            chunks_left -= *changes;
+            if (chunks_left == 0) {  // The record may have more chunks.
+                changes = db_.execute(SqliteSql::revoke_expired_attempt, row.number);
+                if (!changes) return changes.error();
+                return Reaped{reaped.records, true};
+            }
+            changes =
+                removal == Removal::remove ? db_.execute(SqliteSql::delete_record, row.number) : make_tombstone(row);
+            if (!changes) return changes.error();
+            bytes += row_bytes;
+            ++reaped.records;
+        }
+        reaped.more = expired->size() == limit;
+        return reaped;
+    }
+
+    Changes make_tombstone(const SqliteRecord& row) {
+        auto deleted = row.has_request ? drop_request(row) : db_.execute(SqliteSql::delete_response, row.number);
+        if (!deleted) return deleted;
+        return db_.execute(SqliteSql::make_tombstone, row.number, purge_at(row.stored));
+    }
+
+    SqliteConnection& db_;
+    std::int64_t now_ms_;
+};
+
+}  // namespace
+
+CallResult SqliteSession::execute(const Call& call, std::int64_t now_ms) {
+    SqliteCall runner(connection_, now_ms);
+    return std::visit([&runner](const auto& alternative) { return runner.run(alternative); }, call);
+}
+
+}  // namespace oncegate::store

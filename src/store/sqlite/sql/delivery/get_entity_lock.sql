@@ -1,0 +1,6 @@
+-- Reads the sort key of an entity unless it has expired, the holder of its lock, and whether the holder is running.
+--   ?1 current time   ?2 entity
+SELECT iif(l.expires_ms > ?1, sequence, x''), holder, r.state = 'in_flight' AND r.lease_until_ms > ?1
+FROM entity_locks l
+LEFT JOIN records r ON r.id = l.holder
+WHERE entity = ?2;

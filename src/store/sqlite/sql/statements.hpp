@@ -1,0 +1,81 @@
+#pragma once
+// The SQL of the SQLite backend. store/embed.cmake compiles each file in this folder into the program. A write does not
+// repeat the conditions that the caller has checked, because no other write can run during its transaction.
+
+#include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
+
+namespace oncegate::store {
+
+/// Names a statement. Each value is the name of a file, whose comment describes the parameters.
+enum class SqliteSql : std::uint8_t {
+    // records/
+    lookup,
+    get_response,
+    claim,
+    take_over,
+    put_response,
+    complete,
+    mark_unknown,
+    renew,
+    put_chunk,
+    get_chunk,
+    delete_record,
+    invalidate,
+    put_checkpoint,
+    get_checkpoint,
+    read_version,
+    poll_invalidations,
+
+    // delivery/
+    store_request,
+    store_request_contents,
+    find_due_requests,
+    dequeue_request,
+    find_scan_bound,
+    reschedule,
+    drop_request,
+    find_request,
+    list_dead_letters,
+    find_earlier_request,
+    get_entity_lock,
+    put_entity_lock,
+
+    // maintenance/
+    find_expired_records,
+    delete_expired_chunks,
+    revoke_expired_attempt,
+    make_tombstone,
+    delete_response,
+    delete_expired_locks,
+    delete_old_invalidations,
+    count_open_records,
+
+    // listing/
+    list_newest,
+    list_newest_open,
+    list_by_id,
+
+    // routes/
+    list_routes,
+    list_instances,
+    merge_route,
+    delete_route,
+    put_instance,
+    delete_instance,
+};
+
+/// Returns the text of a statement without its comment lines. The reference is valid for the life of the process.
+const std::string& sql_text(SqliteSql statement);
+
+struct SqliteSqlFile {
+    SqliteSql statement;
+    std::string_view path;  ///< relative to this folder, such as "records/claim.sql"
+};
+
+/// Lists all statements, sorted by path.
+std::span<const SqliteSqlFile> sqlite_sql_files();
+
+}  // namespace oncegate::store
