@@ -60,8 +60,9 @@ endforeach()
 # affects calls from other translation units.
 set_source_files_properties(idempotency/lease_renewer.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
-# The simulation replaces the functions of this file, which must therefore be a separate object.
-set_source_files_properties(base/clock.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+# The simulation replaces the functions of these files, which must therefore be separate objects.
+set_source_files_properties(base/clock.cpp telemetry/async_writer.cpp upstream/connector.cpp
+    PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # A unity build compiles each of these layers once, so a precompiled header would only add time.
 if(NOT CMAKE_UNITY_BUILD)

@@ -11,20 +11,26 @@ WorkerThread::WorkerThread(telemetry::Logger& log)
       drain_task_(executor(), LogTaskFailure{log, "worker drain"}) {}
 
 void WorkerThread::start() {
+    start_services();
+    thread_ = std::thread([this, work = asio::make_work_guard(context_)] { context_.run(); });
+}
+
+void WorkerThread::start_services() {
     // Connections over `limits.connections` are accepted only to send a 503, but they still use resources. While this
     // many are open, the listener stops accepting, and new connections wait in the kernel's listen backlog.
     constexpr int max_excess_connections = 64;
     for (std::size_t index = 0; auto& listener : listeners_) {
-        auto accept = [this, index](std::unique_ptr<net::Stream> stream) {
-            worker_->tasks.spawn(serve(std::move(stream), index));
-        };
+        auto on_accept = [this, index](std::unique_ptr<net::Stream> stream) { accept(std::move(stream), index); };
         add_service(
-            listener.run(accept, [this] { return worker_->process.excess_connections >= max_excess_connections; }));
+            listener.run(on_accept, [this] { return worker_->process.excess_connections >= max_excess_connections; }));
         ++index;
     }
     add_service(worker_->engine.leases.run());
     add_service(worker_->deliveries.run());
-    thread_ = std::thread([this, work = asio::make_work_guard(context_)] { context_.run(); });
+}
+
+void WorkerThread::accept(std::unique_ptr<net::Stream> stream, std::size_t listener) {
+    worker_->tasks.spawn(serve(std::move(stream), listener));
 }
 
 Task<void> WorkerThread::serve(std::unique_ptr<net::Stream> stream, std::size_t listener) {

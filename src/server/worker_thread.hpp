@@ -29,6 +29,10 @@ class WorkerThread {
     /// Adds a long-running background task, which is cancelled at the end of the drain.
     void add_service(Task<void> loop) { services_.spawn(std::move(loop)); }
     void start();
+    /// Like start(), but without a thread. The caller must run the executor's event loop.
+    void start_services();
+    /// Serves a connection as if the listener with this index had accepted it. Call it on the event loop.
+    void accept(std::unique_ptr<net::Stream> stream, std::size_t listener);
 
     void apply_config(std::shared_ptr<const proxy::ConfigSnapshot> snapshot);
     /// Stops accepting, closes idle connections, gives requests at most `timeout` to finish, and ends the thread.

@@ -24,8 +24,14 @@ BANNED = [
     (r"\bstd :: endl\b", EVERYWHERE, "'\\n'"),
     (r"\b(popen|tmpnam|mktemp) \(|\bstd :: system \(", r"src/", "library calls instead of a shell, or mkstemp"),
     (r"\bgetenv \(", r"src/(?!config/|cli/|server/|net/spool\.cpp)", "a configuration setting"),
-    (r"\b(system_clock|steady_clock|high_resolution_clock) :: now\b|\btime \( (nullptr|NULL|0) \)", r"src/(base|http|core|config)/",
+    (r"\b(SteadyClock|SystemClock) :: (coarse_)?now\b|\bunix_time_ms \(", r"src/(base|http|core|config)/(?!clock\.)",
      "a time parameter; this layer must not read the clock"),
+    # The standard clocks may only name types and convert values. An alias could hide a call of now().
+    (r"(?<!using std :: chrono :: )\b(system|steady|high_resolution|file|utc)_clock\b"
+     r"(?! :: (time_point|duration|rep|to_time_t|from_time_t)\b)"
+     r"|_clock :: now\b|\b(clock_gettime|gettimeofday|timespec_get) \(|\btime \( (nullptr|NULL|0|& \w+) \)|\bstd :: clock \("
+     r"|\b(steady|system|deadline|high_resolution)_timer\b", r"src/(?!base/clock\.cpp)",
+     "base/clock.hpp or Timer, which the simulation replaces"),
     (r"\bstd :: (cout|cerr|clog)\b|(?<!\w )\bf?printf \(", r"src/(?!cli/|server/)", "the log or stream that was passed in"),
     # `owner_(new Thing)` is allowed, because std::make_unique cannot call a private constructor.
     (r"(?<!\( )\bnew (?!\()[A-Za-z_:]|\bdelete (?!;)[A-Za-z_*(]", r"src/", "std::make_unique"),
@@ -85,9 +91,14 @@ class BannedCalls(unittest.TestCase):
             "std::cerr << x;",
             "auto* p = new Thing();",
             "delete p;",
+            "auto t = std::chrono::steady_clock::now();",
+            "using Clock = std::chrono::system_clock;",
+            "clock_gettime(CLOCK_REALTIME, &now);",
+            "auto t = std::time(nullptr);",
+            "asio::steady_timer timer(executor);",
         ):
             self.assertEqual(self.count_findings("src/proxy/a.cpp", sample), 1, sample)
-        self.assertEqual(self.count_findings("src/core/a.cpp", "auto t = std::chrono::system_clock::now();"), 1)
+        self.assertEqual(self.count_findings("src/core/a.cpp", "auto t = base::SystemClock::now();"), 1)
         self.assertEqual(self.count_findings("src/core/a.hpp", "using namespace std;"), 1)
         self.assertEqual(len(python_findings("tests/system/a.py", "time." + "sleep(1)\n")), 1)
 

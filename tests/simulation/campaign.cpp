@@ -1,0 +1,66 @@
+#include "simulation/campaign.hpp"
+
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <csignal>
+#include <cstdio>
+#include <cstdlib>
+#include <new>
+#include <system_error>
+
+#include "core/record/scope.hpp"
+#include "simulation/faults.hpp"
+#include "simulation/world.hpp"
+
+namespace oncegate::simulation {
+
+namespace {
+
+/// The limit for a run that blocks or loops inside one handler.
+constexpr unsigned max_run_seconds = 120;
+
+[[noreturn]] void run_in_child(std::uint64_t seed, std::string_view fault, Printing printing, Outcome& outcome) {
+    // The test framework's handlers would report the crash as if this were the parent process.
+    for (const int number : {SIGABRT, SIGSEGV, SIGILL, SIGFPE}) std::signal(number, SIG_DFL);
+    ::alarm(max_run_seconds);
+    start_history(outcome, printing);
+    seed_random(seed);
+    active_fault = fault;
+    World run(kind_of(seed));
+    try {
+        run.run();
+    } catch (const std::exception& error) {
+        fail_run(all_keys, fmt::format("uncaught exception: {}", error.what()));
+    }
+    std::_Exit(EXIT_SUCCESS);
+}
+
+void* map_shared(std::size_t bytes) {
+    void* memory = ::mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (memory == MAP_FAILED) throw std::system_error(errno, std::generic_category(), "mmap");
+    return memory;
+}
+
+}  // namespace
+
+Outcome run_seed(std::uint64_t seed, std::string_view fault, Printing printing) {
+    static void* const shared = map_shared(sizeof(Outcome));
+    auto& outcome = *new (shared) Outcome();
+    core::make_record_id({}, "key");  // This initializes OpenSSL, which would otherwise be repeated in every child.
+    std::fflush(stdout);
+    const pid_t child = ::fork();
+    if (child < 0) throw std::system_error(errno, std::generic_category(), "fork");
+    if (child == 0) run_in_child(seed, fault, printing, outcome);
+    int status = 0;
+    if (::waitpid(child, &status, 0) < 0) throw std::system_error(errno, std::generic_category(), "waitpid");
+    if (status != 0) {
+        const auto message = WIFSIGNALED(status) ? fmt::format("the run ended with signal {}", WTERMSIG(status))
+                                                 : fmt::format("the run exited with status {}", WEXITSTATUS(status));
+        message.copy(outcome.violation.data(), outcome.violation.size() - 1);
+    }
+    return outcome;
+}
+
+}  // namespace oncegate::simulation

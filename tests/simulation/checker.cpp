@@ -1,0 +1,355 @@
+#include "simulation/checker.hpp"
+
+#include <algorithm>
+
+#include "core/record/scope.hpp"
+#include "simulation/world.hpp"
+
+namespace oncegate::simulation {
+
+namespace {
+
+using core::State;
+
+/// The store rounds its times to milliseconds.
+constexpr Time rounding = 2ms;
+/// The time in which an instance without faults records a response that it has received.
+constexpr Time recording_time = 200ms;
+
+std::string describe(const Snapshot& snapshot) {
+    if (!snapshot.record) return "no record";
+    constexpr std::array states{"in_flight", "unknown", "completed", "not_replayable", "tombstone"};
+    constexpr std::array requests{"", ", queued", ", dead letter"};
+    const auto& record = *snapshot.record;
+    return fmt::format("{}, attempt {}, owner {:02x}{:02x}{}", states.at(static_cast<std::size_t>(record.state)),
+                       record.attempt, record.owner[14], record.owner[15],
+                       requests.at(static_cast<std::size_t>(snapshot.request)));
+}
+
+Attempt* find_attempt(Key& key, const core::OwnerToken& owner) {
+    const auto found = std::ranges::find(key.attempts, owner, &Attempt::owner);
+    return found != key.attempts.end() ? &*found : nullptr;
+}
+
+/// Returns true if a call that satisfies `matches` may have had an effect between `time` and now.
+bool operator_acted_since(const Key& key, Time time, const auto& matches) {
+    return std::ranges::any_of(key.operator_calls, [&](const OperatorCall& call) {
+        return !call.is_rejected && call.ended >= time && matches(call);
+    });
+}
+
+bool operator_released_since(const Key& key, Time time) {
+    return operator_acted_since(key, time, [](const OperatorCall& call) { return call.action == "release"; });
+}
+
+/// Returns the earliest time at which the manual allows a new record to replace `record`.
+Time earliest_reuse(const RecordLife& record) {
+    const auto& scenario = world().scenario;
+    auto ttl_start = record.created;
+    if (!record.finished && record.last_sent != nullptr) ttl_start = *record.last_sent->sent;
+    if (record.finished && *record.finished - record.created > scenario.ttl / 2 + rounding)
+        ttl_start = *record.finished;
+    return ttl_start + scenario.ttl + (scenario.rejects_expired_keys ? scenario.tombstone : 0s) - rounding;
+}
+
+/// Returns true if `record` had expired by `time`, or if an operator may have released it.
+bool may_be_replaced(const Key& key, const RecordLife& record, Time time) {
+    return time >= earliest_reuse(record) || operator_released_since(key, record.created);
+}
+
+/// Returns true if the store should still get the response of `attempt`.
+bool awaits_recording(const Attempt& attempt, const Snapshot& snapshot) {
+    const bool is_open = snapshot.has_state(State::in_flight) || snapshot.has_state(State::unknown);
+    return attempt.has_complete_response && !attempt.is_superseded && is_open &&
+           snapshot.record->owner == attempt.owner;
+}
+
+/// Returns true if the client can rely on getting `response` again. A streamed response cannot report a store failure.
+bool is_presented_as_recorded(const Response& response, const Message& message) {
+    const auto& attempt = *response.attempt;
+    return response.is_result && message.field("idempotency-recorded") != "false" &&
+           (!response.may_be_streamed || attempt.instance->is_undisturbed_since(attempt.claimed));
+}
+
+/// Invariant 5.
+void check_recorded_first(const Response& response, const Message& message) {
+    const auto& attempt = *response.attempt;
+    const bool is_marked = message.field("idempotency-recorded") == "false";
+    if (attempt.record->finished_by == &attempt && !is_marked) return;
+    reach(Reached::unrecorded_response);
+    expect(!attempt.instance->is_undisturbed_since(attempt.claimed), response.key,
+           "invariant 5: the client received response {} before it was recorded", response.index);
+    expect(is_marked || response.may_be_streamed, response.key,
+           "invariant 5: response {} is not recorded and lacks Idempotency-Recorded: false", response.index);
+}
+
+/// Invariant 4, and the limits that the manual sets for outdated replays.
+void check_replay(const ClientRequest& request, const Response& response) {
+    const auto& scenario = world().scenario;
+    const auto& record = *response.attempt->record;
+    expect(record.finished_by == response.attempt && record.last_sent == response.attempt, request.key,
+           "invariant 4: response {} was replayed, but it is not the result of the record's last attempt",
+           response.index);
+    auto valid_until = *record.finished + scenario.ttl;
+    if (record.removed) valid_until = std::min(valid_until, *record.removed + scenario.cache_max_age);
+    // A request can share the result of a read that another request started earlier.
+    const bool was_paused = request.instance->paused_until() >= request.started;
+    const auto read_time = request.instance->is_undisturbed_since(request.started) ? 10ms : scenario.store_timeout;
+    expect(was_paused || request.started <= valid_until + read_time, request.key,
+           "response {} was replayed after its record had expired or was released", response.index);
+}
+
+}  // namespace
+
+std::string Response::body() const {
+    // The period is not a divisor of a chunk size, so that misplaced chunks are detected.
+    auto text = fmt::format("response {:03};", index);
+    const auto size = std::max(body_bytes, text.size());
+    while (text.size() < size) text += text;
+    text.resize(size);
+    return text;
+}
+
+Checker::Checker(int key_count) {
+    for (int index = 0; index < key_count; ++index) {
+        auto& key = keys.emplace_back();
+        key.index = index;
+        key.name = fmt::format("key-{}", index);
+        key.id = core::make_record_id({{"route", "pay"}}, key.name);
+        key.entity = chance(20) ? 1 : 0;
+        key.sequence = index / 2 + random_between(0, 1);
+        key.has_large_request = chance(4);
+    }
+}
+
+Response& Checker::add_response(int key, Attempt* attempt, int status) {
+    return responses_.emplace_back(Response{static_cast<int>(responses_.size()), key, attempt, status});
+}
+
+void Checker::on_write(const core::RecordId& id, Instance& instance, std::string_view call) {
+    const auto found = std::ranges::find(keys, id, &Key::id);
+    expect(found != keys.end(), all_keys, "{} wrote a record that belongs to no key", instance.name);
+    auto& key = *found;
+    const auto previous = std::exchange(key.snapshot, read_store(id));
+    const auto& snapshot = key.snapshot;
+    note(key.index, "{} -> store: {}; now {}", instance.name, call, describe(snapshot));
+
+    Attempt* owner = nullptr;
+    if (snapshot.record && !snapshot.has_state(State::tombstone)) {
+        owner = find_attempt(key, snapshot.record->owner);
+        if (owner == nullptr) owner = &add_attempt(key, *snapshot.record, instance);
+    }
+    for (auto& attempt : key.attempts) attempt.is_superseded = attempt.is_superseded || (owner && owner != &attempt);
+    for (auto& record : key.records) {
+        if (!record.finished || record.removed) continue;
+        if (owner != nullptr && owner->record == &record) {
+            expect(snapshot.is_finished() && owner == record.finished_by, key.index,
+                   "invariant 4: a finished record was overwritten");
+            continue;
+        }
+        record.removed = now();
+        const bool has_expired = now() >= record.created + world().scenario.ttl - rounding;
+        expect(has_expired || operator_released_since(key, *record.finished), key.index,
+               "invariant 4: a finished record was removed");
+    }
+    if (owner != nullptr && snapshot.is_finished() && !owner->record->finished) on_finished(key, *owner);
+    if (previous.request == Snapshot::Request::dead_letter &&
+        now() >= key.records.front().created + world().scenario.ttl &&
+        (owner == nullptr || owner->record->created == now()))
+        key.has_expired_dead_letter = true;
+    if (previous.request != Snapshot::Request::dead_letter && snapshot.request == Snapshot::Request::dead_letter &&
+        world().scenario.allows_duplicates())  // Other routes mark every request as a dead letter while it is sent.
+        reach(Reached::dead_letter);
+}
+
+Attempt& Checker::add_attempt(Key& key, const core::Record& record, Instance& instance) {
+    if (record.attempt > 1) {
+        reach(Reached::takeover);
+    } else {
+        if (!key.records.empty() && key.records.back().finished) {
+            expect(may_be_replaced(key, key.records.back(), now()), key.index,
+                   "a finished key was claimed again before its ttl and tombstone had expired");
+            if (now() >= earliest_reuse(key.records.back())) reach(Reached::expiry);
+        }
+        key.records.push_back({now()});
+    }
+    return key.attempts.emplace_back(Attempt{key.index, &key.records.back(), &instance, record.owner, now()});
+}
+
+void Checker::on_finished(Key& key, const Attempt& attempt) {
+    attempt.record->finished = now();
+    attempt.record->finished_by = &attempt;
+    if (attempt.sent || !key.snapshot.has_state(State::not_replayable) || !world().scenario.is_async()) return;
+    reach(Reached::discarded_message);
+    key.is_discarded = true;
+    check_discard(key);
+}
+
+/// A message may be discarded only if a newer one may have been processed.
+void Checker::check_discard(const Key& key) const {
+    for (const auto& other : keys) {
+        if (world().scenario.kind != Kind::ordered || other.entity != key.entity) continue;
+        if (other.sequence < key.sequence) continue;
+        for (const auto& attempt : other.attempts) {
+            if (&other == &key && attempt.record == &key.records.back()) continue;
+            if (attempt.sent && !attempt.is_refused) return;
+            if (!attempt.instance->is_undisturbed_since(attempt.claimed)) return;
+        }
+    }
+    fail_run(all_keys, fmt::format("{} was discarded although no newer message may have been processed", key.name));
+}
+
+Attempt& Checker::on_request_head(Instance& instance, const Message& request) {
+    const auto name = request.field("idempotency-key");
+    auto& key = keys.at(std::stoul(name.substr(name.find('-') + 1)));
+    const auto number = std::max(1UL, std::stoul("0" + request.field("idempotency-attempt")));
+    note(key.index, "{} -> upstream: {}, attempt {}", instance.name, request.field("x-request-id"), number);
+
+    const auto snapshot = read_store(key.id);
+    expect(snapshot.record.has_value(), key.index, "invariant 1: the request was sent without a record");
+    auto* attempt = find_attempt(key, snapshot.record->owner);
+    const bool is_owner = attempt != nullptr && attempt->instance == &instance && snapshot.record->attempt == number;
+    expect(is_owner && snapshot.has_state(State::in_flight), key.index,
+           "invariant 2: the request was sent without a valid lease; the store has {}", describe(snapshot));
+    expect(!attempt->sent, key.index, "invariant 3: the request was sent twice under one claim");
+    attempt->sent = now();
+    attempt->request_id = request.field("x-request-id");
+    attempt->payload = std::stoi(request.field("x-request-id").substr(attempt->request_id.find('p') + 1));
+    attempt->record->last_sent = attempt;
+    return *attempt;
+}
+
+/// Invariant 3: a request that may have been executed is sent again only as the policy or an operator allows.
+void Checker::on_execution(Attempt& attempt) {
+    const auto& key = keys[static_cast<std::size_t>(attempt.key)];
+    for (const auto& earlier : key.attempts) {
+        if (!earlier.is_executed) continue;
+        const auto& [first, second] = std::minmax(
+            earlier, attempt, [](const Attempt& left, const Attempt& right) { return left.claimed < right.claimed; });
+        const bool is_allowed =
+            first.record != second.record
+                ? may_be_replaced(key, *first.record, second.record->created)
+                : world().scenario.allows_duplicates() ||
+                      operator_acted_since(key, first.claimed, [](const auto& call) { return call.allows_duplicate; });
+        expect(is_allowed, key.index, "invariant 3: the request was executed twice, as {} and {}", first.request_id,
+               second.request_id);
+    }
+    if (world().scenario.kind == Kind::ordered) check_order(attempt);
+    attempt.is_executed = true;
+}
+
+void Checker::check_order(const Attempt& attempt) const {
+    const auto& scenario = world().scenario;
+    const auto& key = keys[static_cast<std::size_t>(attempt.key)];
+    for (const auto& other : keys) {
+        if (&other == &key || other.entity != key.entity) continue;
+        for (const auto& earlier : other.attempts) {
+            if (!earlier.is_executed || *earlier.sent > *attempt.sent) continue;
+            const bool is_awaited = earlier.is_open && *attempt.sent < *earlier.sent + scenario.response_timeout - 5ms;
+            expect(!is_awaited || !earlier.instance->is_undisturbed_since(earlier.claimed), all_keys,
+                   "{} was sent while {} of the same entity was being delivered", key.name, other.name);
+            // The order of equal values is defined only if one message was acknowledged before the other arrived.
+            const bool arrived_first = key.acknowledged && attempt.record->created < *key.acknowledged &&
+                                       *key.acknowledged < earlier.record->created;
+            const bool is_older = key.sequence < other.sequence || (key.sequence == other.sequence && arrived_first);
+            const bool is_remembered = *attempt.sent < earlier.claimed + scenario.ttl;
+            expect(!is_older || !is_remembered, all_keys, "{} (sequence {}) was executed after {} (sequence {})",
+                   key.name, key.sequence, other.name, other.sequence);
+        }
+    }
+}
+
+/// Invariant 6: whatever the client does, an instance without faults records the response promptly.
+void Checker::on_response_sent(const Response& response) {
+    if (!response.is_result || !response.is_replayable) return;
+    response.attempt->has_complete_response = true;
+    after(recording_time, [this, &response] {
+        const auto& attempt = *response.attempt;
+        const bool is_recorded = attempt.record->finished_by == &attempt;
+        if (is_recorded && response.is_late) reach(Reached::late_response);
+        if (is_recorded || !attempt.instance->is_undisturbed_since(attempt.claimed)) return;
+        const auto snapshot = read_store(keys[static_cast<std::size_t>(response.key)].id);
+        expect(response.is_late && !awaits_recording(attempt, snapshot), response.key,
+               "invariant 6: response {} was not recorded", response.index);
+    });
+}
+
+void Checker::on_client_response(const ClientRequest& request, const Message& message) {
+    auto& key = keys[static_cast<std::size_t>(request.key)];
+    const bool is_replay = message.field("idempotent-replayed") == "true";
+    const auto index = message.field("x-response");
+    const auto* response = index.empty() ? nullptr : &responses_.at(std::stoul(index));
+    const auto identity = response != nullptr ? "response " + index : json_member(message.body, "code");
+    note(key.index, "{} -> client: {}: {} {}{}", request.instance->name, request.id, message.status(), identity,
+         is_replay ? ", replayed" : "");
+
+    if (response != nullptr) check_content(request, *response, message);
+    if (response == nullptr && !is_replay) check_error(request, message);
+    if (message.status() == 202 && !key.acknowledged) key.acknowledged = now();
+    const auto* attempt = response != nullptr ? response->attempt : nullptr;
+    if (attempt != nullptr && is_replay) check_replay(request, *response);
+    if (attempt != nullptr && !is_replay && response->is_result) check_recorded_first(*response, message);
+
+    if (is_replay) reach(Reached::replay);
+    if (is_replay || (attempt != nullptr && is_presented_as_recorded(*response, message))) key.results.insert(identity);
+    const auto finished = std::ranges::count_if(key.records, [](const auto& record) { return bool(record.finished); });
+    expect(std::ssize(key.results) <= finished, key.index,
+           "invariant 4: clients received different recorded responses");
+}
+
+void Checker::check_content(const ClientRequest& request, const Response& response, const Message& message) const {
+    expect(response.key == request.key && (!response.attempt || response.attempt->payload == request.payload),
+           request.key, "the client received response {}, which belongs to a different request", response.index);
+    expect(message.status() == response.status && message.body == response.body(), request.key,
+           "the client received a modified or incomplete copy of response {}", response.index);
+    if (!message.field("transfer-encoding").empty()) reach(Reached::streamed_response);
+    if (message.body.size() > 256U << 10) reach(Reached::large_response);
+}
+
+/// Invariant 3: the errors that describe the outcome of a request must be true.
+void Checker::check_error(const ClientRequest& request, const Message& message) {
+    auto& key = keys[static_cast<std::size_t>(request.key)];
+    const auto code = json_member(message.body, "code");
+    if (code == R"("key-expired")") reach(Reached::tombstone);
+    if (world().scenario.stores_requests()) return;  // A background delivery can send the same request.
+    if (code == R"("upstream-unreachable")" || code == R"("overloaded")") {
+        expect(std::ranges::count(key.attempts, request.id, &Attempt::request_id) == 0, key.index,
+               "invariant 3: the client was told that {} was not sent", request.id);
+    }
+    if (code == R"("outcome-unknown")") {
+        const bool is_possible = std::ranges::any_of(key.attempts, [](const Attempt& attempt) {
+            return (attempt.sent && !attempt.is_refused) || !attempt.instance->is_undisturbed_since(attempt.claimed);
+        });
+        expect(is_possible, key.index, "invariant 3: the key is held although the request cannot have been processed");
+    }
+}
+
+std::optional<Checker::Unfinished> Checker::find_unfinished() const {
+    for (const auto& key : keys) {
+        const auto snapshot = read_store(key.id);
+        if (snapshot.has_state(State::in_flight)) return Unfinished{key.index, "the record is still in flight"};
+        if (snapshot.request != Snapshot::Request::none) return Unfinished{key.index, "the request was not delivered"};
+        for (const auto& attempt : key.attempts) {
+            if (attempt.instance->is_reliable() && awaits_recording(attempt, snapshot))
+                return Unfinished{key.index, "a complete response was not recorded"};
+        }
+        if (!key.acknowledged || key.is_discarded || std::ranges::any_of(key.attempts, &Attempt::is_executed)) continue;
+        const bool is_handled =
+            operator_acted_since(key, 0s, [](const auto& call) { return call.action != "redeliver"; });
+        const bool was_dead_letter =
+            key.has_expired_dead_letter ||
+            (key.snapshot.request == Snapshot::Request::dead_letter && !snapshot.is_finished());
+        expect(is_handled || was_dead_letter, key.index, "an acknowledged message was lost");
+    }
+    return std::nullopt;
+}
+
+std::string json_member(std::string_view json, std::string_view name) {
+    const auto prefix = fmt::format("\"{}\":", name);
+    const auto position = json.find(prefix);
+    if (position == std::string_view::npos) return {};
+    json.remove_prefix(position + prefix.size());
+    return std::string(json.substr(0, json.find_first_of(",}")));
+}
+
+}  // namespace oncegate::simulation

@@ -1,0 +1,41 @@
+#pragma once
+// The simulated clients and the simulated operator.
+
+#include <functional>
+#include <string>
+#include <string_view>
+
+#include "simulation/checker.hpp"
+
+namespace oncegate::simulation {
+
+/// Sends one request, and retries it on random instances until it gets a final response.
+class Client {
+ public:
+    /// Schedules the first request. The client must not be moved.
+    Client(int number, const Key& key, Time start);
+
+    const Key& key() const { return key_; }
+    bool is_done() const { return is_done_; }
+
+ private:
+    void send();
+    void retry();
+    std::string request_text(const ClientRequest& request) const;
+
+    int number_;
+    const Key& key_;
+    int payload_;
+    int tries_ = 0;
+    bool is_done_ = false;
+};
+
+/// Inspects a key at intervals and changes its record. While faults occur, the operator makes arbitrary changes. After
+/// that, the operator handles only the records that the policy does not resolve.
+void run_operator();
+
+/// Sends a request to the admin API of a random instance. `request` is a method and a path. `on_end` receives null if
+/// there is no response.
+void call_admin_api(std::string_view request, std::string_view body, std::function<void(const Message*)> on_end);
+
+}  // namespace oncegate::simulation

@@ -1,0 +1,162 @@
+#include "simulation/database.hpp"
+
+#include <algorithm>
+
+#include "async/event.hpp"
+#include "simulation/world.hpp"
+#include "store/sqlite/session.hpp"
+
+namespace oncegate::simulation {
+
+namespace {
+
+using Results = std::vector<store::CallResult>;
+
+store::SqliteSession& session() {
+    static const auto opened = store::SqliteSession::open_in_memory().value();
+    return *opened;
+}
+
+/// Returns the ID of the record that `call` may change, or null.
+template <class Call>
+const core::RecordId* changed_record(const Call& call) {
+    if constexpr (requires { call.token; }) {
+        return &call.token.id;
+    } else if constexpr (std::is_same_v<Call, store::Claim> || std::is_same_v<Call, store::Delete> ||
+                         std::is_same_v<Call, store::Reschedule> || std::is_same_v<Call, store::DropRequest>) {
+        return &call.id;
+    } else {
+        return nullptr;
+    }
+}
+
+Results commit(Instance& instance, const store::Batch& batch, bool is_uncertain) {
+    auto results = session().apply(batch, store_time_ms());
+    for (std::size_t index = 0; index < batch.size(); ++index) {
+        const auto& call = batch[index];
+        if (const auto* error = std::get_if<store::StoreError>(&results[index]))
+            fail_run(all_keys, fmt::format("SQLite failed in {}: {}", store::call_name(call), error->detail));
+        const auto* id = std::visit([](const auto& alternative) { return changed_record(alternative); }, call);
+        if (id == nullptr) continue;
+        if (is_uncertain) reach(Reached::uncertain_commit);
+        world().checker.on_write(*id, instance, fmt::format("{}{}", store::call_name(call), is_uncertain ? "?" : ""));
+        instance.maybe_interrupt();
+    }
+    return results;
+}
+
+/// What happens to one batch.
+struct Transfer {
+    std::optional<Time> commit_after;  ///< nullopt if the batch does not reach the database
+    Time reply_after{};
+    std::optional<store::StoreError> error;
+};
+
+bool has_takeover(const store::Batch& batch) {
+    return std::ranges::any_of(batch, [](const store::Call& call) {
+        const auto* claim = std::get_if<store::Claim>(&call);
+        return claim != nullptr && claim->previous.has_value();
+    });
+}
+
+Transfer plan_transfer(Instance& instance, const store::Batch& batch) {
+    constexpr auto unreachable = store::StoreError::Kind::unreachable;
+    const auto& scenario = world().scenario;
+    Transfer transfer;
+    transfer.commit_after = random_between(50us, 1500us);
+    transfer.reply_after = *transfer.commit_after + random_between(50us, 1500us);
+    if (now() < instance.store_down_until) {
+        transfer.commit_after.reset();
+        transfer.error = store::not_applied(unreachable, "connection refused");
+    } else if (world().injects(scenario.store_error_rate)) {
+        transfer.error = store::maybe_applied(unreachable, "connection lost");
+        const int variant = random_between(1, 4);
+        if (variant == 1) transfer.commit_after.reset();
+        // A statement that waits for a lock can still commit after its connection has failed.
+        if (variant == 2) transfer.commit_after = random_between(2ms, scenario.store_timeout);
+    } else if (world().injects(scenario.store_delay_rate)) {
+        const auto delay = random_between(0ms, one_of<Time>({50ms, 400ms, scenario.store_timeout * 5 / 4}));
+        if (chance(60)) *transfer.commit_after += delay;
+        transfer.reply_after += delay;
+    } else if (has_takeover(batch) && world().injects(scenario.slow_takeover_rate)) {
+        const auto delay = random_between(0ms, std::min<Time>(scenario.store_timeout, 800ms));
+        *transfer.commit_after += delay;
+        transfer.reply_after += delay;
+    } else {
+        return transfer;
+    }
+    instance.disturb(std::max(transfer.reply_after, transfer.commit_after.value_or(0s)));
+    return transfer;
+}
+
+class SimulatedBackend final : public store::Backend {
+ public:
+    SimulatedBackend(Instance& instance, Executor executor) : instance_(instance), executor_(std::move(executor)) {}
+
+    Task<Results> apply(store::Batch batch) override {
+        const auto reply = submit(std::move(batch));
+        co_return co_await reply->get();
+    }
+
+ private:
+    /// A batch that has been submitted is committed even if the instance crashes or is paused in the meantime.
+    std::shared_ptr<async::OneShot<Results>> submit(store::Batch batch) {
+        const auto transfer = plan_transfer(instance_, batch);
+        const auto reply = std::make_shared<async::OneShot<Results>>(executor_);
+        const auto results = std::make_shared<Results>();
+        if (transfer.error) results->assign(batch.size(), *transfer.error);
+        if (transfer.commit_after) {
+            after(*transfer.commit_after, [&instance = instance_, calls = std::move(batch), results, transfer] {
+                auto committed = commit(instance, calls, transfer.error.has_value());
+                if (!transfer.error) *results = std::move(committed);
+            });
+        }
+        after(transfer.reply_after, [reply, results] { reply->set(std::move(*results)); });
+        return reply;
+    }
+
+    Instance& instance_;
+    Executor executor_;
+};
+
+class SimulatedDatabase final : public store::Database {
+ public:
+    explicit SimulatedDatabase(Instance& instance) : instance_(instance) {}
+
+    std::unique_ptr<store::Backend> connect(Executor executor) override {
+        return std::make_unique<SimulatedBackend>(instance_, executor);
+    }
+    std::size_t connections_per_thread() const override { return 1; }
+    std::string migration_sql() const override { return {}; }
+    std::string log_secret() override { return "simulation"; }
+
+ private:
+    store::StoreResult<void> migrate_schema() override { return {}; }
+    store::StoreResult<void> check_schema() override { return {}; }
+
+    Instance& instance_;
+};
+
+template <class Call>
+typename Call::Output read(Call call) {
+    store::Batch batch;
+    batch.emplace_back(std::move(call));
+    return std::get<typename Call::Output>(session().apply(batch, store_time_ms()).front());
+}
+
+}  // namespace
+
+Snapshot read_store(const core::RecordId& id) {
+    Snapshot snapshot;
+    snapshot.record = read(store::Lookup{id});
+    if (!snapshot.record || !world().scenario.stores_requests()) return snapshot;
+    if (const auto status = read(store::FindRequest{id}))
+        snapshot.request = status->dead_lettered ? Snapshot::Request::dead_letter : Snapshot::Request::queued;
+    return snapshot;
+}
+
+std::unique_ptr<store::Database> connect_to_store(Instance& instance) {
+    return std::make_unique<SimulatedDatabase>(instance);
+}
+
+}  // namespace oncegate::simulation

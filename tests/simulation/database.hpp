@@ -1,0 +1,34 @@
+#pragma once
+// The store that all instances share: one in-memory SQLite database behind unreliable connections.
+
+#include <memory>
+#include <optional>
+
+#include "core/record/record.hpp"
+
+namespace oncegate::store {
+class Database;
+}
+
+namespace oncegate::simulation {
+
+class Instance;
+
+/// What the store holds for a key.
+struct Snapshot {
+    enum class Request : std::uint8_t { none, queued, dead_letter };
+
+    std::optional<core::Record> record;
+    Request request = Request::none;
+
+    bool has_state(core::State state) const { return record && record->state == state; }
+    bool is_finished() const { return has_state(core::State::completed) || has_state(core::State::not_replayable); }
+};
+
+/// Reads the database directly, without delays or faults.
+Snapshot read_store(const core::RecordId& id);
+
+/// Returns the database as `instance` sees it.
+std::unique_ptr<store::Database> connect_to_store(Instance& instance);
+
+}  // namespace oncegate::simulation

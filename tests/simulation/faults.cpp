@@ -1,0 +1,125 @@
+// The linker substitutes these functions for the real ones (--wrap, see simulation.cmake), which affects the calls from
+// other translation units. Each function calls the real one unless its bug is enabled.
+
+#include "simulation/faults.hpp"
+
+#include "core/policy/presets.hpp"
+#include "core/record/decide.hpp"
+#include "core/record/ordering.hpp"
+#include "core/record/retry_schedule.hpp"
+#include "store/cache/response_cache.hpp"
+#include "store/transitions.hpp"
+
+// Declares real_NAME and faulty_NAME for the function `symbol`, and starts the definition of faulty_NAME.
+#define WRAP(symbol, Result, name, ...)                          \
+    Result real_##name(__VA_ARGS__) __asm__("__real_" symbol);   \
+    Result faulty_##name(__VA_ARGS__) __asm__("__wrap_" symbol); \
+    Result faulty_##name(__VA_ARGS__)
+
+namespace oncegate::core {
+
+using simulation::active_fault;
+
+WRAP("_ZN8oncegate4core6presetESt17basic_string_viewIcSt11char_traitsIcEE", std::optional<Policy>, preset,
+     std::string_view name) {
+    auto policy = real_preset(name);
+    if (policy && active_fault == "store-down-passes") policy->store_down = StoreDown::pass;
+    return policy;
+}
+
+WRAP("_ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_13DecisionInputE", Action, decide,
+     const Policy& policy, const Record* existing, const DecisionInput& input) {
+    auto changed = input;
+    if (active_fault == "fingerprint-ignored") changed.fingerprint_matches = true;
+    const bool has_expired_lease = existing != nullptr && existing->reason == "lease expired";
+    if (active_fault == "expired-lease-runs-again" && has_expired_lease) return TakeOver();
+    return real_decide(policy, existing, changed);
+}
+
+WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEEj", Disposition,
+     classify, const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
+    const auto result = real_classify(policy, outcome, active_fault == "later-attempt-releases-key" ? 1 : attempt);
+    if (active_fault == "unknown-releases-key" && result == Disposition::unknown) return Disposition::release;
+    if (active_fault == "unsent-request-holds-key" && result == Disposition::release) return Disposition::unknown;
+    return result;
+}
+
+WRAP("_ZN8oncegate4core14classify_probeERKNS0_7AskRuleESt8optionalIiENSt6chrono8durationIlSt5ratioILl1ELl1000EEEE",
+     ProbeResult, classify_probe, const AskRule& rule, std::optional<int> status, milliseconds age) {
+    return real_classify_probe(rule, status, active_fault == "probe-ignores-age" ? rule.not_done_after : age);
+}
+
+WRAP("_ZN8oncegate4core12decide_retryERKNS0_6PolicyENS0_11DispositionEjNSt6chrono8durationIlSt5ratioILl1ELl1000EEEE",
+     RetryDecision, decide_retry, const Policy& policy, Disposition disposition, std::uint32_t attempts,
+     milliseconds retry_after) {
+    if (active_fault == "held-message-resent" && disposition == Disposition::unknown)
+        disposition = Disposition::retryable;
+    return real_decide_retry(policy, disposition, attempts, retry_after);
+}
+
+WRAP("_ZN8oncegate4core10due_actionEPKNS0_6RecordEl", DueAction, due_action, const Record* record,
+     std::int64_t created_ms) {
+    if (active_fault == "due-message-dropped") return {DueAction::Kind::drop, {}};
+    if (active_fault == "due-request-never-sent") return {DueAction::Kind::wait, std::chrono::seconds(10)};
+    return real_due_action(record, created_ms);
+}
+
+WRAP("_ZN8oncegate4core16arrival_sort_keyB5cxx11ESt17basic_string_viewIcSt11char_traitsIcEEl", std::string, sort_key,
+     std::string_view sequence, std::int64_t arrival_ms) {
+    return active_fault == "sequence-ignored" ? std::string("0") : real_sort_key(sequence, arrival_ms);
+}
+
+}  // namespace oncegate::core
+
+namespace oncegate::store {
+
+using simulation::active_fault;
+
+WRAP("_ZN8oncegate5store12decide_claimEPKNS0_12StoredRecordERKNS0_5ClaimESt17basic_string_viewIcSt11char_traitsIcEEl",
+     ClaimDecision, decide_claim, const StoredRecord* row, const Claim& claim, std::string_view fingerprint,
+     std::int64_t now_ms) {
+    auto changed = claim;
+    if (active_fault == "takeover-ignores-previous") changed.previous.reset();
+    if (active_fault == "tombstone-ignored") changed.reject_tombstone = false;
+    return real_decide_claim(row, changed, fingerprint, now_ms);
+}
+
+WRAP("_ZN8oncegate5store14transition_forERKNS0_8CompleteEPKNS0_12StoredRecordE", Transition, complete,
+     const Complete& operation, const StoredRecord* row) {
+    const bool is_unknown = row != nullptr && row->state == core::State::unknown;
+    if (active_fault == "stale-response-recorded" && row != nullptr) return Transition::write;
+    if (active_fault == "late-response-rejected" && is_unknown) return Transition::stale;
+    if (active_fault == "response-not-written") return Transition::repeat;
+    return real_complete(operation, row);
+}
+
+WRAP("_ZN8oncegate5store14transition_forERKNS0_7ReleaseEPKNS0_12StoredRecordE", Transition, release,
+     const Release& operation, const StoredRecord* row) {
+    if (active_fault == "stale-release-applied" && row != nullptr) return Transition::write;
+    return real_release(operation, row);
+}
+
+WRAP("_ZN8oncegate5store14transition_forERKNS0_5RenewEPKNS0_12StoredRecordE", Transition, renew, const Renew& operation,
+     const StoredRecord* row) {
+    return active_fault == "lease-not-renewed" ? Transition::repeat : real_renew(operation, row);
+}
+
+WRAP("_ZN8oncegate5store13ResponseCacheC1ERKNS1_6BoundsE", void, construct, ResponseCache* cache,
+     const ResponseCache::Bounds& bounds) {
+    auto changed = bounds;
+    if (active_fault == "cache-invalidated-late") changed.max_age *= 10;
+    real_construct(cache, changed);
+}
+
+}  // namespace oncegate::store
+
+namespace oncegate::idempotency {
+
+class LeaseRenewer;
+
+WRAP("_ZNK8oncegate11idempotency12LeaseRenewer8is_validEm", bool, is_valid, const LeaseRenewer* renewer,
+     std::uint64_t lease) {
+    return simulation::active_fault == "lease-not-checked" || real_is_valid(renewer, lease);
+}
+
+}  // namespace oncegate::idempotency

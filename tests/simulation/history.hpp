@@ -1,0 +1,94 @@
+#pragma once
+// The events of a run, its coverage counters and its result.
+
+#include <fmt/format.h>
+
+#include <array>
+#include <cstdint>
+#include <string_view>
+#include <utility>
+
+namespace oncegate::simulation {
+
+/// The situations that a campaign must reach.
+enum class Reached : std::uint8_t {
+    takeover,
+    late_response,
+    uncertain_commit,
+    expiry,
+    dead_letter,
+    replay,
+    tombstone,
+    outcome_probe,
+    streamed_response,
+    large_response,
+    unrecorded_response,
+    discarded_message,
+    upstream_commit,
+    release,
+    resolve,
+    redeliver,
+    crash,
+    pause,
+    drain,
+    reload,
+};
+inline constexpr auto reached_names = std::to_array<std::string_view>({"takeover",
+                                                                       "late response",
+                                                                       "uncertain commit",
+                                                                       "expiry",
+                                                                       "dead letter",
+                                                                       "replay",
+                                                                       "tombstone",
+                                                                       "outcome probe",
+                                                                       "streamed response",
+                                                                       "large response",
+                                                                       "unrecorded response",
+                                                                       "discarded message",
+                                                                       "upstream commit",
+                                                                       "release",
+                                                                       "resolve",
+                                                                       "redeliver",
+                                                                       "crash",
+                                                                       "pause",
+                                                                       "drain",
+                                                                       "reload"});
+static_assert(reached_names.size() == static_cast<std::size_t>(Reached::reload) + 1);
+
+/// Each event has a subject, which is either the index of a key or one of these values.
+inline constexpr int all_keys = -1;
+inline constexpr int log_output = -2;
+
+/// The result of a run. It has no pointers, because the run's process shares it with its parent.
+struct Outcome {
+    std::uint64_t trace_hash = 0;  ///< Covers every event and its time.
+    std::array<std::uint64_t, reached_names.size()> reached{};
+    std::array<char, 512> violation{};  ///< A null-terminated message, which is empty if the run passed.
+    int subject = all_keys;             ///< The subject of the violation.
+
+    bool passed() const { return violation.front() == '\0'; }
+};
+
+/// The events that are printed to standard output.
+struct Printing {
+    bool is_enabled = false;
+    int subject = all_keys;  ///< For one key, the output has its events and the faults, and omits the logs.
+};
+
+void start_history(Outcome& outcome, Printing printing);
+void add_event(int subject, std::string_view text);
+void reach(Reached situation);
+/// Reports a violation and ends the process.
+[[noreturn]] void fail_run(int subject, std::string_view message);
+
+template <class... Arguments>
+void note(int subject, fmt::format_string<Arguments...> format, Arguments&&... arguments) {
+    add_event(subject, fmt::format(format, std::forward<Arguments>(arguments)...));
+}
+
+template <class... Arguments>
+void expect(bool condition, int subject, fmt::format_string<Arguments...> format, Arguments&&... arguments) {
+    if (!condition) fail_run(subject, fmt::format(format, std::forward<Arguments>(arguments)...));
+}
+
+}  // namespace oncegate::simulation

@@ -1,0 +1,67 @@
+#pragma once
+// The policy, the workload and the fault rates that a seed selects.
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "simulation/scheduler.hpp"
+
+namespace oncegate::simulation {
+
+using std::chrono_literals::operator""us;
+using std::chrono_literals::operator""ms;
+using std::chrono_literals::operator""s;
+using std::chrono_literals::operator""h;
+
+/// The main feature of the route. Consecutive seeds use each kind in turn.
+enum class Kind : std::uint8_t { hold, ask, retry, fail, completer, async, ordered, token };
+inline constexpr int kind_count = 8;
+inline Kind kind_of(std::uint64_t seed) { return static_cast<Kind>(seed % kind_count); }
+
+inline constexpr Time longest_lease = 2s;
+inline constexpr std::size_t body_limit = 320U << 10;
+
+struct Scenario {
+    /// Calls the random functions, which must have been seeded.
+    explicit Scenario(Kind selected);
+
+    /// Returns a configuration file. Each call chooses new values for the settings that a reload may change.
+    std::string configuration() const;
+
+    bool is_async() const { return kind == Kind::async || kind == Kind::ordered; }
+    bool stores_requests() const { return is_async() || kind == Kind::completer; }
+    bool allows_duplicates() const { return unknown_outcome == "retry"; }
+    /// Returns true if an unknown outcome may need an operator.
+    bool may_hold() const { return unknown_outcome == "hold" || mixes_policies; }
+
+    Kind kind;
+    std::string_view unknown_outcome;
+    bool mixes_policies = false;  ///< Each configuration has `hold`, `ask` or `fail`.
+    Time ttl, tombstone;
+    bool rejects_expired_keys = false;
+    Time response_timeout;
+    Time not_done_after;  ///< The upstream executes a request within this time or never.
+    Time store_timeout;
+    Time cache_max_age;  ///< Zero if there is no cache.
+    bool is_encrypted = false;
+
+    int instances = 0;
+    int keys = 0;
+    Time retry_delay;   ///< The longest delay before a client's first retries.
+    Time fault_period;  ///< Faults start only during this first part of the run.
+
+    // The percentage of the opportunities at which each kind of fault occurs. Many runs have a rate of zero, because
+    // frequent faults of one kind would hide the effects of the others.
+    int interruption_rate = 0;
+    int store_error_rate = 0;
+    int store_delay_rate = 0;
+    int slow_takeover_rate = 0;  ///< The delay separates a decision from the write that depends on it.
+    int upstream_fault_rate = 0;
+    int client_fault_rate = 0;
+    int operator_rate = 0;
+    int incidents = 0;  ///< The number of outages, reloads and restarts at random times.
+};
+
+}  // namespace oncegate::simulation

@@ -1,0 +1,39 @@
+#pragma once
+// The simulated application. It executes every request that it accepts, and never deduplicates.
+
+#include <deque>
+#include <map>
+#include <optional>
+
+#include "simulation/checker.hpp"
+
+namespace oncegate::simulation {
+
+class Upstream {
+ public:
+    /// Returns how long the next connection attempt takes.
+    Time connect_time() const;
+    /// Accepts a connection from `instance`. Returns null if the connection is refused.
+    Link* accept(Instance& instance);
+
+    Time down_until{};
+
+ private:
+    struct Connection {
+        Instance& instance;
+        Link& link;
+        MessageReader reader{};
+        Attempt* attempt = nullptr;  ///< The attempt whose request is being received.
+    };
+
+    void receive(Connection& connection, std::string_view bytes);
+    void answer_probe(Link& link, int key);
+    void handle(Link& link, Attempt& attempt, const std::string& token);
+    void fail(Link& link, Attempt& attempt);
+    void execute(Attempt& attempt, Time delay);
+
+    std::deque<Connection> connections_;
+    std::map<int, Time> executed_at_;  ///< The time of the first execution, by key.
+};
+
+}  // namespace oncegate::simulation

@@ -1,0 +1,121 @@
+#include "simulation/world.hpp"
+
+#include <algorithm>
+
+namespace oncegate::simulation {
+
+namespace {
+
+/// The time in which all work must be finished after the last fault. An operator's claim lasts 30 seconds, and a
+/// message can wait for 30 seconds for each earlier one.
+constexpr Time recovery_time = 180s;
+constexpr int max_handlers_without_delay = 100'000;
+
+World* current_world = nullptr;
+
+}  // namespace
+
+World& world() { return *current_world; }
+
+World::World(Kind kind) : scenario(kind), checker(scenario.keys) { current_world = this; }
+
+void World::run() {
+    for (std::size_t slot = 0; std::cmp_less(slot, scenario.instances); ++slot) slots_.push_back(&start_instance(slot));
+    start_clients();
+    run_operator();
+    for (int count = 0; count < scenario.incidents; ++count)
+        after(random_between(0s, scenario.fault_period), [this] { start_incident(); });
+    run_until(scenario.fault_period);
+
+    cut_off_instance();
+    while (const auto unfinished = find_unfinished()) {
+        expect(now() < scenario.fault_period + recovery_time, unfinished->key, "liveness: {}", unfinished->reason);
+        run_until(now() + 500ms);
+    }
+    note(all_keys, "all work is finished");
+}
+
+Instance& World::any_instance() {
+    for (;;) {
+        auto& instance = *slots_[static_cast<std::size_t>(random_between(0, scenario.instances - 1))];
+        if (!instance.is_cut_off) return instance;
+    }
+}
+
+void World::restart(const Instance& stopped) {
+    after(random_between(10ms, 2s), [this, &stopped] {
+        const auto slot = std::ranges::find(slots_, &stopped);
+        if (!stopped.is_cut_off) *slot = &start_instance(static_cast<std::size_t>(slot - slots_.begin()));
+    });
+}
+
+Instance& World::start_instance(std::size_t slot) {
+    return instances_.emplace_back(fmt::format("{:c}{}", static_cast<char>('A' + slot), instances_.size()));
+}
+
+/// Most duplicates are concurrent. Some arrive much later, possibly after the key has expired.
+void World::start_clients() {
+    const auto period = scenario.fault_period;
+    const auto interval = one_of<Time>({5ms, 200ms, period / scenario.keys});
+    for (const auto& key : checker.keys) {
+        const auto first_use = interval * key.index + random_between(0s, interval);
+        for (int count = random_between(1, 5); count > 0; --count) {
+            const auto delay = random_between(0s, one_of<Time>({3ms, 300ms, 2s, period}));
+            clients_.emplace_back(static_cast<int>(clients_.size()), key, std::min(first_use + delay, period));
+        }
+    }
+}
+
+void World::start_incident() {
+    auto& instance = any_instance();
+    const auto duration = random_between(100ms, one_of<Time>({1s, 3s, 7s}));
+    switch (random_between(1, 8)) {
+        case 1: return instance.crash();
+        case 2: return instance.pause(duration);
+        case 3: return instance.drain();
+        case 4:
+            note(all_keys, "the upstream refuses connections for {} ms", duration / 1ms);
+            upstream.down_until = now() + duration;
+            return;
+        case 5:
+            note(all_keys, "{} cannot reach the store for {} ms", instance.name, duration / 1ms);
+            instance.store_down_until = now() + duration;
+            return;
+        case 6:
+            note(all_keys, "the store is unavailable for {} ms", duration / 1ms);
+            for (auto* each : slots_) each->store_down_until = now() + duration;
+            return;
+        default: return instance.reload();
+    }
+}
+
+/// The instance either freezes with its connections open, or continues to run without the store.
+void World::cut_off_instance() {
+    auto& instance = any_instance();
+    note(all_keys, "the faults end, and {} is cut off", instance.name);
+    instance.is_cut_off = true;
+    instance.store_down_until = never;
+    if (chance(50)) instance.pause(2 * recovery_time);
+}
+
+void World::run_until(Time end) {
+    int handlers = 0;
+    while (now() < end) {
+        auto next = end;
+        for (auto* instance : slots_) handlers += instance->poll();
+        for (const auto* instance : slots_) next = std::min(next, instance->next_wakeup());
+        expect(handlers < max_handlers_without_delay, all_keys, "liveness: an instance is in a busy loop");
+        const auto before = now();
+        advance(next);
+        if (now() != before) handlers = 0;
+    }
+}
+
+std::optional<Checker::Unfinished> World::find_unfinished() const {
+    for (const auto& client : clients_) {
+        if (!client.is_done()) return Checker::Unfinished{client.key().index, "a client has no final response"};
+    }
+    return checker.find_unfinished();
+}
+
+}  // namespace oncegate::simulation

@@ -1,0 +1,51 @@
+#pragma once
+// One run: the instances and their environment, the schedule of incidents, and the main loop.
+
+#include <deque>
+#include <vector>
+
+#include "simulation/checker.hpp"
+#include "simulation/clients.hpp"
+#include "simulation/history.hpp"
+#include "simulation/instance.hpp"
+#include "simulation/scenario.hpp"
+#include "simulation/upstream.hpp"
+
+namespace oncegate::simulation {
+
+/// A process can have only one world, and must exit without destroying it.
+class World {
+ public:
+    explicit World(Kind kind);
+
+    /// Injects faults for the fault period. Then cuts one instance off and runs until the others have finished all
+    /// work. Returns only if the run passed.
+    void run();
+
+    /// Returns true with the given probability during the fault period, and false afterwards.
+    bool injects(int percent) const { return now() < scenario.fault_period && chance(percent); }
+    /// Returns the instance that a load balancer selects. It may be paused or stopped.
+    Instance& any_instance();
+    /// Starts a new instance in place of `stopped` after a delay.
+    void restart(const Instance& stopped);
+
+    const Scenario scenario;
+    Checker checker;
+    Upstream upstream;
+
+ private:
+    Instance& start_instance(std::size_t slot);
+    void start_clients();
+    void start_incident();
+    void cut_off_instance();
+    void run_until(Time end);
+    std::optional<Checker::Unfinished> find_unfinished() const;
+
+    std::deque<Instance> instances_;
+    std::vector<Instance*> slots_;  ///< The latest instance at each address.
+    std::deque<Client> clients_;
+};
+
+World& world();
+
+}  // namespace oncegate::simulation
