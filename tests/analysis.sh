@@ -74,6 +74,7 @@ tidy() {
     if [[ ${1#"$PWD"/} =~ ^(build/analysis/)?tests/ ]]; then
         local skipped=-misc-const-correctness,-cppcoreguidelines-avoid-capturing-lambda-coroutines,-bugprone-empty-catch
         skipped+=,-performance-inefficient-string-concatenation,-performance-no-automatic-move  # speed is irrelevant
+        skipped+=,-readability-function-size,-cert-env33-c,-cert-err34-c  # these rules apply only to the program
         options=("--checks=$skipped" "--extra-arg-before=-I$PWD/tests")
     fi
     # The "N warnings generated" line is removed because it counts suppressed warnings.

@@ -1,4 +1,4 @@
-"""Rejects error-prone calls and suggests a replacement for each."""
+"""Rejects the calls that this project avoids and suggests a replacement. .clang-tidy covers the others."""
 
 import re
 import unittest
@@ -17,12 +17,9 @@ BANNED = [
     # for.
     (r"\b(sleep_for|sleep_until|usleep|nanosleep)\b|(?<!\w )\bsleep \(",
      r"src/(?!store/sqlite/file_lock\.cpp)|tests/(?!support/store/postgres_server\.cpp)", "an event or a condition variable"),
-    (r"\bs?rand \(", EVERYWHERE, "RAND_bytes, or a seeded std::mt19937 in a test"),
-    (r"\b(strcpy|strcat|sprintf|vsprintf|gets|strtok) \(", EVERYWHERE, "std::string and string_view"),
-    (r"\b(atoi|atol|atoll|atof|stoi|stol|stoul|stoull|stod) \(", r"src/", "std::from_chars, which reports errors"),
-    (r"(?<!fmt :: )\b(gmtime|localtime|asctime|ctime) \(", EVERYWHERE, "gmtime_r, which is thread-safe"),
-    (r"\bstd :: endl\b", EVERYWHERE, "'\\n'"),
-    (r"\b(popen|tmpnam|mktemp) \(|\bstd :: system \(", r"src/", "library calls instead of a shell, or mkstemp"),
+    # clang-tidy reports these only with its slow static analyzer, or together with getenv.
+    (r"(?<!fmt :: )\b(strcpy|strcat|v?sprintf|strtok|gmtime|localtime|ctime) \(", EVERYWHERE, "std::string or fmt"),
+    (r"\b(stoi|stol|stoul|stoull|stod) \(", r"src/", "std::from_chars, which does not throw"),
     (r"\bgetenv \(", r"src/(?!config/|cli/|server/|net/spool\.cpp)", "a configuration setting"),
     (r"\b(SteadyClock|SystemClock) :: (coarse_)?now\b|\bunix_time_ms \(", r"src/(base|http|core|config)/(?!clock\.)",
      "a time parameter; this layer must not read the clock"),
@@ -39,8 +36,9 @@ BANNED = [
 # Matches only unindented directives, because a directive inside a function does not affect other files.
 USING_NAMESPACE = re.compile(r"^using namespace\b")
 PYTHON_SLEEP = re.compile(r"\btime\.sleep\(")
-# Only the polling helpers may sleep, and the application whose handler simulates work.
-PYTHON_SLEEP_ALLOWED = re.compile(r"tests/(system|store|support)/(.*/)?wait\w*\.py$|tests/system/apps/ledger\.py$")
+# Only the polling helpers may sleep, the application whose handler simulates work, and a benchmark of an idle proxy.
+PYTHON_SLEEP_ALLOWED = re.compile(
+    r"tests/(system|store|support)/(.*/)?wait\w*\.py$|tests/system/apps/ledger\.py$|tests/bench/instructions\.py$")
 
 
 def cpp_findings(path: str, source: str) -> list[Finding]:
@@ -82,11 +80,8 @@ class BannedCalls(unittest.TestCase):
             "std::regex r(p);",
             "std::this_thread::sleep_for(1s);",
             "sleep(1);",
-            "srand(1);",
             "sprintf(b, f);",
             "int n = std::stoi(s);",
-            "auto t = gmtime(&now);",
-            "out << std::endl;",
             "getenv(name);",
             "std::cerr << x;",
             "auto* p = new Thing();",

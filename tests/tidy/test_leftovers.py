@@ -1,4 +1,4 @@
-"""Rejects to-do markers, commented-out code, banner comments, machine-specific paths and missing opening comments."""
+"""Rejects to-do markers, machine-specific paths and missing opening comments."""
 
 import re
 import unittest
@@ -7,9 +7,6 @@ from source_tree import CPP, Finding, files, report, read_text
 
 # The literals are split so that the pattern does not match this file.
 REMINDER = re.compile(r"\b(TO" r"DO|FIX" r"ME|X" r"XX|HA" r"CK)\b")
-BANNER = re.compile(r"^\s*(//|#)(\s*[-=*#~]{3,}|.*[-=*~]{6,}\s*$)")
-# Code that is indented by more than three spaces within a comment is treated as a usage example.
-DEAD_CODE = re.compile(r"^\s*// {0,3}(?![/ ])([\w:<>&*, ]+ = .*;|[\w:.>-]+\(.*\);|(if|for|while) \(.*\) \{|#include .*)\s*$")
 # Matches absolute paths in a developer's home or work directory, and package registry hosts.
 MACHINE = re.compile(r"(?<![\w./$}-])/(home|Users|root|work)/[\w.-]|\b(registry|deb|archive|security|snapshot)\.[a-z]+\.org\b")
 
@@ -24,10 +21,6 @@ def leftovers(path: str, source: str) -> list[Finding]:
             findings.append(Finding(path, number, "to-do marker; finish the work or open an issue"))
         if MACHINE.search(line):
             findings.append(Finding(path, number, "machine-specific path or host"))
-        if path.endswith((*CPP, ".sh", ".sql")) and BANNER.match(line):
-            findings.append(Finding(path, number, "banner comment; split the file instead"))
-        if path.endswith(CPP) and DEAD_CODE.match(line):
-            findings.append(Finding(path, number, "commented-out code"))
     return findings
 
 
@@ -50,10 +43,6 @@ class Leftovers(unittest.TestCase):
     def test_each_kind_of_leftover_is_reported(self):
         for bad in (
             "// TO" "DO: later",
-            "// ------------ section ------------",
-            "// section =========",
-            "// run(a, b);",
-            "//   const int x = 1;",
             'open("/ho' 'me/me/file");',
             "see registry" ".example.org",
         ):

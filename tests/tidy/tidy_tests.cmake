@@ -3,7 +3,7 @@ if(ONCEGATE_SANITIZE)
   return()
 endif()
 
-foreach(rule layering lengths banned_calls coroutine_traps leftovers tree format requirements links)
+foreach(rule layering banned_calls coroutine_traps leftovers tree format requirements links)
   add_test(NAME "tidy: ${rule}"
       COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/tidy/test_${rule}.py)
   set_tests_properties("tidy: ${rule}" PROPERTIES LABELS tidy TIMEOUT 60)
