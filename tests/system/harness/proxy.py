@@ -92,9 +92,13 @@ class Oncegate(HttpEndpoint):
         self._exit_expected = False
         arguments = self._prepare_command()
         with open(self.out_path, "ab") as out, open(self.err_path, "ab") as err:
-            self.process = spawn([*LAUNCHER, binary(), *arguments], stdout=out, stderr=err,
+            self.process = spawn([*self._program(), *arguments], stdout=out, stderr=err,
                                  stdin=subprocess.DEVNULL, cwd=self._directory,
                                  env={**os.environ, **SANITIZER_OPTIONS, **self._environment})
+
+    def _program(self):
+        """Returns the command that precedes the program's arguments."""
+        return [*LAUNCHER, binary()]
 
     def _prepare_command(self):
         """Writes the configuration for the current ports and returns the program's arguments."""
