@@ -1,10 +1,12 @@
-#include "admin/console.hpp"
+// Serves the web console, a client of the admin API whose files (console/) are embedded in the binary. The files
+// contain no record data and need no authentication. The console's API calls need the admin token, if one is set.
 
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
 #include <string>
 
 #include "admin/console/files.hpp"
+#include "admin/endpoints.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 

@@ -42,7 +42,7 @@ Counts increase(const Counts& from, Counts to) {
 
 TrafficSample take_sample(const Metrics& metrics) {
     TrafficSample sample;
-    sample.unix_ms = base::SystemClock::now().time_since_epoch() / std::chrono::milliseconds(1);
+    sample.unix_ms = base::unix_time_ms();
     metrics.read([&sample](const Metrics::View& view) {
         for (const auto& [name, route] : view.routes) {
             for (std::size_t i = 0; i < sample.outcomes.size(); ++i)

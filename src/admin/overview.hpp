@@ -7,8 +7,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "admin/api/request.hpp"
-#include "admin/api/response.hpp"
+#include "admin/api/endpoint.hpp"
 #include "async/task.hpp"
 #include "telemetry/metrics.hpp"
 

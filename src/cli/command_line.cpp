@@ -1,17 +1,11 @@
-#include "cli/command_line.hpp"
+// The command-line parser.
 
 #include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
 #include <iostream>
 
-#include "cli/config_commands.hpp"
-#include "cli/demo/upstream.hpp"
-#include "cli/exit_code.hpp"
-#include "cli/health.hpp"
-#include "cli/init/command.hpp"
-#include "cli/keys/command.hpp"
-#include "cli/proxy_command.hpp"
+#include "cli/commands.hpp"
 #include "cli/serve.hpp"
 #include "config/yaml/diagnostics.hpp"
 #include "server/version.hpp"

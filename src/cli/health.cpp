@@ -1,9 +1,9 @@
-#include "cli/health.hpp"
+// `oncegate health`: checks a running instance. It is intended for container images that have no shell or curl.
 
 #include <fmt/format.h>
 
 #include "cli/admin_client.hpp"
-#include "cli/exit_code.hpp"
+#include "cli/commands.hpp"
 #include "config/load/load.hpp"
 
 namespace oncegate::cli {

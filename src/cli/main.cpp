@@ -1,5 +1,5 @@
 // The entry point of the oncegate executable.
 
-#include "cli/command_line.hpp"
+#include "cli/commands.hpp"
 
 int main(int argc, char** argv) { return oncegate::cli::run(argc, argv); }

@@ -6,7 +6,7 @@
 #include <csignal>
 #include <iostream>
 
-#include "cli/exit_code.hpp"
+#include "cli/commands.hpp"
 #include "config/load/load.hpp"
 
 namespace oncegate::cli {

@@ -118,7 +118,7 @@ void AccessLog::write(const RequestInfo& info) {
     if (!options_.access) return;
     const auto append_line = options_.format == config::Log::Format::json ? append_json_line : append_text_line;
     LineBuffer line;
-    append_line(line, info, base::SystemClock::now().time_since_epoch() / std::chrono::milliseconds(1));
+    append_line(line, info, base::unix_time_ms());
     line.push_back('\n');
     writer_.write({line.data(), line.size()});
 }

@@ -17,7 +17,7 @@ Logger::Logger(const config::Log& options)
 std::string Logger::format_line(Level level, std::string_view message, std::string_view audit) const {
     constexpr std::array<std::string_view, 4> level_names{"debug", "info", "warning", "error"};
     const auto name = level_names[static_cast<std::size_t>(level)];
-    const auto unix_ms = base::SystemClock::now().time_since_epoch() / std::chrono::milliseconds(1);
+    const auto unix_ms = base::unix_time_ms();
     const auto time = fmt::format("{:%FT%T}.{:03}Z", fmt::gmtime(unix_ms / 1000), unix_ms % 1000);
     if (!json_) return fmt::format("{} {} {}{}{}\n", time, name, message, audit.empty() ? "" : " ", audit);
     return fmt::format("{{\"time\":\"{}\",\"level\":\"{}\",\"message\":{}{}{}}}\n", time, name,

@@ -1,5 +1,5 @@
 #include "config/explain.hpp"
-#include "cli/explain_request.hpp"
+#include "cli/commands.hpp"
 
 #include "config/support.hpp"
 

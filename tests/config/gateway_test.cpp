@@ -1,6 +1,6 @@
 // Tests the settings for protocols, listeners, header matching, path rewriting and per-route limits.
 
-#include "cli/explain_request.hpp"
+#include "cli/commands.hpp"
 #include "codec/http2/client_connection.hpp"
 #include "config/coverage.hpp"
 #include "config/explain.hpp"

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "cli/explain_request.hpp"
+#include "cli/commands.hpp"
 #include "config/explain.hpp"
 #include "fuzz.hpp"
 

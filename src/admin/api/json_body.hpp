@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-#include "admin/api/response.hpp"
+#include "admin/api/endpoint.hpp"
 #include "base/result.hpp"
 
 namespace oncegate::admin {

@@ -1,4 +1,6 @@
-#include "admin/records/attempts.hpp"
+// The endpoints with which an upstream saves a checkpoint, reads the last checkpoint or commits its response. The
+// attempt token (Idempotency-Token) is the only credential, and is valid until another owner takes over or finalizes
+// the record. All invalid tokens get the same response after the same delay, so guessing reveals nothing.
 
 #include <openssl/crypto.h>
 
@@ -9,6 +11,7 @@
 #include <utility>
 
 #include "admin/api/json_body.hpp"
+#include "admin/endpoints.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/supplied_response.hpp"
 #include "base/clock.hpp"

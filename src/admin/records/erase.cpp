@@ -1,4 +1,4 @@
-#include "admin/records/erase.hpp"
+// The endpoint that deletes records in bulk, for example to remove the data of one customer.
 
 #include <boost/asio/this_coro.hpp>
 #include <boost/json/object.hpp>
@@ -8,7 +8,8 @@
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
-#include "admin/api/audit.hpp"
+#include "admin/endpoints.hpp"
+#include "admin/records/change.hpp"
 #include "admin/records/lookup.hpp"
 #include "async/task_set.hpp"
 #include "base/clock.hpp"

@@ -8,8 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "admin/api/request.hpp"
-#include "admin/api/response.hpp"
+#include "admin/api/endpoint.hpp"
 #include "async/task.hpp"
 #include "base/result.hpp"
 #include "config/config.hpp"

@@ -1,4 +1,4 @@
-#include "admin/records/update.hpp"
+// The endpoints that change one record. Each writes an audit line, whether or not the change succeeds.
 
 #include <algorithm>
 #include <boost/json/object.hpp>
@@ -7,10 +7,10 @@
 
 #include <fmt/format.h>
 #include <optional>
-#include "admin/api/audit.hpp"
+#include "admin/endpoints.hpp"
+#include "admin/records/change.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
-#include "admin/records/precondition.hpp"
 #include "admin/records/supplied_response.hpp"
 #include "base/clock.hpp"
 #include "core/record/retry_schedule.hpp"

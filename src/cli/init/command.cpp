@@ -1,4 +1,4 @@
-#include "cli/init/command.hpp"
+// `oncegate init`: writes a new configuration file, optionally derived from an OpenAPI document.
 
 #include <CLI/CLI.hpp>
 #include <csignal>
@@ -8,7 +8,7 @@
 #include <filesystem>
 #include <iostream>
 
-#include "cli/exit_code.hpp"
+#include "cli/commands.hpp"
 #include "cli/init/generate.hpp"
 #include "config/load/load.hpp"
 #include "config/yaml/readers.hpp"

@@ -4,8 +4,8 @@
 #include <boost/json/parser.hpp>
 
 #include "base/text/ascii.hpp"
-#include "base/text/encoding.hpp"
 #include "config/yaml/parser.hpp"
+#include "http/form/form.hpp"
 
 namespace oncegate::cli::init {
 namespace {
@@ -98,12 +98,8 @@ std::optional<Node> parse_document(std::string_view text, config::Diagnostics& e
 }
 
 const Node* find_fragment(const Node& root, std::string_view fragment) {
-    std::string pointer;
-    for (std::size_t i = 2; i < fragment.size(); ++i) {
-        const int byte = fragment[i] == '%' ? base::hex_byte(fragment.substr(i + 1)) : -1;
-        pointer += byte < 0 ? fragment[i] : static_cast<char>(byte);
-        if (byte >= 0) i += 2;
-    }
+    const auto pointer =
+        http::decode_urlencoded(fragment.substr(2), fragment.size(), http::UrlencodedBytes::Plus::is_plus);
     const Node* node = &root;
     for (std::string_view rest = pointer; node != nullptr && !rest.empty();)
         node = find_child(*node, base::take_until(rest, '/'));

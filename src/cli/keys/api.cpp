@@ -1,5 +1,6 @@
 #include "cli/keys/api.hpp"
 
+#include <fmt/format.h>
 #include <pwd.h>
 #include <unistd.h>
 
@@ -10,7 +11,6 @@
 #include <cstdlib>
 #include <utility>
 
-#include <fmt/format.h>
 #include "base/json/document.hpp"
 
 namespace oncegate::cli {

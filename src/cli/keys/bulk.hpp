@@ -6,8 +6,8 @@
 #include <cstdint>
 
 #include "cli/admin_client.hpp"
-#include "cli/exit_code.hpp"
-#include "cli/keys/options.hpp"
+#include "cli/commands.hpp"
+#include "cli/keys/api.hpp"
 
 namespace oncegate::cli {
 

@@ -1,4 +1,4 @@
-#include "cli/keys/command.hpp"
+// `oncegate keys`: inspects and changes records through the admin API of a running instance.
 
 #include <CLI/CLI.hpp>
 #include <boost/json/array.hpp>
@@ -13,8 +13,7 @@
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 #include "cli/admin_client.hpp"
-#include "cli/config_commands.hpp"
-#include "cli/exit_code.hpp"
+#include "cli/commands.hpp"
 #include "cli/keys/api.hpp"
 #include "cli/keys/bulk.hpp"
 #include "cli/keys/output.hpp"

@@ -1,6 +1,6 @@
 // Tests loading and explaining valid `authorize`, `jwt` and `cors` blocks.
 
-#include "cli/explain_request.hpp"
+#include "cli/commands.hpp"
 #include "config/explain.hpp"
 #include "config/support.hpp"
 

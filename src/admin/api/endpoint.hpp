@@ -1,6 +1,7 @@
 #pragma once
-// The request and the services that are passed to an admin endpoint.
+// What an admin endpoint receives and returns: the request, the services, and JSON and error responses.
 
+#include <boost/json/object.hpp>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -10,6 +11,7 @@
 #include "config/config.hpp"
 #include "core/record/log_id.hpp"
 #include "http/message.hpp"
+#include "store/operation.hpp"
 #include "store/store.hpp"
 #include "telemetry/logger.hpp"
 #include "telemetry/metrics.hpp"
@@ -52,5 +54,23 @@ struct Request {
 
 /// Returns the decoded query parameters in order.
 std::vector<std::pair<std::string, std::string>> query_parameters(const http::RequestHead& head);
+
+struct Response {
+    int status = 200;
+    std::string content_type = "text/plain; charset=utf-8";
+    std::string body{};
+    http::Fields fields{};  ///< sent in addition to the headers common to all admin responses
+};
+
+/// Returns a JSON response. `text` is already serialized.
+Response json_text_response(std::string text);
+Response json_response(const boost::json::object& body, int status = 200);
+
+/// Returns a problem document (RFC 9457) with a human-readable `detail` and additional header `fields`.
+Response problem(int status, std::string_view detail, http::Fields fields = {});
+
+/// Converts a store error to a 503 response if a retry can succeed, and otherwise to a 500. The response includes the
+/// store's error message, so it must be sent only to operators.
+Response problem(const store::StoreError& error);
 
 }  // namespace oncegate::admin

@@ -1,0 +1,86 @@
+#pragma once
+// The commands of the program, grouped by source file.
+//
+// A function whose name starts with `run` returns an ExitCode. A command that is added to `program` runs inside
+// program.parse(), so its `exit_code` must stay valid until that call returns.
+
+#include <cstdint>
+#include <optional>
+#include <ostream>
+#include <string>
+#include <vector>
+
+#include "base/result.hpp"
+#include "config/config.hpp"
+#include "http/message.hpp"
+
+namespace CLI {  // NOLINT(readability-identifier-naming): defined by CLI11
+class App;
+}
+
+namespace oncegate::cli {
+
+enum ExitCode : int { exit_ok = 0, exit_bad_input = 1, exit_runtime_error = 2 };
+
+// command_line.cpp
+
+/// Parses the arguments, runs the selected command and returns its ExitCode.
+int run(int argc, char** argv);
+
+// config_commands.cpp
+
+/// Loads a configuration file. If it is invalid, prints the errors to standard error and returns nullopt.
+std::optional<config::Config> load_or_report(const std::string& file);
+
+int run_check(const std::string& file);
+
+int run_schema();
+
+int run_explain(const std::string& file, const std::string& method, const std::string& url,
+                const std::vector<std::string>& headers);
+
+enum class Migration : unsigned char { apply, print };
+int run_migrate(const std::string& file, Migration migration);
+
+/// Builds a request from command-line arguments. `url` is an http or https URL, or a path with an optional query.
+/// `headers` are `Name: value` lines. The URL's authority becomes the Host header unless `headers` contains one.
+/// Fails if the proxy would reject the request.
+Result<http::RequestHead, Error> make_explain_request(const std::string& method, const std::string& url,
+                                                      const std::vector<std::string>& headers);
+
+// health.cpp
+
+struct HealthOptions {
+    enum class Subject : std::uint8_t { readiness, liveness };
+
+    std::string config_file;  ///< if set, the admin address is read from this file instead of `admin`
+    std::string admin;        ///< see admin_endpoint()
+    Subject subject = Subject::readiness;
+};
+
+/// Returns 0 if the instance is healthy and 1 otherwise. Container health checks support no other exit code.
+int run_health(const HealthOptions& options);
+
+// proxy_command.cpp
+
+/// Adds `oncegate proxy`. `exit_code` is set as by run_server().
+void add_proxy_command(CLI::App& program, int& exit_code);
+
+// init/command.cpp
+
+/// Adds `oncegate init`. `exit_code` is set to 1 if an input is invalid or the file exists, or 2 if it cannot be
+/// written.
+void add_init_command(CLI::App& program, int& exit_code);
+
+// keys/command.cpp
+
+/// Adds `oncegate keys`. `exit_code` is set to 1 if the admin API rejects a request, or 2 if the admin listener or the
+/// store is unavailable.
+void add_keys_command(CLI::App& program, int& exit_code);
+
+// demo/upstream.cpp
+
+/// Serves on `bind` (ADDRESS:PORT) until SIGINT or SIGTERM, writes messages to `out` and returns the exit code.
+int run_demo_upstream(const std::string& bind, std::ostream& out);
+
+}  // namespace oncegate::cli
