@@ -1,32 +1,50 @@
 #pragma once
-// A claim that this process owns. A claim is the exclusive right to execute the request for one idempotency key.
+// Claims idempotency keys. A claim is the exclusive right to execute the request for one key, or to change its record.
+// Client requests, background deliveries and operators all obtain it from claim_key().
 
-#include <functional>
-
-#include "async/counters.hpp"
-#include "idempotency/lease_renewer.hpp"
-#include "idempotency/single_flight.hpp"
-#include "store/store.hpp"
+#include "config/config.hpp"
+#include "idempotency/finalizer.hpp"
 
 namespace oncegate::idempotency {
 
-/// A claim that the store has granted. While this object exists, the claim's lease is renewed, and other requests in
-/// this process with the same key do not query the store (see SingleFlight).
-struct ActiveClaim {
+using RecordPtr = std::shared_ptr<const core::Record>;
+
+/// Returns true if the record has its final result.
+inline bool is_finished(const core::Record& record) {
+    return record.state == core::State::completed || record.state == core::State::not_replayable;
+}
+
+/// A claim that the store has granted. A caller that sends the request gives it to an Attempt.
+struct Grant {
     store::FencingToken token;
-    SingleFlight::Leader leader;
-    LeaseRenewer::Guard lease;
-    /// Set only for ordered delivery (the `order` setting). This command restores the previous sequence value of
-    /// the message's entity. It runs if the attempt is known to have had no effect.
-    std::optional<store::AdvanceSequence> sequence = std::nullopt;
-    /// Counts the attempt towards `max_in_flight_per_scope`. Null if no limit applies.
-    async::KeyedLimiter::Permit scope_permit = nullptr;
-    /// Set only for background delivery. It is called once, after the upstream connection is established and before the
-    /// lease is checked. If it returns false, the request is not sent.
-    std::function<Task<bool>(ActiveClaim&)> before_send = nullptr;
-    /// Set if an ordered message was marked as a dead letter before it was sent. This command removes the mark. Like
-    /// `sequence`, it runs under the entity lock, because the next message does not wait for a dead letter.
-    std::optional<store::Reschedule> unmark = std::nullopt;
+    base::SteadyClock::time_point requested_at;  ///< This process counts the lease from this time.
+    bool after_expiry = false;                   ///< The claim replaced an expired record.
+
+    /// Returns true if the claim replaced an attempt with an unknown outcome.
+    bool took_over() const { return token.attempt > 1; }
 };
+
+/// The claim, or the record that prevented it.
+using ClaimResult = store::StoreResult<std::variant<Grant, RecordPtr>>;
+
+/// Returns the parameters for a claim of the record `id`, with the lifetimes of the route's policy.
+store::Claim claim_for(const config::Route& route, const core::RecordId& id, core::Fingerprint fingerprint);
+
+/// Claims a key with a new owner token. If `previous` is not null, it is an `unknown` record that the claim takes over,
+/// provided that no attempt has changed the record since it was read. If it has expired, a new record is created.
+///
+/// A claim that fails but may have taken effect is undone: by `finalizer` in the background, or with a single try if
+/// `finalizer` is null. The arguments must stay valid until the task ends.
+Task<ClaimResult> claim_key(store::Store& store, Finalizer* finalizer, store::Claim claim,
+                            const core::Record* previous = nullptr);
+
+/// Like claim_key(), for a caller that has no request of its own. It takes over `previous` and keeps its route and
+/// trace. If the record no longer exists, the key stays free and the result is a null RecordPtr.
+Task<ClaimResult> take_over(store::Store& store, Finalizer* finalizer, store::Claim claim,
+                            const core::Record& previous);
+
+/// Returns the write that ends the takeover with `token` and gives the record back to the attempt in `previous`. That
+/// attempt can then still record a late response.
+store::MarkUnknown restore(const store::FencingToken& token, const core::Record& previous);
 
 }  // namespace oncegate::idempotency

@@ -18,23 +18,14 @@ struct SharedState {
     async::KeyedLimiter in_flight_per_scope;
 };
 
-/// A stored request that is ready for background delivery, together with the claim on its idempotency key.
-struct QueuedRequest {
-    std::string route;
-    core::Fingerprint fingerprint;
-    ActiveClaim claim;
-    std::shared_ptr<const store::StoredRequest> request;
-    std::uint32_t attempts = 1;  ///< The number of background attempts, including this one.
-    /// How to update the stored attempt count if the request is requeued without being sent.
-    store::Reschedule::RetryCount count_if_unsent = store::Reschedule::RetryCount::reset;
-};
+struct QueuedRequest;
 
 class DeliveryQueue {
  public:
     virtual ~DeliveryQueue() = default;
     /// Starts the background delivery of a request accepted on a `delivery: async` route. If too many deliveries to the
     /// upstream are already pending, the request stays in the store and is delivered later.
-    virtual void enqueue(QueuedRequest message) = 0;
+    virtual void enqueue(QueuedRequest&& message) = 0;
 };
 
 /// The store and the background services with which one worker handles keyed requests. Not thread-safe.
@@ -50,24 +41,6 @@ struct Engine {
     /// Hashes compressed bodies and large forms, and searches large bodies for a key. It starts with the first such
     /// request.
     std::optional<async::BlockingThread> digest_thread{};
-};
-
-/// A claim on an idempotency key that the store has not granted yet. Construct it immediately before calling the store,
-/// because this process counts the lease duration from the time of construction.
-class PendingClaim {
- public:
-    PendingClaim(const config::Route& route, const core::RecordId& id);
-
-    const core::OwnerToken& owner() const { return owner_; }
-    store::Claim operation(const core::Fingerprint& fingerprint) const;
-    /// Starts renewing the lease that the store has granted.
-    ActiveClaim activate(Engine& engine, SingleFlight::Leader leader, const store::Claimed& granted) const;
-
- private:
-    const config::Route& route_;
-    core::RecordId id_;
-    core::OwnerToken owner_;
-    std::chrono::steady_clock::time_point start_ = base::SteadyClock::now();
 };
 
 }  // namespace oncegate::idempotency

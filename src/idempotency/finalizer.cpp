@@ -1,5 +1,7 @@
 #include "idempotency/finalizer.hpp"
 
+#include <fmt/format.h>
+
 #include "async/counters.hpp"
 #include "base/clock.hpp"
 
@@ -28,10 +30,6 @@ class Backoff {
 
 }  // namespace
 
-Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write) {
-    return std::visit([&store](const auto& call) { return store.execute(call); }, write);
-}
-
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id) {
     ++route.stale_completions;
     process.log.warn_throttled("late response",
@@ -40,58 +38,75 @@ void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Ro
                                    process.log_ids.encode_record(id));
 }
 
+Task<bool> undo_claim(store::Store& store, const store::MarkUnknown& undo) {
+    const store::Release first_attempt{{undo.token.id, undo.token.owner, 1, 0, true}};
+    auto result = co_await store.execute(first_attempt);
+    if (result && *result == store::WriteResult::stale) result = co_await store.execute(undo);
+    co_return result.has_value();
+}
+
 Task<void> Finalizer::retry_write(PendingWrite pending) {
+    const auto token = std::visit([](const auto& write) { return write.token; }, pending.write);
+    const auto give_up = [&](std::string_view cause) {
+        process_.log.error(fmt::format(
+            "{}: the result of a request was not saved; the record's outcome will become unknown; record {}", cause,
+            process_.log_ids.encode_record(token.id)));
+    };
     const auto* complete = std::get_if<store::Complete>(&pending.write);
     async::Reservation slot(pending_);
     async::Reservation memory(memory_bytes_);
     async::Reservation file(file_bytes_);
     const auto inline_bytes = complete != nullptr && complete->response ? complete->response->body.size() : 0;
     if (!slot.grow_to(1, max_pending_writes) || !memory.grow_to(inline_bytes, max_pending_memory) ||
-        !file.grow_to(pending.body ? pending.body->bytes.size() : 0, max_pending_file_bytes)) {
-        co_return process_.log.error(
-            "too many pending store writes: the result of a request was not saved; the record's outcome will become "
-            "unknown");
-    }
+        !file.grow_to(pending.body ? pending.body->size() : 0, max_pending_file_bytes))
+        co_return give_up("too many pending store writes");
+
     for (Backoff backoff; !backoff.expired();) {
         co_await backoff.wait();
         store::StoreResult<store::WriteResult> result = store::WriteResult::applied;
-        if (pending.body) result = co_await flush_pending(store_, pending.claim.token, *pending.body);
-        if (result && *result != store::WriteResult::stale) result = co_await apply_write(store_, pending.write);
+        while (pending.body && !pending.body->is_stored() && result && *result != store::WriteResult::stale) {
+            auto chunk = pending.body->next_chunk(token);
+            if (!chunk) co_return give_up("cannot read the temporary file of a response");
+            result = co_await store_.execute(std::move(*chunk));
+            if (result) pending.body->advance();
+        }
+        if (result && *result != store::WriteResult::stale) {
+            auto writing = std::visit([this](const auto& write) { return store_.execute(write); }, pending.write);
+            result = co_await std::move(writing);
+        }
         if (!result) continue;
         if (complete != nullptr && *result == store::WriteResult::stale)
-            log_stale_completion(process_, pending.route, pending.claim.token.id);
+            log_stale_completion(process_, pending.route, token.id);
         co_return;
     }
+    give_up("the store was unavailable for an hour");
 }
 
 Task<void> Finalizer::retry_reschedule(store::Reschedule command) {
     async::Reservation slot(pending_);
-    if (!slot.grow_to(1, max_pending_writes)) {
+    if (!slot.grow_to(1, max_pending_writes))
         co_return process_.log.error("too many pending store writes: cannot reschedule a stored request");
-    }
     for (Backoff backoff; !backoff.expired();) {
         co_await backoff.wait();
         const auto result = co_await store_.execute(command);
         if (result) co_return;
     }
+    process_.log.error("the store was unavailable for an hour: cannot reschedule a stored request");
 }
 
-Task<void> Finalizer::retry_release(core::RecordId id, core::OwnerToken owner) {
+Task<void> Finalizer::retry_undo(store::MarkUnknown undo) {
     async::Reservation slot(pending_);
     if (!slot.grow_to(1, max_pending_writes)) co_return;
-    const store::Release first_attempt{{id, owner, 1, 0, true}};
-    const store::MarkUnknown takeover{{id, owner, 0}, "store error while claiming the key"};
-    // A stalled database may apply the claim after the release, so the release is repeated.
+    // A stalled database may apply the claim after it was undone, so the writes are repeated.
     constexpr std::array delay_seconds{0, 2, 10};
     Timer timer(co_await asio::this_coro::executor);
     for (const int delay : delay_seconds) {
         timer.expires_after(std::chrono::seconds(delay));
         co_await draining_.wait(timer);
-        for (Backoff backoff; !backoff.expired();) {
+        bool is_undone = false;
+        for (Backoff backoff; !is_undone && !backoff.expired();) {
             co_await backoff.wait();
-            auto result = co_await store_.execute(first_attempt);
-            if (result && *result == store::WriteResult::stale) result = co_await store_.execute(takeover);
-            if (result) break;
+            is_undone = co_await undo_claim(store_, undo);
         }
         if (draining_.is_set()) co_return;
     }

@@ -4,27 +4,30 @@
 #include <variant>
 
 #include "async/task_set.hpp"
-#include "idempotency/chunk_writer.hpp"
-#include "idempotency/claim.hpp"
-#include "proxy/process_context.hpp"
+#include "idempotency/lease_renewer.hpp"
+#include "idempotency/recording.hpp"
+#include "idempotency/single_flight.hpp"
 
 namespace oncegate::idempotency {
 
 /// The store write that ends an attempt: it completes the record, releases the key, or marks the outcome as unknown.
 using FinalWrite = std::variant<store::Complete, store::Release, store::MarkUnknown>;
 
-/// Sends `write` to the store. The arguments must stay valid until the task ends.
-Task<store::StoreResult<store::WriteResult>> apply_write(store::Store& store, const FinalWrite& write);
-
 /// Counts and logs an upstream response that could not be recorded because its attempt no longer owns the idempotency
 /// key. If another attempt took over the key, the request may have been executed twice.
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id);
 
+/// Undoes a claim under which nothing was sent. If the claim created the record, the key is released. If it took over a
+/// record, `undo` is applied. Returns false if the store fails. The arguments must stay valid until the task ends.
+Task<bool> undo_claim(store::Store& store, const store::MarkUnknown& undo);
+
+/// The result of an attempt that the store did not accept. The key stays claimed for as long as this object exists.
 struct PendingWrite {
     FinalWrite write;
-    ActiveClaim claim;
-    telemetry::Metrics::Route& route;
     std::unique_ptr<PendingBody> body;  ///< Response body chunks that must be stored before `write`, or null.
+    SingleFlight::Leader leader;
+    LeaseRenewer::Guard lease;
+    telemetry::Metrics::Route& route;
 };
 
 /// Retries failed store writes for up to an hour. If too many are pending, a new write is dropped; the record's lease
@@ -36,17 +39,13 @@ class Finalizer {
 
     void retry(PendingWrite pending) { tasks_.spawn(retry_write(std::move(pending))); }
     void retry(store::Reschedule command) { tasks_.spawn(retry_reschedule(std::move(command))); }
-    /// Undoes a claim whose store call failed but may still have taken effect. If the claim created the record, the key
-    /// is released, because the request was never forwarded. If the claim took over an earlier attempt's record, that
-    /// record returns to the `unknown` state.
-    void abandon_claim(const core::RecordId& id, const core::OwnerToken& owner) {
-        tasks_.spawn(retry_release(id, owner));
-    }
+    /// Repeats undo_claim() for a claim whose store call failed but may still take effect.
+    void abandon_claim(store::MarkUnknown undo) { tasks_.spawn(retry_undo(std::move(undo))); }
 
  private:
     Task<void> retry_write(PendingWrite pending);
     Task<void> retry_reschedule(store::Reschedule command);
-    Task<void> retry_release(core::RecordId id, core::OwnerToken owner);
+    Task<void> retry_undo(store::MarkUnknown undo);
 
     store::Store& store_;
     async::TaskSet& tasks_;

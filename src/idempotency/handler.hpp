@@ -1,5 +1,6 @@
 #pragma once
-// Handles keyed requests. Depending on the key's record, a request is forwarded, replayed, delayed or rejected.
+// Handles a keyed request in five steps: identify, acquire, send, finish and respond. A request that does not get the
+// claim skips the third and the fourth.
 
 #include "idempotency/engine.hpp"
 #include "proxy/buffered_body.hpp"

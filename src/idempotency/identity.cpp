@@ -4,9 +4,13 @@
 
 #include "base/clock.hpp"
 #include "base/text/ascii.hpp"
+#include "config/coverage.hpp"
+#include "config/units.hpp"
 #include "core/key/key.hpp"
+#include "core/policy/grpc.hpp"
 #include "core/record/summary.hpp"
 #include "http/content_coding.hpp"
+#include "http/field_values.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/jwt_auth.hpp"
 #include "proxy/routing.hpp"
@@ -88,28 +92,7 @@ std::vector<RecordPlace> record_places(const core::Policy& policy, const std::ve
     return {shared_place};
 }
 
-}  // namespace
-
-Task<IdentityResult> identify(Engine& engine, proxy::RequestContext& request, proxy::BufferedBody& body) {
-    proxy::JwtResult claims;
-    if (request.route.jwt) claims = co_await proxy::verify_jwt(request);
-    if (!claims) co_return claims.error();
-
-    const auto& rule = request.route.policy->key;
-    proxy::BufferedBody::KeyResult key;
-    if (core::reads_body(rule)) {
-        auto read = co_await body.read_key(rule, engine.digest_thread);
-        if (!read) co_return read.error();
-        key = std::move(*read);
-    } else {
-        key = core::read_key(rule, request.head());
-    }
-    if (!key && key.error().kind == core::KeyError::Kind::missing && core::uses_signed_content(rule))
-        key = base::to_hex(request.signed_payload.value());
-    if (!key) co_return handle_key_error(request, key.error());
-    co_return make_identity(request, std::move(*key), std::move(*claims));
-}
-
+/// Sets `identity.id` and `key_hash`, and returns the value for core::Fingerprint::credentials.
 Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::RequestContext& request,
                                                     const proxy::BufferedBody& body, RequestIdentity& identity) {
     const auto& policy = *request.route.policy;
@@ -139,6 +122,66 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
                                      core::credential_set(policy, identity.scope, key_class), places[index].owner);
 }
 
+}  // namespace
+
+Task<IdentityResult> read_identity(Engine& engine, proxy::RequestContext& request, proxy::BufferedBody& body) {
+    proxy::JwtResult claims;
+    if (request.route.jwt) claims = co_await proxy::verify_jwt(request);
+    if (!claims) co_return claims.error();
+
+    const auto& rule = request.route.policy->key;
+    proxy::BufferedBody::KeyResult key;
+    if (core::reads_body(rule)) {
+        auto read = co_await body.read_key(rule, engine.digest_thread);
+        if (!read) co_return read.error();
+        key = std::move(*read);
+    } else {
+        key = core::read_key(rule, request.head());
+    }
+    if (!key && key.error().kind == core::KeyError::Kind::missing && core::uses_signed_content(rule))
+        key = base::to_hex(request.signed_payload.value());
+    if (!key) co_return handle_key_error(request, key.error());
+    co_return make_identity(request, std::move(*key), std::move(*claims));
+}
+
+Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestContext& request,
+                                                 proxy::BufferedBody& body) {
+    const auto& policy = *request.route.policy;
+    auto identity = co_await read_identity(engine, request, body);
+    if (!identity) co_return std::move(identity).error();
+    if (!*identity) co_return Bypass();
+    if (auto read = co_await body.read(); !read) co_return std::move(read).error();
+    if (policy.delivery == core::Delivery::async && body.size() > max_stored_request_bytes) {
+        const auto detail =
+            fmt::format("The request body exceeds the limit of {} for asynchronous delivery. Send a smaller body.",
+                        config::size_text(max_stored_request_bytes));
+        co_return proxy::rejection(core::ProblemKind::body_too_large, detail);
+    }
+    if (body.is_slow_to_fingerprint(policy.fingerprint)) {
+        auto digested = co_await body.digest_content(engine.digest_thread);
+        if (!digested) co_return std::move(digested).error();
+    }
+    auto fingerprint = body.fingerprint(policy.fingerprint);
+    if (!fingerprint) co_return std::move(fingerprint).error();
+    request.info.fingerprint = request.process.log_ids.hash_fingerprint(fingerprint->digest);
+    // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
+    if (!request.gate().enter()) co_return proxy::closed_route_rejection();
+    auto credentials = co_await select_record(engine.store, request, body, **identity);
+    if (!credentials) co_return reply_to_store_error(request, credentials.error());
+    fingerprint->credentials = std::move(*credentials);
+    co_return KeyedRequest{request, body, std::move(**identity), std::move(*fingerprint)};
+}
+
+http::RequestHead KeyedRequest::upstream_head() const {
+    const auto& policy = *request.route.policy;
+    auto head = request.upstream_head();
+    head.fields.remove("Upgrade");
+    if (policy.mode == core::Mode::shadow) return head;
+    if (policy.record.accept_encoding == core::AcceptEncoding::identity) head.fields.set("Accept-Encoding", "identity");
+    if (http::is_grpc(request.head().fields)) core::prepare_keyed_grpc_call(policy.record, head.fields);
+    return head;
+}
+
 bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record,
                        core::RecordUse use) {
     const auto now = base::SystemClock::now().time_since_epoch() / std::chrono::seconds(1);
@@ -154,8 +197,9 @@ bool check_credentials(proxy::RequestContext& request, const RequestIdentity& id
     return false;
 }
 
-std::string summarize(const proxy::RequestContext& request, const RequestIdentity& identity,
-                      const proxy::BufferedBody& body) {
+std::string summarize(const KeyedRequest& keyed) {
+    const auto& request = keyed.request;
+    const auto& identity = keyed.identity;
     const auto& labels = request.route.policy->record.labels;
     core::SummarySource source{request.head(), request.upstream().name, request.info.tracing.span.trace(),
                                identity.key};
@@ -163,7 +207,7 @@ std::string summarize(const proxy::RequestContext& request, const RequestIdentit
     net::MappedBytes mapping;
     if (core::reads_body(labels)) {
         // A label that cannot be read must not fail the request.
-        if (const auto bytes = body.bytes(mapping)) source.body = *bytes;
+        if (const auto bytes = keyed.body.bytes(mapping)) source.body = *bytes;
     }
     return core::encode_summary(source, labels);
 }

@@ -1,15 +1,19 @@
 #pragma once
-// Extracts the idempotency key, its scope and the credentials from a request, and derives the record ID.
+// Extracts the idempotency key, its scope and the credentials from a request, and derives its record ID and
+// fingerprint.
 
 #include "core/credentials/binding.hpp"
 #include "core/record/record.hpp"
-#include "idempotency/engine.hpp"
+#include "idempotency/reply.hpp"
 #include "proxy/buffered_body.hpp"
 
 namespace oncegate::idempotency {
 
+/// The maximum body size of a stored request. A larger body would delay other operations in the same transaction.
+inline constexpr std::uint64_t max_stored_request_bytes = 8ULL << 20;
+
 struct RequestIdentity {
-    core::RecordId id{};  ///< set by select_record()
+    core::RecordId id{};  ///< set by identify()
     std::string key;
     std::vector<core::ScopeValue> scope;
     std::string client_cert;                    ///< the result of http::certificate_identity(), or empty
@@ -21,22 +25,34 @@ struct RequestIdentity {
     }
 };
 
+/// A request with an idempotency key and a complete body. It refers to the arguments of identify().
+struct KeyedRequest {
+    proxy::RequestContext& request;
+    const proxy::BufferedBody& body;
+    RequestIdentity identity;
+    core::Fingerprint fingerprint;
+
+    /// Returns the head to send to the upstream, without the headers that depend on the attempt.
+    http::RequestHead upstream_head() const;
+};
+
+/// Reads the key, the scope and the body of a request, and computes its record ID, `key_hash` and fingerprint. Returns
+/// a reply instead if the request is invalid or has no key. The store is queried only if an earlier request with this
+/// key may have a record under another ID.
+Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestContext& request,
+                                                 proxy::BufferedBody& body);
+
 /// Returns the request's idempotency key and scope. Returns nullopt if the key is optional and missing.
 /// Reads `body` only if the `key.from` setting refers to the request body.
-Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> identify(Engine& engine, proxy::RequestContext& request,
-                                                                        proxy::BufferedBody& body);
-
-/// Sets `identity.id` and `key_hash`, and returns the value for core::Fingerprint::credentials. `body` must have been
-/// read. The store is queried only if an earlier request with this key may have a record under another ID.
-Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::RequestContext& request,
-                                                    const proxy::BufferedBody& body, RequestIdentity& identity);
+Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> read_identity(Engine& engine,
+                                                                             proxy::RequestContext& request,
+                                                                             proxy::BufferedBody& body);
 
 /// Returns true if the request may use `record`. Otherwise it logs the name of a credential that differs.
 bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record,
                        core::RecordUse use = core::RecordUse::retry);
 
-/// Returns the summary to store with the request's claim (see core/record/summary). `body` must have been read.
-std::string summarize(const proxy::RequestContext& request, const RequestIdentity& identity,
-                      const proxy::BufferedBody& body);
+/// Returns the summary to store with the request's claim (see core/record/summary).
+std::string summarize(const KeyedRequest& keyed);
 
 }  // namespace oncegate::idempotency

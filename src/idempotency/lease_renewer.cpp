@@ -60,28 +60,35 @@ void LeaseRenewer::start_due() {
         const auto id = by_due_.begin()->second;
         by_due_.erase(by_due_.begin());
         entries_.at(id).scheduled = false;
-        tasks_.spawn(renew_one(id));
+        tasks_.spawn(renew_and_schedule(id));
     }
 }
 
-Task<void> LeaseRenewer::renew_one(std::uint64_t id) {
+Task<store::StoreResult<store::WriteResult>> LeaseRenewer::renew(std::uint64_t id) {
     const auto initial = entries_.find(id);
-    if (initial == entries_.end()) co_return;
+    if (initial == entries_.end()) co_return store::WriteResult::stale;
     const store::Renew renewal{initial->second.token, initial->second.lease};
     const auto requested_at = Clock::now();
-    const auto renewed = co_await store_.execute(renewal);
+    auto renewed = co_await store_.execute(renewal);
 
-    const auto entry = entries_.find(id);
-    if (entry == entries_.end()) co_return;  // The attempt ended during the renewal.
-    if (renewed.has_error()) {
-        schedule(id, Clock::now() + renewal_retry_delay(renewal.lease));
-    } else if (*renewed == store::WriteResult::applied) {
-        if (Clock::now() >= entry->second.started_at + renewal.lease) entry->second.may_have_expired = true;
-        entry->second.started_at = requested_at;
-        schedule(id, Clock::now() + renewal.lease / 3);
+    const auto found = entries_.find(id);
+    if (found == entries_.end() || !renewed) co_return std::move(renewed);
+    if (*renewed == store::WriteResult::applied) {
+        auto& entry = found->second;
+        if (Clock::now() >= entry.started_at + entry.lease) entry.may_have_expired = true;
+        entry.started_at = std::max(entry.started_at, requested_at);
     } else {
         remove(id);  // This attempt no longer owns the key, so stop renewing its lease.
     }
+    co_return std::move(renewed);
+}
+
+Task<void> LeaseRenewer::renew_and_schedule(std::uint64_t id) {
+    const auto renewed = co_await renew(id);
+    const auto found = entries_.find(id);
+    if (found == entries_.end()) co_return;
+    const auto lease = found->second.lease;
+    schedule(id, Clock::now() + (renewed ? lease / 3 : renewal_retry_delay(lease)));
 }
 
 Task<void> LeaseRenewer::run() {

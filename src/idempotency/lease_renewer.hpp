@@ -45,6 +45,10 @@ class LeaseRenewer {
         /// stronger check, because a newer message for the same entity can be delivered while the lease is expired.
         bool never_expired() const { return is_valid() && !renewer_->entries_.at(id_).may_have_expired; }
 
+        /// Renews the lease now, even if it has expired. The result is stale if another attempt has taken over the key.
+        /// The guard must not have been dropped.
+        Task<store::StoreResult<store::WriteResult>> renew() { return renewer_->renew(id_); }
+
      private:
         friend class LeaseRenewer;
         Guard(LeaseRenewer* renewer, std::uint64_t id) : renewer_(renewer), id_(id) {}
@@ -74,7 +78,8 @@ class LeaseRenewer {
 
     void schedule(std::uint64_t id, Clock::time_point due);
     void start_due();
-    Task<void> renew_one(std::uint64_t id);
+    Task<store::StoreResult<store::WriteResult>> renew(std::uint64_t id);
+    Task<void> renew_and_schedule(std::uint64_t id);
     void remove(std::uint64_t id);
     bool is_valid(std::uint64_t id) const;
 

@@ -4,7 +4,6 @@
 
 #include "base/clock.hpp"
 #include "core/record/scope.hpp"
-#include "idempotency/response/recording.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/routing.hpp"
 
@@ -27,29 +26,30 @@ core::RecordId redirect_id(core::RecordId id, const base::Digest& fingerprint) {
 
 /// Repeats `claim` while another request is recording the same redirect, for at most the store's timeout. If that
 /// request has failed, its record stays in flight until it is abandoned or its lease expires.
-Task<store::StoreResult<store::ClaimOutcome>> claim_when_settled(Engine& engine, const proxy::RequestContext& request,
-                                                                 const store::Claim& claim, bool takes_key) {
+Task<ClaimResult> claim_when_settled(Engine& engine, const proxy::RequestContext& request, const store::Claim& claim,
+                                     bool takes_key) {
     const auto deadline = base::SteadyClock::now() + request.config().store.timeout;
     Timer timer(engine.executor);
     for (;;) {
-        auto outcome = co_await timed(request, "claim", engine.store.execute(claim));
-        const auto* old = outcome && !takes_key ? std::get_if<core::Record>(&*outcome) : nullptr;
-        if (old == nullptr || old->state != core::State::in_flight || base::SteadyClock::now() >= deadline)
+        auto outcome = co_await timed(request, store::Claim::name, claim_key(engine.store, &engine.finalizer, claim));
+        const auto* old = outcome && !takes_key ? std::get_if<RecordPtr>(&*outcome) : nullptr;
+        if (old == nullptr || (*old)->state != core::State::in_flight || base::SteadyClock::now() >= deadline)
             co_return outcome;
         timer.expires_after(settle_interval);
         co_await timer.async_wait(use_task);
     }
 }
 
-}  // namespace
-
-Task<bool> record_redirect(Engine& engine, const proxy::RequestContext& request, store::Claim claim,
-                           std::shared_ptr<const core::StoredResponse> redirect) {
-    auto& store = engine.store;
+/// Returns false if the store failed.
+Task<bool> store_redirect(Engine& engine, const KeyedRequest& keyed,
+                          std::shared_ptr<const core::StoredResponse> redirect) {
+    const auto& request = keyed.request;
     const auto location = redirect->fields.find("Location");
     if (!location) co_return true;
     const bool takes_key =
         proxy::leaves_scope(request.config(), request.snapshot().routes(), request.route, request.head(), *location);
+    auto claim = claim_for(request.route, keyed.identity.id, keyed.fingerprint);
+    claim.summary = summarize(keyed);
     if (!takes_key) {
         claim.id = redirect_id(claim.id, claim.fingerprint.digest);
         claim.ttl += claim.lease;  // The record of the new target is created later, and must not outlive this one.
@@ -57,42 +57,51 @@ Task<bool> record_redirect(Engine& engine, const proxy::RequestContext& request,
         claim.reject_tombstone = false;
     }
     auto outcome = co_await claim_when_settled(engine, request, claim, takes_key);
-    if (const auto* old = outcome && !takes_key ? std::get_if<core::Record>(&*outcome) : nullptr) {
+    if (outcome && !takes_key && std::holds_alternative<RecordPtr>(*outcome)) {
+        const auto old = std::get<RecordPtr>(*outcome);
         const bool is_current = old->response && old->fingerprint == claim.fingerprint &&
                                 old->response->fields.find("Location") == location;
         if (is_current || old->state == core::State::in_flight) co_return is_current;
         const store::Delete removal{claim.id, "replaced by a later redirect", false, old->created_ms};
-        const auto removed = co_await timed(request, "delete", store.execute(removal));
+        const auto removed = co_await call_store(request, engine.store, removal);
         if (!removed) co_return false;
         outcome = co_await claim_when_settled(engine, request, claim, takes_key);
     }
-    if (!outcome) {
-        if (outcome.error().certainty == store::StoreError::Certainty::uncertain)
-            engine.finalizer.abandon_claim(claim.id, claim.owner);
-        co_return false;
-    }
-    const auto* granted = std::get_if<store::Claimed>(&*outcome);
-    if (granted == nullptr) co_return true;
-    store::Complete completion;
-    completion.token = {claim.id, claim.owner, granted->attempt, granted->created_ms, false};
-    completion.response = redirect;
+    const auto* grant = outcome ? std::get_if<Grant>(&*outcome) : nullptr;
+    if (grant == nullptr) co_return outcome.has_value();
+    store::Complete completion{grant->token, core::State::completed, redirect, {}};
     if (response_storability(*request.route.policy, redirect->fields) != core::Storability::replayable) {
         auto location_only = std::make_shared<core::StoredResponse>();
         location_only->status = redirect->status;
         location_only->fields.add("Location", *location);
         completion.response = std::move(location_only);
     }
-    const auto written = co_await timed(request, "complete", store.execute(completion));
-    if (!written) engine.finalizer.abandon_claim(claim.id, claim.owner);
+    const auto written = co_await call_store(request, engine.store, completion);
+    if (!written) engine.finalizer.abandon_claim({grant->token, "store error while recording a redirect"});
     co_return written.has_value();
 }
 
-Task<store::StoreResult<std::shared_ptr<const core::Record>>> find_redirect(const proxy::RequestContext& request,
-                                                                            store::Store& store, core::RecordId id,
-                                                                            base::Digest fingerprint) {
+}  // namespace
+
+bool is_redirect(const proxy::RequestContext& request, const Reply& reply, const Finished& finished) {
+    const auto* response = std::get_if<FirstResponse>(&reply);
+    return response != nullptr && repeats_request(request.head(), response->head) &&
+           (finished.disposition == core::Disposition::release || finished.disposition == core::Disposition::unknown);
+}
+
+Task<Reply> record_redirect(Engine& engine, const KeyedRequest& keyed, Reply reply) {
+    const bool is_recorded = co_await store_redirect(engine, keyed, std::get<FirstResponse>(reply).stored);
+    if (is_recorded || keyed.request.route.policy->store_down == core::StoreDown::pass) co_return std::move(reply);
+    // Without the record, a retry would be told to use a new key after the new target has executed it.
+    co_return proxy::rejection(core::ProblemKind::store_unavailable,
+                               "The upstream's redirect could not be recorded. Retry with the same key.");
+}
+
+Task<store::StoreResult<RecordPtr>> find_redirect(const proxy::RequestContext& request, store::Store& store,
+                                                  core::RecordId id, base::Digest fingerprint) {
     auto found = co_await lookup(request, store, redirect_id(id, fingerprint));
     if (!found) co_return found.error();
-    if (!*found || (*found)->state != core::State::completed) co_return std::shared_ptr<const core::Record>();
+    if (!*found || (*found)->state != core::State::completed) co_return RecordPtr();
     co_return std::make_shared<const core::Record>(std::move(**found));
 }
 

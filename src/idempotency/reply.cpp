@@ -1,9 +1,17 @@
 #include "idempotency/reply.hpp"
 
+#include <fmt/format.h>
+
+#include <cstdlib>
+
 #include "core/record/replay_headers.hpp"
-#include "idempotency/refresh.hpp"
+#include "http/routing/location.hpp"
+#include "http/routing/rewrite.hpp"
+#include "http/target.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/date.hpp"
+#include "proxy/filters/forward_auth.hpp"
+#include "proxy/subrequest.hpp"
 
 namespace oncegate::idempotency {
 
@@ -16,13 +24,13 @@ Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, cons
     next.attempt = record.attempt;
     next.created_ms = record.created_ms;
     // The first chunk is read before the head is sent, so that a store error can still become a 503.
-    auto chunk = co_await timed(request, "get_chunk", store.execute(next));
+    auto chunk = co_await call_store(request, store, next);
     if (!chunk || !*chunk) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));
     request.client.start_response(std::move(head), record.response->body_bytes, std::move(trailers));
     while (++next.index < record.response->chunks) {
         co_await request.client.write(**chunk);
         if (request.client.disconnected()) co_return;
-        chunk = co_await timed(request, "get_chunk", store.execute(next));
+        chunk = co_await call_store(request, store, next);
         if (!chunk || !*chunk) co_return request.client.stream().reset();
     }
     co_await request.client.finish(**chunk);
@@ -43,6 +51,50 @@ Task<void> send_stored(proxy::RequestContext& request, store::Store& store, cons
 
 http::Fields replay_fields(const proxy::RequestContext& request, const http::Fields& fields) {
     return core::for_replay(fields, request.route.policy->replay, proxy::http_date_now());
+}
+
+std::optional<std::string> created_resource(const proxy::RequestContext& request, const core::StoredResponse& stored) {
+    const auto location = stored.fields.find("Location");
+    if (!location || stored.status / 100 != 2 || stored.status == 204 || stored.status == 205) return std::nullopt;
+    std::vector<std::string> authorities{std::string(http::effective_host(request.head()))};
+    authorities.emplace_back(request.client.host());
+    for (const auto& server : request.upstream().servers) authorities.push_back(server.authority);
+    return http::local_target(*location, http::split_target(request.head().target).path, authorities);
+}
+
+/// Fetches the current state of the resource that the original request created, by sending a GET to the recorded
+/// response's Location with the client's credentials. The returned response has the new body, but the recorded status
+/// and Location. Returns nullopt if the recorded response is not a 2xx with a Location on the same upstream, or if the
+/// GET does not return 200.
+Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::RequestContext& request,
+                                                                 const core::Record& record) {
+    const auto target = created_resource(request, *record.response);
+    auto get = target ? proxy::route_subrequest(request, *target) : std::nullopt;
+    if (!get) co_return std::nullopt;
+    // The client has not signed the request for the other route.
+    if (get->route.signature && &get->route != &request.route) co_return std::nullopt;
+    const auto authorized = co_await proxy::authorize(*get, *target);
+    if (!authorized) co_return std::nullopt;
+
+    auto response = co_await proxy::subrequest(request, proxy::make_subrequest(*get, *target));
+    if (!response || response->head.status != 200) {
+        const auto cause = response ? fmt::format("status {}", response->head.status) : response.error().message;
+        request.process.log.warn_throttled(
+            "upstream " + request.upstream().name,
+            "cannot fetch the current resource for replay.mode: refresh, so the recorded response is replayed: " +
+                cause);
+        co_return std::nullopt;
+    }
+    auto& head = response->head;
+    head = http::for_client(head, proxy::http_date_now());
+    request.mark_if_private(head.fields);
+    // If the GET matched a different route, apply that route's `response_headers` settings. The caller applies those of
+    // the original request's route.
+    if (&get->route != &request.route) get->edit_response(head);
+    head.status = record.response->status;
+    head.reason = core::recorded_reason(record);
+    head.fields.set("Location", *record.response->fields.find("Location"));
+    co_return std::move(*response);
 }
 
 Task<void> send_refreshed(proxy::RequestContext& request, store::Store& store, const core::Record& record) {
@@ -68,11 +120,6 @@ struct ReplySender {
         return request.client.send(std::move(reply.head), reply.stored->body, std::move(reply.trailers));
     }
 
-    Task<void> operator()(const StreamEnd& reply) const {
-        if (!reply.last_part) request.client.stream().reset();
-        return request.client.finish(reply.last_part ? *reply.last_part : std::string_view());
-    }
-
     Task<void> operator()(const Replayed& reply) const {
         const auto& record = *reply.record;
         request.info.outcome = telemetry::Outcome::replayed;
@@ -96,11 +143,41 @@ struct ReplySender {
         if (!accepted.body.empty()) head.fields.add("Content-Type", accepted.content_type);
         return request.client.send(std::move(head), accepted.body);
     }
+
+    Task<void> operator()(Bypass) const { std::abort(); }
 };
 
 }  // namespace
 
-Task<void> send_reply(proxy::RequestContext& request, store::Store& store, Reply& reply) {
+Reply reply_for(proxy::RequestContext& request, UpstreamResult& result, const Finished& finished) {
+    if (finished.write == Finished::Write::committed && request.route.policy->mode != core::Mode::shadow) {
+        if (finished.winner) return Committed{finished.winner};
+        return proxy::rejection(core::ProblemKind::store_unavailable,
+                                "The request was executed, but its recorded response is temporarily unavailable. "
+                                "Retry with the same key.");
+    }
+    if (finished.winner) return Replayed{finished.winner};
+    if (result.failure && finished.disposition != core::Disposition::complete_failure) return result.error();
+    if (finished.write != Finished::Write::applied && request.route.policy->mode != core::Mode::shadow)
+        request.response_fields.add("Idempotency-Recorded", "false");
+    auto& response = *result.response;
+    FirstResponse reply{std::move(response.head()), std::move(response.trailers()), response.stored()};
+    if (result.failure) reply.outcome = proxy::outcome_of(result.error().problem.kind);
+    return reply;
+}
+
+Reply reply_to_store_error(proxy::RequestContext& request, const store::StoreError& error) {
+    using Kind = store::StoreError::Kind;
+    const auto& policy = *request.route.policy;
+    const bool is_outage = error.kind != Kind::unreadable && error.kind != Kind::incompatible;
+    if (policy.store_down != core::StoreDown::pass || !is_outage || policy.mode == core::Mode::shadow)
+        return proxy::rejection(core::ProblemKind::store_unavailable);
+    ++request.metrics().unrecorded;
+    request.response_fields.add("Idempotency-Recorded", "false");
+    return Bypass();
+}
+
+Task<void> respond(proxy::RequestContext& request, store::Store& store, Reply& reply) {
     return std::visit(ReplySender{request, store}, reply);
 }
 

@@ -3,8 +3,7 @@
 
 #include <variant>
 
-#include "proxy/request_context.hpp"
-#include "store/store.hpp"
+#include "idempotency/attempt.hpp"
 
 namespace oncegate::idempotency {
 
@@ -16,25 +15,30 @@ struct FirstResponse {
     std::shared_ptr<const core::StoredResponse> stored;  ///< Owns the response body.
     telemetry::Outcome outcome = telemetry::Outcome::forwarded;
 };
-/// The end of a response whose head and earlier parts were streamed. Without `last_part`, the response is aborted.
-struct StreamEnd {
-    std::optional<std::string> last_part;
-};
 /// The recorded response of an earlier request with the same idempotency key.
 struct Replayed {
-    std::shared_ptr<const core::Record> record;
+    RecordPtr record;
 };
 /// The response that the upstream wrote directly to the store during this attempt (`expose_token`). It is not a replay,
 /// so it is sent without the replay header (by default, Idempotent-Replayed).
 struct Committed {
-    std::shared_ptr<const core::Record> record;
+    RecordPtr record;
 };
 /// The acknowledgement of a message that is delivered in the background.
 struct Acknowledged {};
+/// Tells the caller to forward the request without duplicate protection and without recording the response.
+struct Bypass {};
 
-using Reply = std::variant<proxy::Rejection, FirstResponse, StreamEnd, Replayed, Committed, Acknowledged>;
+using Reply = std::variant<proxy::Rejection, FirstResponse, Replayed, Committed, Acknowledged, Bypass>;
 
-/// Sends `reply`, which must stay valid until the task ends. A large stored body is read from `store` while it is sent.
-Task<void> send_reply(proxy::RequestContext& request, store::Store& store, Reply& reply);
+/// Returns the reply to a request whose attempt has finished and whose response was not streamed. Moves from `result`.
+Reply reply_for(proxy::RequestContext& request, UpstreamResult& result, const Finished& finished);
+
+/// Returns the reply to a request whose record could not be read or created. It depends on `store_down`.
+Reply reply_to_store_error(proxy::RequestContext& request, const store::StoreError& error);
+
+/// Sends `reply`, which must not be a Bypass and must stay valid until the task ends. A large stored body is read from
+/// `store` while it is sent.
+Task<void> respond(proxy::RequestContext& request, store::Store& store, Reply& reply);
 
 }  // namespace oncegate::idempotency

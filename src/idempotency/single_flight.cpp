@@ -40,6 +40,13 @@ SingleFlight::Follower::~Follower() {
         std::erase(entry->second.waiters, waiter_);
 }
 
+SingleFlight::RecordPtr SingleFlight::Follower::running_record() const {
+    auto record = std::make_shared<core::Record>();
+    record->state = core::State::in_flight;
+    record->fingerprint = waiter_->fingerprint;
+    return record;
+}
+
 bool SingleFlight::Follower::reserve(std::size_t limit) {
     const std::lock_guard lock(shard_.mutex);
     const auto entry = shard_.entries.find(id_);

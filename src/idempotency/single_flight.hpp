@@ -55,8 +55,8 @@ class SingleFlight {
 
         /// Returns the phase that the leader was in when this follower called join().
         Phase phase() const { return waiter_->phase; }
-        /// Returns the fingerprint of the leader's request.
-        const core::Fingerprint& fingerprint() const { return waiter_->fingerprint; }
+        /// Returns what is known about the key in Phase::running: it is in flight with the leader's fingerprint.
+        RecordPtr running_record() const;
         /// Reserves one of the `limit` slots for requests that wait on this key. Returns false if all are taken.
         bool reserve(std::size_t limit);
         /// Waits until the leader changes phase or finishes. Returns the finished record, or null if the caller must

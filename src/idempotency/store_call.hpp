@@ -1,5 +1,5 @@
 #pragma once
-// Helpers for calling the store during a request. Wrap every such call in timed(), so that the call is included in the
+// Helpers for calling the store during a request. Use them for every such call, so that the call is included in the
 // access log's `store_ms` field and in the request's trace.
 
 #include "proxy/request_context.hpp"
@@ -10,7 +10,7 @@ namespace oncegate::idempotency {
 /// Awaits `call`, adds its duration to the request's store timings, and logs any error. The name in `operation` is not
 /// copied and must have static storage duration.
 template <class T>
-Task<store::StoreResult<T>> timed(const proxy::RequestContext& request, std::string_view operation,
+Task<store::StoreResult<T>> timed(const proxy::RouteContext& request, std::string_view operation,
                                   Task<store::StoreResult<T>> call) {
     const telemetry::ScopedTimer timer(request.info.store, operation);
     auto result = co_await std::move(call);
@@ -21,15 +21,14 @@ Task<store::StoreResult<T>> timed(const proxy::RequestContext& request, std::str
     co_return result;
 }
 
-inline auto lookup(const proxy::RequestContext& request, store::Store& store, const core::RecordId& id) {
-    store::Lookup operation;
-    operation.id = id;
-    return timed(request, "lookup", store.execute(operation));
+/// Runs `call` on `store` under timed().
+template <class Call>
+auto call_store(const proxy::RouteContext& request, store::Store& store, Call&& call) {
+    return timed(request, std::remove_cvref_t<Call>::name, store.execute(std::forward<Call>(call)));
 }
 
-inline auto get_checkpoint(const proxy::RequestContext& request, store::Store& store,
-                           const store::FencingToken& token) {
-    return timed(request, "get_checkpoint", store.execute(store::GetCheckpoint{token.id, token.created_ms}));
+inline auto lookup(const proxy::RouteContext& request, store::Store& store, const core::RecordId& id) {
+    return call_store(request, store, store::Lookup{id});
 }
 
 }  // namespace oncegate::idempotency

@@ -4,6 +4,7 @@
 
 #include "core/policy/grpc.hpp"
 #include "http/field_values.hpp"
+#include "http/target.hpp"
 #include "proxy/date.hpp"
 
 namespace oncegate::proxy {
@@ -15,6 +16,11 @@ bool wants_grpc_error(const http::RequestHead& head) {
     return (head.method == "POST" || head.method.empty()) && http::is_grpc(head.fields);
 }
 
+std::string policy_page(std::string_view scheme, std::string_view host) {
+    constexpr std::string_view path = "/.well-known/idempotency";
+    return host.empty() ? std::string(path) : fmt::format("{}://{}{}", scheme, host, path);
+}
+
 bool is_loopback(std::string_view address) {
     static const std::vector<base::Cidr> networks{*base::Cidr::parse("127.0.0.0/8"), *base::Cidr::parse("::1")};
     return base::contains_address(address, networks);
@@ -22,21 +28,18 @@ bool is_loopback(std::string_view address) {
 
 }  // namespace
 
-Downstream::Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener* listener)
+Downstream::Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener& listener)
     : stream_(stream), request_(stream.request()), server_(server) {
     const auto peer = stream.peer();
     peer_.address = peer.address;
     peer_.scheme = peer.encrypted ? "https" : "http";
     // A missing address alone proves nothing, because a TCP peer that has reset the connection also has none.
-    const bool is_unix_peer = peer_.address.empty() && listener != nullptr && !listener->unix_path().empty();
+    const bool is_unix_peer = peer_.address.empty() && !listener.unix_path().empty();
     if (is_unix_peer ? server.trust_unix_peers : base::contains_address(peer_.address, server.trusted_proxies)) {
         peer_.trust = http::Peer::Trust::trusted;
     } else if (is_unix_peer || is_loopback(peer_.address)) {
         peer_.trust = http::Peer::Trust::host;
     }
-    // A response that is recorded in the background must also be marked if the upstream withholds it from the page.
-    if (const auto origin = listener == nullptr ? http::request_origin(request_) : std::nullopt)
-        cors_.emplace().origin = *origin;
 }
 
 void Downstream::use_settings_of(const config::Route& route) {
@@ -93,21 +96,20 @@ Task<void> Downstream::reject(Rejection rejection, const config::Route* route) {
         rejection.response = nullptr;
     }
     if (cors_ && !rejection.response) http::add_field_name(cors_->expose, "Link");
-    auto response = rejection.response ? std::move(*rejection.response) : render(rejection.problem, route, *this);
+    auto response =
+        rejection.response ? std::move(*rejection.response) : render(rejection.problem, route, request_, this);
     co_await send(std::move(response.head), response.body);
 }
 
-std::string built_in_policy_page(const Downstream& client) {
-    constexpr std::string_view path = "/.well-known/idempotency";
-    const auto host = client.host();
-    return host.empty() ? std::string(path) : fmt::format("{}://{}{}", client.scheme(), host, path);
-}
+std::string built_in_policy_page(const Downstream& client) { return policy_page(client.scheme(), client.host()); }
 
-codec::BufferedResponse render(const core::Problem& problem, const config::Route* route, const Downstream& client) {
-    if (wants_grpc_error(client.request())) return {core::grpc_error(problem), {}};
+codec::BufferedResponse render(const core::Problem& problem, const config::Route* route,
+                               const http::RequestHead& request, const Downstream* client) {
+    if (wants_grpc_error(request)) return {core::grpc_error(problem), {}};
     const auto* policy = route != nullptr && route->policy ? &*route->policy : nullptr;
-    const auto page =
-        policy != nullptr && !policy->documentation.empty() ? policy->documentation : built_in_policy_page(client);
+    auto page = policy != nullptr ? policy->documentation : std::string();
+    if (page.empty())
+        page = client != nullptr ? built_in_policy_page(*client) : policy_page("http", http::effective_host(request));
     const bool has_format = policy != nullptr && policy->mode != core::Mode::off;
     auto rendered = has_format ? core::render(problem, page, policy->errors) : core::render(problem, page);
     return {http::response_head(rendered.status, std::move(rendered.fields)), std::move(rendered.body)};

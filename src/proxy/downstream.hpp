@@ -13,8 +13,8 @@ namespace oncegate::proxy {
 /// record the upstream response.
 class Downstream {
  public:
-    /// The arguments must outlive the object. `listener` is null for a request that the proxy sends by itself.
-    Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener* listener = nullptr);
+    /// The arguments must outlive the object.
+    Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener& listener);
 
     codec::ServerStream& stream() const { return stream_; }
     const http::RequestHead& request() const { return request_; }
@@ -37,7 +37,7 @@ class Downstream {
     void disable_read_timeout() { body_idle_ = std::chrono::years(1); }
 
     void set_cors(std::optional<http::CorsHeaders> cors) { cors_ = std::move(cors); }
-    /// Must be called for each upstream response before it is recorded or sent. See CorsHeaders::mark_if_private().
+    /// See RouteContext::mark_if_private().
     void mark_if_private(http::Fields& fields) const {
         if (cors_) cors_->mark_if_private(fields);
     }
@@ -77,7 +77,8 @@ class Downstream {
 std::string built_in_policy_page(const Downstream& client);
 
 /// Renders a problem in the error format of `route`, or as an RFC 9457 document if `route` is null. A gRPC client
-/// gets a gRPC status instead.
-codec::BufferedResponse render(const core::Problem& problem, const config::Route* route, const Downstream& client);
+/// gets a gRPC status instead. `client` is null if `request` is sent in the background.
+codec::BufferedResponse render(const core::Problem& problem, const config::Route* route,
+                               const http::RequestHead& request, const Downstream* client);
 
 }  // namespace oncegate::proxy

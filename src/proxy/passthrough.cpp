@@ -134,7 +134,7 @@ Task<Result<codec::BodyPart, core::Failure>> read_call_response(const RequestCon
                                                                 UpstreamRequest& upstream) {
     while (upstream.reads_client()) {
         // A wait below the idle timeout ends with an empty part instead of an error.
-        const auto part = co_await upstream.read_within(request.body_idle() / 2);
+        const auto part = co_await upstream.read(request.body_idle() / 2);
         if (!part || !part->data.empty() || part->last) co_return part;
     }
     co_return co_await upstream.read();

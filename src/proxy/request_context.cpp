@@ -61,8 +61,16 @@ void RequestContext::report_unprotected() const {
                      head().method, header));
 }
 
-void RequestContext::warn(std::string_view subject, std::string_view message) const {
+void RouteContext::warn(std::string_view subject, std::string_view message) const {
     process.log.warn_throttled(fmt::format("{} {}", subject, route.name), message);
+}
+
+void RouteContext::mark_if_private(http::Fields& fields) const {
+    if (downstream != nullptr) return downstream->mark_if_private(fields);
+    // A response that is recorded in the background must also be marked if the upstream withholds it from the page.
+    http::CorsHeaders cors;
+    cors.origin = http::request_origin(head()).value_or("");
+    cors.mark_if_private(fields);
 }
 
 http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Origin origin) const {
@@ -96,8 +104,8 @@ void RequestContext::rewrite_target(std::string& target) const {
     if (auto rewritten = route.rewrite.apply(target)) target = std::move(*rewritten);
 }
 
-http::Fields RequestContext::upstream_trailers() const {
-    auto trailers = http::forwarded_trailers(client.stream().trailers(), head().fields);
+http::Fields RouteContext::upstream_trailers() const {
+    auto trailers = http::forwarded_trailers(downstream->stream().trailers(), head().fields);
     strip_managed_headers(route, trailers);
     return trailers;
 }

@@ -8,23 +8,21 @@
 
 namespace oncegate::proxy {
 
-struct RequestContext {
+/// What is needed to forward a request. It does not require a client, so background work has one too.
+struct RouteContext {
     ProcessContext& process;
     const WorkerConfig& worker_config;
-    Downstream& client;
+    const http::RequestHead& request_head;
     telemetry::RequestInfo& info;
     std::size_t route_index;
+    Downstream* downstream = nullptr;  ///< The client, or null in the background.
     const config::Route& route = worker_config.config().routes[route_index];
-    http::Fields response_fields = {};                         ///< Headers that the proxy adds to the response.
-    std::optional<http::Fields> authorization = std::nullopt;  ///< The response fields of the authorization service.
-    /// The hash of the signed content without its timestamp. Set only after the signature has been verified.
-    std::optional<base::Digest> signed_payload = std::nullopt;
     /// Read before any `key_hash` is computed, because the secret can change during the request.
     const bool has_shared_log_ids = process.log_ids.is_shared();
 
     /// Returns the ID that a client can quote to find its record, or an empty string if there is none.
     std::string reference() const { return has_shared_log_ids ? info.key_hash : std::string(); }
-    const http::RequestHead& head() const { return client.request(); }
+    const http::RequestHead& head() const { return request_head; }
     const ConfigSnapshot& snapshot() const { return worker_config.snapshot(); }
     const config::Config& config() const { return worker_config.config(); }
     const config::Server& server() const { return config().server; }
@@ -34,10 +32,28 @@ struct RequestContext {
     telemetry::Metrics::Route& metrics() const { return snapshot().route_metrics(route_index); }
     RouteGate& gate() const { return (*snapshot().gates())[route_index]; }
 
-    /// Sends the error response for `rejection` and sets the request's outcome for logs and metrics.
-    Task<void> reject(Rejection rejection) const;
     /// Logs a rate-limited warning that starts with `subject` and the route name.
     void warn(std::string_view subject, std::string_view message) const;
+    /// Must be called for each upstream response before it is recorded or sent. See CorsHeaders::mark_if_private().
+    void mark_if_private(http::Fields& fields) const;
+    /// Returns the request trailers that may be forwarded. The client's body must have been read.
+    http::Fields upstream_trailers() const;
+};
+
+/// A request whose client waits for the response.
+struct RequestContext : RouteContext {
+    RequestContext(ProcessContext& process_context, const WorkerConfig& config, Downstream& from,
+                   telemetry::RequestInfo& request_info, std::size_t index)
+        : RouteContext{process_context, config, from.request(), request_info, index, &from}, client(from) {}
+
+    Downstream& client;
+    http::Fields response_fields;               ///< Headers that the proxy adds to the response.
+    std::optional<http::Fields> authorization;  ///< The response fields of the authorization service.
+    /// The hash of the signed content without its timestamp. Set only after the signature has been verified.
+    std::optional<base::Digest> signed_payload;
+
+    /// Sends the error response for `rejection` and sets the request's outcome for logs and metrics.
+    Task<void> reject(Rejection rejection) const;
     /// Counts and logs a request that has an idempotency key but is forwarded without deduplication.
     void report_unprotected() const;
 
@@ -52,8 +68,6 @@ struct RequestContext {
     http::RequestHead upstream_head(http::Upgrade upgrade = http::Upgrade::drop, Origin origin = Origin::client) const;
     /// Applies the route's `rewrite` setting to an origin-form target. A target outside `rewrite.prefix` is unchanged.
     void rewrite_target(std::string& target) const;
-    /// Returns the request trailers that may be forwarded. The body must have been read.
-    http::Fields upstream_trailers() const;
     /// Replaces the headers listed in `authorize.forward` with the values that the authorization service returned.
     void add_auth_headers(http::Fields& fields) const;
     /// Applies the route's `response_headers` settings and adds `response_fields`. The changes affect only the response

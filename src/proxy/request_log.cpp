@@ -60,15 +60,17 @@ void log_request_start(ProcessContext& process, const http::RequestHead& head, c
                                    info.client, info.tracing.span.trace()));
 }
 
-void log_request_end(ProcessContext& process, const config::Config& config, const Downstream& client,
-                     telemetry::RequestInfo& info, std::chrono::steady_clock::time_point start) {
-    const auto& head = client.request();
+void log_request_end(ProcessContext& process, const config::Config& config, const http::RequestHead& head,
+                     const Downstream* client, telemetry::RequestInfo& info,
+                     std::chrono::steady_clock::time_point start) {
     info.method = head.method;
     info.path = http::split_target(head.target).path;
-    info.status = client.status();
-    info.grpc_status = client.grpc_status();
-    info.bytes_in = client.bytes_received();
-    info.bytes_out = client.stream().bytes_sent();
+    if (client != nullptr) {
+        info.status = client->status();
+        info.grpc_status = client->grpc_status();
+        info.bytes_in = client->bytes_received();
+        info.bytes_out = client->stream().bytes_sent();
+    }
     info.total = base::SteadyClock::now() - start;
     process.access_log.write(info);
 
@@ -83,7 +85,8 @@ void log_request_end(ProcessContext& process, const config::Config& config, cons
     }
     thread_local std::string spans;
     spans.clear();
-    append_spans(spans, info, {head, client.scheme(), config, start, telemetry::steady_epoch()});
+    append_spans(spans, info,
+                 {head, client != nullptr ? client->scheme() : "http", config, start, telemetry::steady_epoch()});
     process.spans.put(spans, span_count(info));
 }
 

@@ -9,9 +9,11 @@ namespace oncegate::proxy {
 /// Logs the start of a request on a route with debug logging.
 void log_request_start(ProcessContext& process, const http::RequestHead& head, const telemetry::RequestInfo& info);
 
-/// Copies the final status and byte counts from `client` into `info` and writes the access log line. Where enabled,
-/// also emits the request's trace spans, a slow-request warning and a debug summary.
-void log_request_end(ProcessContext& process, const config::Config& config, const Downstream& client,
-                     telemetry::RequestInfo& info, std::chrono::steady_clock::time_point start);
+/// Writes the access log line of the request `head`. Where enabled, also emits the request's trace spans, a
+/// slow-request warning and a debug summary. The status and the byte counts come from `client`, or from `info` if it is
+/// null.
+void log_request_end(ProcessContext& process, const config::Config& config, const http::RequestHead& head,
+                     const Downstream* client, telemetry::RequestInfo& info,
+                     std::chrono::steady_clock::time_point start);
 
 }  // namespace oncegate::proxy

@@ -36,7 +36,7 @@ core::ProblemKind problem_kind(const core::Failure& failure) {
                                                           : core::ProblemKind::upstream_failed;
 }
 
-void log_upstream_failure(const RequestContext& request, std::size_t upstream, std::optional<ErrorKind> kind,
+void log_upstream_failure(const RouteContext& request, std::size_t upstream, std::optional<ErrorKind> kind,
                           std::string_view message) {
     using Label = telemetry::Metrics::Failure;
     auto label = kind ? Label::reset : Label::connect;
@@ -166,7 +166,8 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
         if (!response) co_return co_await fail_without_response(response.error());
         response_started_ = true;
         if (response->status < 200 && response->status != 101) {
-            co_await request_.client.stream().send_informational(http::for_client(*response, ""), write_idle);
+            if (request_.downstream != nullptr)
+                co_await request_.downstream->stream().send_informational(http::for_client(*response, ""), write_idle);
             continue;
         }
         auto& timing = request_.info.upstream.current();
@@ -175,18 +176,18 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
         response_delay_ = timing.end - sent_at_;
         request_.snapshot().upstream(request_.route.upstream).counts->duration.observe(timing.end - timing.start);
         connection_->report_success();
-        if (reads_client_) request_.client.stream().close_after_response();  // The body may remain unread.
-        request_.client.mark_if_private(response->fields);
+        if (reads_client_) request_.downstream->stream().close_after_response();  // The body may remain unread.
+        request_.mark_if_private(response->fields);
         co_return std::move(*response);
     }
 }
 
 Task<codec::HeadResult> UpstreamRequest::read_head_or_cancel() {
     using namespace asio::experimental::awaitable_operators;
-    auto& client = request_.client.stream();
+    auto& client = request_.downstream->stream();
     auto first = co_await (stream().read_head(request_.response_timeout()) || client.wait_disconnect());
     if (first.index() == 0) co_return std::get<0>(std::move(first));
-    cancelled_by_client_ = true;
+    is_abandoned_ = true;
     client.reset();
     co_return codec::StreamError();
 }
@@ -213,10 +214,10 @@ Task<void> UpstreamRequest::pump_body(RequestBody body) {
             part = {buffer, offset == body.spool->size()};
             continue;
         }
-        auto next = co_await request_.client.read();
+        auto next = co_await request_.downstream->read();
         if (!next) {
             if (sending_) client_error_ = std::move(next).error();
-            cancelled_by_client_ = sending_;
+            is_abandoned_ = sending_;
             stream().cancel();
             break;
         }
@@ -234,14 +235,14 @@ Task<void> UpstreamRequest::abort_request() { co_return stream().cancel(); }
 
 void UpstreamRequest::cancel(Rejection reason) {
     client_error_ = std::move(reason);
-    cancelled_by_client_ = true;
+    is_abandoned_ = true;
     sending_ = false;
     if (connection_) stream().cancel();
 }
 
 Task<void> UpstreamRequest::stop_pump() {
     if (std::exchange(sending_, false)) stream().cancel();
-    if (std::exchange(reads_client_, false)) request_.client.stream().cancel();
+    if (std::exchange(reads_client_, false)) request_.downstream->stream().cancel();
     return pump_->join();
 }
 
@@ -254,7 +255,7 @@ Task<void> UpstreamRequest::finish() {
 
 /// Returns true if the failed request can be sent again on another HTTP/2 stream, and counts the refusal.
 bool UpstreamRequest::accept_refusal() {
-    if (!connection_->is_http2() || !is_body_repeatable_ || cancelled_by_client_) return false;
+    if (!connection_->is_http2() || !is_body_repeatable_ || is_abandoned_) return false;
     const auto state = stream().send_state();
     if (state == http::SendState::maybe_processed) return false;
     if (state == http::SendState::refused && ++resends_ > max_resends) return false;
@@ -280,12 +281,12 @@ Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError er
     const bool is_isolated = connection_->is_http2() && purpose_ == upstream::Purpose::isolated;
     const bool stale = (connection_->reused() || is_isolated) &&
                        (error.kind == ErrorKind::closed || error.kind == ErrorKind::truncated);
-    if (!stale && !cancelled_by_client_ && !request_.process.draining) connection_->report_failure();
+    if (!stale && !is_abandoned_ && !request_.process.draining) connection_->report_failure();
     co_return fail(error);
 }
 
 core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
-    if (!cancelled_by_client_ && !request_.process.draining) {
+    if (!is_abandoned_ && !request_.process.draining) {
         auto message = fmt::format("{}: {}", connection_->peer_name(), codec::describe_response_error(error.kind));
         if (error.kind == ErrorKind::malformed) message += fmt::format(": {}", error.detail);
         if (error.kind == ErrorKind::closed && connection_->reused()) message += " (pooled connection)";
@@ -307,8 +308,9 @@ Result<codec::BodyPart, core::Failure> UpstreamRequest::read_available() {
     return checked(stream().try_read(1).value_or(codec::BodyPart()));
 }
 
-Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read() {
-    const auto part = co_await stream().read(request_.body_idle(), 1);
+Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read(codec::Timeout wait) {
+    const auto part = co_await stream().read(std::min(wait, body_idle_), 1);
+    if (!part && part.error().kind == ErrorKind::timeout && wait < body_idle_) co_return codec::BodyPart();
     co_return checked(part);
 }
 
@@ -316,18 +318,11 @@ Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read_or_cancel() {
     using namespace asio::experimental::awaitable_operators;
     if (reads_client_) co_return co_await read();  // pump_body() detects the disconnect.
     if (const auto part = stream().try_read(1)) co_return checked(*part);
-    auto& client = request_.client.stream();
-    auto first = co_await (stream().read(request_.body_idle(), 1) || client.wait_disconnect());
+    auto& client = request_.downstream->stream();
+    auto first = co_await (stream().read(body_idle_, 1) || client.wait_disconnect());
     if (first.index() == 0) co_return checked(std::get<0>(first));
     client.reset();
     co_return codec::BodyPart();
-}
-
-Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read_within(codec::Timeout wait) {
-    const auto idle = request_.body_idle();
-    const auto part = co_await stream().read(std::min(wait, idle), 1);
-    if (!part && part.error().kind == ErrorKind::timeout && wait < idle) co_return codec::BodyPart();
-    co_return checked(part);
 }
 
 Task<std::optional<upstream::PooledConnection>> UpstreamRequest::detach() {

@@ -29,7 +29,13 @@ class UpstreamRequest {
     enum class OnDisconnect : std::uint8_t { proceed, cancel };
     enum class OnRefused : std::uint8_t { fail, retry };
 
-    explicit UpstreamRequest(RequestContext& request) : request_(request) {}
+    /// Without a client in `request`, the body must be buffered, and OnDisconnect::cancel and read_or_cancel() are
+    /// invalid.
+    explicit UpstreamRequest(const RouteContext& request) : request_(request) {}
+    /// Continues to read the response on a connection from detach(), with the timeout `idle`. Logs no failures, because
+    /// the request has already been counted as failed.
+    UpstreamRequest(const RouteContext& request, upstream::PooledConnection connection, codec::Timeout idle)
+        : request_(request), body_idle_(idle), connection_(std::move(connection)), is_abandoned_(true) {}
 
     /// Awaits `work`, the coroutine that uses this object. `work` must call finish() before it returns. If `work`
     /// throws, run() calls finish() instead.
@@ -54,14 +60,13 @@ class UpstreamRequest {
     /// can be sent again. The caller should then call connect() and send() again. A request whose head was sent is
     /// resent at most twice.
     bool was_refused() const { return was_refused_; }
-    /// Reads the next part of the response body. The data is valid until the next read or finish().
-    Task<Result<codec::BodyPart, core::Failure>> read();
+    /// Reads the next part of the response body. The data is valid until the next read or finish(). Returns an empty
+    /// part if no data arrives within `wait`.
+    Task<Result<codec::BodyPart, core::Failure>> read(codec::Timeout wait = codec::Timeout::max());
     /// Like read(), but if the client disconnects first, resets the client's stream and returns an empty part.
     Task<Result<codec::BodyPart, core::Failure>> read_or_cancel();
     /// Like read(), but returns an empty part instead of waiting.
     Result<codec::BodyPart, core::Failure> read_available();
-    /// Like read(), but returns an empty part if no data arrives within `wait`.
-    Task<Result<codec::BodyPart, core::Failure>> read_within(codec::Timeout wait);
     /// Gives the connection to the caller, which can continue to read the response after a timeout. Returns nullopt if
     /// the request was not sent completely.
     Task<std::optional<upstream::PooledConnection>> detach();
@@ -93,7 +98,8 @@ class UpstreamRequest {
     Result<codec::BodyPart, core::Failure> checked(const codec::ReadResult& part);
     core::Failure fail(const codec::StreamError& error);
 
-    RequestContext& request_;
+    const RouteContext& request_;
+    codec::Timeout body_idle_ = request_.body_idle();
     http::RequestHead head_;
     codec::BodyLength length_;
     http::Handoff handoff_ = http::Handoff::reuse;
@@ -114,12 +120,13 @@ class UpstreamRequest {
     std::optional<Rejection> client_error_;
     bool sending_ = false;
     bool reads_client_ = false;
-    bool cancelled_by_client_ = false;
+    bool is_abandoned_ =
+        false;  ///< No client waits for the response, so a failure does not count against the upstream.
     bool response_started_ = false;
 };
 
 /// Counts and logs a failure of the upstream with index `upstream`. A `kind` of nullopt is a failure to connect.
-void log_upstream_failure(const RequestContext& request, std::size_t upstream,
+void log_upstream_failure(const RouteContext& request, std::size_t upstream,
                           std::optional<codec::StreamError::Kind> kind, std::string_view message);
 /// Returns the `error.type` span attribute for a failed upstream call, or an empty string to use the default.
 std::string_view span_error(std::optional<codec::StreamError::Kind> kind);

@@ -36,7 +36,7 @@ class ActiveRequest {
           process_(worker.process),
           worker_config_(worker.config),
           listener_(config_.server.listeners[listener]),
-          client_(stream, config_.server, &listener_) {
+          client_(stream, config_.server, listener_) {
         info_.tracing = telemetry::begin_trace(head_.fields, config_.tracing);
         info_.client = client_.address();
     }
@@ -52,8 +52,7 @@ class ActiveRequest {
         const auto preflight = config::preflight_route(routes(), config_, head_);
         auto index = preflight ? *preflight : find_route();
         if (!index) return reject(std::move(index).error());
-        const auto& request =
-            context_.emplace(proxy::RequestContext{process_, *worker_config_, client_, info_, *index});
+        const auto& request = context_.emplace(process_, *worker_config_, client_, info_, *index);
         info_.route = request.route.name;
         client_.use_settings_of(request.route);
         if (request.route.forwarding_headers) report_untrusted_peer();
@@ -80,7 +79,7 @@ class ActiveRequest {
 
     void log() {
         in_flight_ = {};
-        proxy::log_request_end(process_, config_, client_, info_, start_);
+        proxy::log_request_end(process_, config_, head_, &client_, info_, start_);
         (context_ ? context_->metrics() : process_.metrics.unmatched()).requests[info_.outcome].observe(info_.total);
         process_.recent.add(info_);
     }

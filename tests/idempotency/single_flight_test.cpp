@@ -50,7 +50,7 @@ TEST_CASE("the first concurrent request for a key becomes the leader and later o
     auto leader = registry.leader(1);
     const auto follower = registry.follower(1);
     CHECK(follower.phase() == SingleFlight::Phase::claiming);
-    CHECK(follower.fingerprint() == test_fingerprint());
+    CHECK(follower.running_record()->fingerprint == test_fingerprint());
     CHECK(registry.keys.size() == 1);
     const auto other = registry.leader(2);
     CHECK(registry.keys.size() == 2);

@@ -203,6 +203,31 @@ class TwoInstances(OnPostgres, DeliveryCase):
         self.assertEqual(upstream.hits(), 2)
 
 
+class QueuedRows(OnPostgres, DeliveryCase):
+    """Changes the row of a message that waits for its second attempt, and makes it due."""
+
+    def setUp(self):
+        super().setUp()
+        policy = {**RETRY, "completer": {"backoff": "30m..30m"}}
+        self.receiver, self.oncegate = self.setup_pair(response_bytes(503, b"", [("Retry-After", "0")]), policy=policy)
+        self.send(self.oncegate, 1)
+        self.assert_deliveries(self.oncegate, "rescheduled")
+
+    def test_corrupt_request_becomes_a_dead_letter(self):
+        self.sql("UPDATE requests SET head = 'corrupt', due_ms = 1")
+        self.assert_deliveries(self.oncegate, "undelivered")
+        self.assertIn("t|the stored request cannot be decoded", self.sql("SELECT dead_letter, reason FROM requests"))
+        self.assertEqual(len(self.receiver.requests), 1)
+
+    def test_postponed_request_keeps_the_reason_of_its_last_failure(self):
+        self.sql("UPDATE records SET state = 'in_flight', lease_until_ms = now_ms() + 3600000",
+                 "UPDATE requests SET due_ms = 1, tries = 0, missing_route_count = 1")
+        # Dequeuing leaves the count unchanged, and rescheduling resets it.
+        wait_until(lambda: "postponed" in self.sql("SELECT 'postponed' FROM requests WHERE missing_route_count = 0"),
+                   "the request is postponed")
+        self.assertIn("503", self.sql("SELECT reason FROM requests"))
+
+
 class NumericIds(SystemCase):
     def test_numeric_ids_are_deduplicated_exactly(self):
         """[R8] The two large IDs are equal as floating-point numbers."""

@@ -14,7 +14,7 @@
 #include "admin/records/supplied_response.hpp"
 #include "base/clock.hpp"
 #include "core/record/retry_schedule.hpp"
-#include "core/record/tokens.hpp"
+#include "idempotency/claim.hpp"
 
 namespace oncegate::admin {
 
@@ -107,14 +107,6 @@ struct Target {
     bool maybe_executed = false;
 };
 
-/// Returns a claimed record to `unknown` and to the attempt that `record` shows, which can then still record a late
-/// response.
-Task<void> restore_attempt(store::Store& store, store::FencingToken token, const Record& record) {
-    token.attempt = record.attempt + 1;
-    store::MarkUnknown unknown{token, record.reason, store::ended_attempt(record)};
-    co_await store.execute(std::move(unknown));
-}
-
 /// Checks that a claimed record's stored request has not been queued or dead-lettered since the record was read.
 /// Neither event changes the attempt number.
 Task<Result<void, AuditResult>> check_delivery_state(store::Store& store, const Target& target) {
@@ -131,40 +123,17 @@ Task<Result<void, AuditResult>> check_delivery_state(store::Store& store, const 
 Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, const Target& target) {
     const auto& record = target.record;
     store::Claim claim;
-    claim.id = record.id;
-    claim.owner = core::new_owner_token(base::SystemClock::now());
-    claim.route = record.route;
-    claim.fingerprint = record.fingerprint;
-    claim.trace = record.trace;
     claim.lease = change_lease;
     claim.ttl = std::max(change_lease, std::chrono::milliseconds(record.expires_ms - record.created_ms));
     claim.reject_tombstone = true;
-    claim.take_over_unknown = true;
-    claim.previous = store::ended_attempt(record);
-    store::FencingToken token;
-    token.id = record.id;
-    token.owner = claim.owner;
-    token.stores_request = true;
-    const auto outcome = co_await store.execute(std::move(claim));
-    if (outcome.has_error()) {
-        // The claim may have been applied despite the error.
-        if (outcome.error().certainty == StoreError::Certainty::uncertain)
-            co_await restore_attempt(store, token, record);
-        co_return failed(outcome.error());
-    }
-    if (const auto* existing = std::get_if<Record>(&*outcome)) co_return state_conflict(existing->state);
-    const auto& claimed = std::get<store::Claimed>(*outcome);
-    token.attempt = claimed.attempt;
-    token.created_ms = claimed.created_ms;
-    if (!claimed.took_over) {
-        // The record no longer existed, so delete the one that the claim created.
-        const store::Release release{token};
-        co_await store.execute(release);
-        co_return not_found();
-    }
+    const auto outcome = co_await idempotency::take_over(store, nullptr, std::move(claim), record);
+    if (outcome.has_error()) co_return failed(outcome.error());
+    if (const auto* existing = std::get_if<idempotency::RecordPtr>(&*outcome))
+        co_return *existing ? state_conflict((*existing)->state) : not_found();
+    const auto token = std::get<idempotency::Grant>(*outcome).token;
     const auto unchanged = co_await check_delivery_state(store, target);
     if (unchanged.has_value()) co_return token;
-    co_await restore_attempt(store, token, record);
+    co_await store.execute(idempotency::restore(token, record));
     co_return unchanged.error();
 }
 
@@ -248,7 +217,7 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     completion.reason = "resolved by an operator: " + event.reason;
     const auto outcome = co_await store.execute(std::move(completion));
     // This has no effect if the completion was applied despite the error.
-    if (outcome.has_error()) co_await restore_attempt(store, *token, record);
+    if (outcome.has_error()) co_await store.execute(idempotency::restore(*token, record));
     co_return audit_result(outcome, target, "completed");
 }
 

@@ -7,7 +7,6 @@
 #include "base/clock.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
-#include "idempotency/execute.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/signature_auth.hpp"
 #include "proxy/request_log.hpp"
@@ -49,42 +48,41 @@ store::Reschedule reschedule(const store::FencingToken& token, std::optional<mil
     return command;
 }
 
-Task<void> return_to_queue(Engine& engine, QueuedRequest message, milliseconds delay, const char* reason) {
-    const auto claim = std::move(message.claim);
-    const store::MarkUnknown unsent{claim.token, reason};
+/// Ends the attempt of an unsent message. Without `delay`, the message becomes a dead letter.
+Task<void> return_to_queue(QueuedRequest message, std::optional<milliseconds> delay, const char* reason) {
+    auto& store = message.attempt.engine().store;
+    const store::MarkUnknown unsent{message.attempt.token(), reason};
     // An error can be ignored, because the record also enters the `unknown` state when its lease expires.
-    co_await engine.store.execute(unsent);
-    auto command = reschedule(claim.token, delay, unsent.reason);
+    co_await store.execute(unsent);
+    auto command = reschedule(unsent.token, delay, unsent.reason);
     command.tries = message.count_if_unsent;
     command.unless_dead_lettered = true;
     // After an error, the request keeps its previous due time.
-    co_await engine.store.execute(command);
+    co_await store.execute(command);
 }
 
 }  // namespace
 
-DeliveryJob::DeliveryJob(Engine& engine, proxy::ProcessContext& process, const proxy::WorkerConfig& config,
-                         std::size_t route, QueuedRequest message)
-    : engine_(engine),
-      message_(std::move(message)),
+DeliveryJob::DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route,
+                         QueuedRequest message)
+    : message_(std::move(message)),
       stored_(store::decode_request_head(message_.request->head).value_or(store::StoredRequestHead())),
-      stream_(stored_.head),
-      client_(stream_, config.config().server),
-      request_{process, config, client_, info_, route} {
+      request_{process, config, stored_.head, info_, route} {
     info_.route = request_.route.name;
     info_.key_hash = process.log_ids.encode_record(token_.id);
-    info_.fingerprint = process.log_ids.hash_fingerprint(message_.fingerprint.digest);
-    info_.tracing = telemetry::begin_trace(stream_.request().fields, config.config().tracing);
+    info_.fingerprint = process.log_ids.hash_fingerprint(message_.attempt.fingerprint().digest);
+    info_.tracing = telemetry::begin_trace(stored_.head.fields, config.config().tracing);
     info_.attempt = token_.attempt;
     info_.outcome = telemetry::Outcome::accepted;
-    client_.count_received(message_.request->body.size());
+    info_.bytes_in = message_.request->body.size();
 }
 
 Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
     const bool is_retry = token_.attempt > 1;
     bool allowed = true;
     if (is_retry) allowed = co_await may_send_again(engine_.store, policy_, token_.id);
-    if (!allowed) co_return co_await requeue(engine_, std::move(message_));
+    if (!allowed) co_return co_await requeue(std::move(message_));
+    if (stored_.head.method.empty()) co_return co_await give_up_unreadable();
     if (message_.request->entity.empty()) co_return co_await send(queues);
     if (is_retry) {
         // Many waiting messages can become due together, and they must not compete with the first one for the lock.
@@ -105,11 +103,11 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
 }
 
 Task<void> DeliveryJob::send_in_order(async::KeyedSemaphore& queues, std::optional<EntityLock> lock) {
-    if (!lock) co_return co_await requeue(engine_, std::move(message_));
+    if (!lock) co_return co_await requeue(std::move(message_));
     if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
     // Only the result under the lock is reliable, because mark_sending() can mark a message for one attempt.
     const auto earlier = co_await find_earlier();
-    if (!earlier) co_return co_await requeue(engine_, std::move(message_));
+    if (!earlier) co_return co_await requeue(std::move(message_));
     if (*earlier && !(*earlier)->dead_lettered) co_return co_await wait_in_queue();
     follows_dead_letter_ = earlier->has_value();
     co_await send(queues);
@@ -117,13 +115,13 @@ Task<void> DeliveryJob::send_in_order(async::KeyedSemaphore& queues, std::option
 
 Task<store::StoreResult<store::FindEarlierRequest::Output>> DeliveryJob::find_earlier() {
     const store::FindEarlierRequest command{entity(), message_.request->sequence, token_.created_ms};
-    co_return co_await timed(request_, "find_earlier_request", engine_.store.execute(command));
+    co_return co_await call_store(request_, engine_.store, command);
 }
 
 Task<void> DeliveryJob::wait_in_queue() {
-    const milliseconds age(base::SystemClock::now().time_since_epoch() / milliseconds(1) - token_.created_ms);
+    const milliseconds age(base::unix_time_ms() - token_.created_ms);
     const auto delay = std::clamp(age, waiting_delay_min, waiting_delay_max);
-    return return_to_queue(engine_, std::move(message_), delay, waiting_reason);
+    return return_to_queue(std::move(message_), delay, waiting_reason);
 }
 
 core::RecordId DeliveryJob::entity() const { return entity_of(*message_.request); }
@@ -132,7 +130,7 @@ core::RecordId DeliveryJob::entity() const { return entity_of(*message_.request)
 Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity() {
     const auto sort_key = core::arrival_sort_key(message_.request->sequence, token_.created_ms);
     const store::LockEntity command{entity(), sort_key, token_.id, policy_.ttl};
-    const auto lock = co_await timed(request_, "lock_entity", engine_.store.execute(command));
+    const auto lock = co_await call_store(request_, engine_.store, command);
     if (!lock) co_return std::nullopt;
     co_return *lock;
 }
@@ -153,78 +151,115 @@ Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
     const auto limit =
         std::min(max_concurrent_deliveries, request_.worker_config.pool(request_.route.upstream).capacity() / 2);
     const auto permit = co_await queues.acquire("upstream " + request_.upstream().name, limit);
-    if (!permit) co_return co_await requeue(engine_, std::move(message_));
-    message_.claim.before_send = [this](ActiveClaim& claim) { return mark_sending(claim); };
+    if (!permit) co_return co_await requeue(std::move(message_));
     if (token_.attempt > 1) ++request_.metrics().takeovers;
+    Exchange exchange(request_, message_.attempt);
+    co_await exchange.run(deliver(exchange));
+}
 
-    Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
-    Execution execution(engine_.store, request_, recorder);
-    const proxy::RequestBody body{message_.request->body.size(), {message_.request->body, true}};
-    auto head = proxy::head_for_delivery(request_, stored_.verified_scheme, message_.request->body);
-    auto reply = co_await execution.forward(std::move(head), body);
-    // There is no client to receive the reply, but send_reply() also sets the status and outcome for the access log.
-    co_await send_reply(request_, engine_.store, reply);
-    co_await schedule_next(recorder.result());
+Task<void> DeliveryJob::deliver(Exchange& exchange) {
+    auto& attempt = message_.attempt;
+    const auto& content = message_.request->body;
+    const proxy::RequestBody body{content.size(), {content, true}};
+    auto head = proxy::head_for_delivery(request_, stored_.verified_scheme, content);
+    const bool is_connected = co_await exchange.connect(std::move(head), body);
+    if (is_connected) {
+        const bool is_marked = co_await mark_sending();
+        if (!is_marked) exchange.withhold("cannot store the start of the delivery");
+    }
+    auto result = co_await exchange.send();
+    if (previous_sequence_) co_await undo_marks(attempt.classify(request_, result));
+    const auto finished = co_await attempt.finish(request_, result);
+
+    info_.outcome = telemetry::Outcome::forwarded;
+    if (finished.winner && finished.write == Finished::Write::committed) {
+        info_.status = finished.winner->response->status;
+    } else if (result.failure) {
+        const auto problem = result.error().problem;
+        info_.outcome = proxy::outcome_of(problem.kind);
+        info_.status = core::default_status(problem.kind);
+        info_.rejection = problem.detail;
+    } else {
+        info_.status = result.response->stored()->status;
+    }
+    await_late_response(request_, attempt, result, finished);
+    co_await schedule_next(finished);
 }
 
 /// Stores what other instances must know if this one crashes during the attempt. Returns false if that fails.
-Task<bool> DeliveryJob::mark_sending(ActiveClaim& claim) {
+Task<bool> DeliveryJob::mark_sending() {
     if (!message_.request->entity.empty()) {
         // The arrival time prevents a later redelivery of the dead letter. It is not stored otherwise, because it would
         // discard a concurrent message whose earlier claim was not yet visible to find_earlier().
         const auto sort_key =
             core::arrival_sort_key(message_.request->sequence, follows_dead_letter_ ? token_.created_ms : 0);
         const store::AdvanceSequence advance{entity(), sort_key, policy_.ttl};
-        const auto previous = co_await timed(request_, "advance_sequence", engine_.store.execute(advance));
+        const auto previous = co_await call_store(request_, engine_.store, advance);
         if (!previous) co_return false;
-        claim.sequence = store::AdvanceSequence{advance.entity, *previous, policy_.ttl, advance.sequence};
+        previous_sequence_ = store::AdvanceSequence{advance.entity, *previous, policy_.ttl, advance.sequence};
+        message_.attempt.require_continuous_lease();
     }
-    if (core::sends_once(policy_)) {
-        // This route must never execute a request twice. Mark the request as a dead letter before sending it, so that
-        // no instance resends it if this process crashes during the attempt.
-        auto command = reschedule(token_, std::nullopt, "delivery started, but no result was recorded");
-        command.maybe_executed = true;
-        if (claim.sequence) claim.unmark = reschedule(token_, policy_.lease, "the last attempt had no effect");
-        const auto marked = co_await timed(request_, "reschedule", engine_.store.execute(command));
-        co_return marked.has_value() && *marked == store::WriteResult::applied;
-    }
-    co_return true;
+    if (!core::sends_once(policy_)) co_return true;
+    // This route must never execute a request twice. Mark the request as a dead letter before sending it, so that no
+    // instance resends it if this process crashes during the attempt.
+    auto command = reschedule(token_, std::nullopt, "delivery started, but no result was recorded");
+    command.maybe_executed = true;
+    const auto marked = co_await call_store(request_, engine_.store, command);
+    co_return marked.has_value() && *marked == store::WriteResult::applied;
 }
 
-Task<void> DeliveryJob::schedule_next(const AttemptResult& result) {
-    using Kind = core::RetryDecision::Kind;
-    const auto decision = core::decide_retry(policy_, result.disposition, message_.attempts, result.retry_after);
-    if (decision.kind == Kind::done) co_return log(DeliveryLabel::delivered);
-    if (result.write == AttemptResult::Write::superseded) co_return log(DeliveryLabel::rescheduled);
+/// Undoes mark_sending() for an ordered message whose attempt had no effect. This needs the entity lock, which the
+/// attempt's final write releases: the next message compares the sequence value, and does not wait for a dead letter.
+Task<void> DeliveryJob::undo_marks(core::Disposition disposition) {
+    const bool is_retryable = disposition == core::Disposition::retryable;
+    if ((is_retryable || disposition == core::Disposition::permanent_failure) && message_.attempt.has_valid_lease())
+        co_await call_store(request_, engine_.store, *previous_sequence_);
+    if (!is_retryable || !core::sends_once(policy_)) co_return;
+    const auto unmark = reschedule(token_, policy_.lease, "the last attempt had no effect");
+    co_await call_store(request_, engine_.store, unmark);
+}
 
-    auto command = reschedule(token_, decision.pause, result.reason);
+Task<void> DeliveryJob::schedule_next(const Finished& finished) {
+    using Kind = core::RetryDecision::Kind;
+    const auto decision = core::decide_retry(policy_, finished.disposition, message_.attempts, finished.retry_after);
+    if (decision.kind == Kind::done) co_return log(DeliveryLabel::delivered);
+    if (finished.write == Finished::Write::superseded) co_return log(DeliveryLabel::rescheduled);
+
+    auto command = reschedule(token_, decision.pause, finished.reason);
     if (decision.kind == Kind::dead_letter) {
         command.after = std::nullopt;
-        command.maybe_executed = result.disposition == core::Disposition::unknown;
+        command.maybe_executed = finished.disposition == core::Disposition::unknown;
         request_.warn("delivery on route", fmt::format("request marked as a dead letter{}: {}; key_hash {}",
                                                        command.maybe_executed ? " (it may have been executed)" : "",
-                                                       result.reason, info_.key_hash));
+                                                       finished.reason, info_.key_hash));
     }
-    const auto written = co_await timed(request_, "reschedule", engine_.store.execute(command));
+    const auto written = co_await call_store(request_, engine_.store, command);
     if (!written) engine_.finalizer.retry(command);
     log(command.after ? DeliveryLabel::rescheduled : DeliveryLabel::undelivered);
+}
+
+Task<void> DeliveryJob::give_up_unreadable() {
+    constexpr const char* reason = "the stored request cannot be decoded";
+    request_.warn("delivery on route",
+                  fmt::format("request marked as a dead letter: {}; key_hash {}", reason, info_.key_hash));
+    co_await return_to_queue(std::move(message_), std::nullopt, reason);
+    log(DeliveryLabel::undelivered);
 }
 
 Task<void> DeliveryJob::drop_superseded() {
     request_.warn(
         "message ordering on route",
         "message dropped because a newer message for the same entity was already sent; key_hash " + info_.key_hash);
-    Recorder recorder(engine_, request_, message_.fingerprint, std::move(message_.claim));
     FinalWrite write = store::Complete{token_, core::State::not_replayable, nullptr,
                                        "dropped: a newer message for the same entity was already sent"};
-    co_await recorder.finalize(std::move(write));
+    co_await message_.attempt.end(request_, std::move(write));
     log(DeliveryLabel::superseded);
 }
 
 void DeliveryJob::log(DeliveryLabel result) {
     info_.delivery = telemetry::name_of(result);
     ++request_.metrics().deliveries[result];
-    proxy::log_request_end(request_.process, request_.config(), client_, info_, start_);
+    proxy::log_request_end(request_.process, request_.config(), stored_.head, nullptr, info_, start_);
 }
 
 Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core::RecordId id) {
@@ -235,9 +270,9 @@ Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core:
     co_return !(*status)->dead_lettered;
 }
 
-Task<void> requeue(Engine& engine, QueuedRequest message) {
+Task<void> requeue(QueuedRequest message) {
     return return_to_queue(
-        engine, std::move(message), milliseconds(0),
+        std::move(message), milliseconds(0),
         "the request was returned to the delivery queue before this attempt was sent to the upstream");
 }
 

@@ -3,8 +3,8 @@
 
 #include "async/semaphore.hpp"
 #include "base/clock.hpp"
-#include "idempotency/delivery/null_stream.hpp"
-#include "idempotency/recorder.hpp"
+#include "idempotency/delivery/message.hpp"
+#include "idempotency/exchange.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::idempotency {
@@ -14,7 +14,7 @@ namespace oncegate::idempotency {
 class DeliveryJob {
  public:
     /// `route` is an index into the routes of `config`. All references must outlive the job.
-    DeliveryJob(Engine& engine, proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route,
+    DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route,
                 QueuedRequest message);
 
     /// Runs the delivery attempt. The semaphores in `queues` limit concurrent deliveries per upstream, and ensure that
@@ -29,21 +29,24 @@ class DeliveryJob {
     Task<std::optional<store::LockEntity::Status>> lock_entity();
     Task<void> send_in_order(async::KeyedSemaphore& queues, std::optional<store::LockEntity::Status> lock);
     Task<void> send(async::KeyedSemaphore& queues);
-    Task<bool> mark_sending(ActiveClaim& claim);
-    Task<void> schedule_next(const AttemptResult& result);
+    Task<void> deliver(Exchange& exchange);
+    Task<bool> mark_sending();
+    Task<void> undo_marks(core::Disposition disposition);
+    Task<void> schedule_next(const Finished& finished);
+    Task<void> give_up_unreadable();
     Task<void> drop_superseded();
     void log(telemetry::Metrics::Delivery result);
 
     std::chrono::steady_clock::time_point start_ = base::SteadyClock::now();
-    Engine& engine_;
     QueuedRequest message_;
-    store::FencingToken token_ = message_.claim.token;
-    store::StoredRequestHead stored_;
-    NullServerStream stream_;
-    proxy::Downstream client_;
+    Engine& engine_ = message_.attempt.engine();
+    store::FencingToken token_ = message_.attempt.token();
+    store::StoredRequestHead stored_;  ///< The method is empty if the stored head cannot be decoded.
     telemetry::RequestInfo info_;
-    proxy::RequestContext request_;
+    proxy::RouteContext request_;
     const core::Policy& policy_ = *request_.route.policy;
+    /// Restores the entity's sequence value from before mark_sending(). Set only for an ordered message.
+    std::optional<store::AdvanceSequence> previous_sequence_;
     bool follows_dead_letter_ = false;  ///< An earlier message with the same sequence value is a dead letter.
 };
 
@@ -53,7 +56,7 @@ class DeliveryJob {
 Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core::RecordId id);
 
 /// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it.
-Task<void> requeue(Engine& engine, QueuedRequest message);
+Task<void> requeue(QueuedRequest message);
 
 /// Makes the first message with the entity and sequence value of `request` due if it still waits for an earlier one,
 /// and returns true in that case. Call this after every job for an ordered message, even if the job only began to wait,

@@ -24,6 +24,7 @@ constexpr std::uint32_t max_missing_route_count = 10;
 constexpr std::size_t scan_window = 1000;
 constexpr int max_windows_per_poll = 4;
 constexpr int max_batches_per_poll = 32;
+constexpr const char* busy_cause = "another attempt to send this request was in progress";
 
 bool stores_requests(const config::Route& route) { return route.policy && route.policy->stores_requests(); }
 
@@ -42,27 +43,17 @@ store::Reschedule::RetryCount count_if_unsent(const store::DueRequest& due) {
 
 /// Restarts the TTL of an `unknown` record by starting an attempt and ending it unsent. Without this, a
 /// request that was queued for longer than the TTL would expire on becoming a dead letter. Returns false on failure.
-Task<bool> restart_ttl(store::Store& store, core::RecordId id) {
-    const store::Lookup operation{id};
-    const auto found = co_await store.execute(operation);
+Task<bool> restart_ttl(Engine& engine, core::RecordId id) {
+    const store::Lookup lookup{id};
+    const auto found = co_await engine.store.execute(lookup);
     if (!found || !*found) co_return false;
-    const auto& record = **found;
-    store::Claim claim;
-    claim.id = id;
-    claim.owner = core::new_owner_token(base::SystemClock::now());
-    claim.take_over_unknown = true;
-    claim.previous = store::ended_attempt(record);
-    claim.route = record.route;
-    claim.fingerprint = record.fingerprint;
-    claim.trace = record.trace;
-    const auto outcome = co_await store.execute(claim);
-    const auto* granted = outcome ? std::get_if<store::Claimed>(&*outcome) : nullptr;
-    if (granted == nullptr) co_return false;
-    const store::FencingToken token{id, claim.owner, granted->attempt};
-    FinalWrite undo = store::Release{token};
-    if (granted->took_over) undo = store::MarkUnknown{token, record.reason};
-    co_await apply_write(store, undo);
-    co_return granted->took_over;
+    const store::Claim claim;
+    const auto outcome = co_await take_over(engine.store, &engine.finalizer, claim, **found);
+    const auto* grant = outcome ? std::get_if<Grant>(&*outcome) : nullptr;
+    if (grant == nullptr) co_return false;
+    const store::MarkUnknown end{grant->token, (*found)->reason};
+    co_await engine.store.execute(end);
+    co_return true;
 }
 
 }  // namespace
@@ -135,14 +126,14 @@ Task<void> DeliveryScheduler::deliver_new(QueuedRequest message) {
     const auto config = config_;
     const auto& routes = config->config().routes;
     const auto index = find_delivery_route(config->config(), message.route);
-    if (!index || backlog(routes[*index]).is_full()) co_return co_await requeue(engine_, std::move(message));
+    if (!index || backlog(routes[*index]).is_full()) co_return co_await requeue(std::move(message));
     const BacklogEntry entry(backlog(routes[*index]), message.request->body.size());
     co_await run_job(*config, *index, std::move(message));
 }
 
 Task<void> DeliveryScheduler::run_job(const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message) {
     const auto request = message.request;
-    DeliveryJob job(engine_, process_, config, route, std::move(message));
+    DeliveryJob job(process_, config, route, std::move(message));
     co_await job.run(queues_);
     if (request->entity.empty()) co_return;
     const bool is_due = co_await wake_next(engine_.store, *request);
@@ -157,12 +148,12 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
     const auto index = find_delivery_route(config->config(), due.route);
     if (!index) co_return co_await handle_missing_route(due);
     const auto& route = config->config().routes[*index];
-    if (backlog(route).is_full()) co_return co_await defer(due, delay_while_full);
+    if (backlog(route).is_full())
+        co_return co_await defer(due, delay_while_full, "too many requests were waiting for the upstream");
     const BacklogEntry entry(backlog(route), due.request.body.size());
 
-    store::Lookup operation;
-    operation.id = due.id;
-    const auto record = co_await engine_.store.execute(operation);
+    const store::Lookup lookup{due.id};
+    const auto record = co_await engine_.store.execute(lookup);
     if (!record) co_return;
     const auto action = core::due_action(*record ? &**record : nullptr, due.created_ms);
     switch (action.kind) {
@@ -170,11 +161,14 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
             // The job checks this too, but a takeover would prevent the previous attempt from storing its result.
             const bool allowed = co_await may_send_again(engine_.store, *route.policy, due.id);
             if (!allowed) co_return;
-            auto message = co_await take_over(route, due, **record);
-            if (!message) co_return;
-            co_return co_await run_job(*config, *index, std::move(*message));
+            auto attempt = co_await start_attempt(route, due, **record);
+            if (!attempt) co_return;
+            const auto attempts = core::delivery_attempts(*route.policy, due.tries, attempt->token().attempt);
+            auto request = std::make_shared<const store::StoredRequest>(std::move(due.request));
+            QueuedRequest message{due.route, std::move(*attempt), std::move(request), attempts, count_if_unsent(due)};
+            co_return co_await run_job(*config, *index, std::move(message));
         }
-        case core::DueAction::Kind::wait: co_return co_await defer(due, action.pause);
+        case core::DueAction::Kind::wait: co_return co_await defer(due, action.pause, busy_cause);
         case core::DueAction::Kind::drop: {
             const store::DropRequest drop{due.id, due.created_ms};
             co_await engine_.store.execute(drop);
@@ -183,54 +177,34 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
 }
 
 /// Claims the key for a delivery. Returns nullopt if another request owns the key, the key expired, or the store fails.
-Task<std::optional<QueuedRequest>> DeliveryScheduler::take_over(const config::Route& route, store::DueRequest& due,
-                                                                const core::Record& record) {
+Task<std::optional<Attempt>> DeliveryScheduler::start_attempt(const config::Route& route, const store::DueRequest& due,
+                                                              const core::Record& record) {
     auto role = engine_.shared.single_flight.join(due.id, record.fingerprint, engine_.executor);
-    auto* leader = std::get_if<SingleFlight::Leader>(&role);
-    if (leader == nullptr) {
-        co_await defer(due, delay_while_busy);
-        co_return std::nullopt;
+    if (auto* leader = std::get_if<SingleFlight::Leader>(&role)) {
+        auto claim = claim_for(route, due.id, record.fingerprint);
+        const auto result = co_await take_over(engine_.store, &engine_.finalizer, std::move(claim), record);
+        if (!result) co_return std::nullopt;
+        if (const auto* grant = std::get_if<Grant>(&*result))
+            co_return Attempt(engine_, *grant, route.policy->lease, record.fingerprint, std::move(*leader));
+        if (!std::get<RecordPtr>(*result)) {
+            // The record that this stored request belongs to has expired or was deleted.
+            const store::DropRequest drop{due.id, due.created_ms};
+            co_await engine_.store.execute(drop);
+            co_return std::nullopt;
+        }
     }
-    const PendingClaim pending(route, due.id);
-    auto operation = pending.operation(record.fingerprint);
-    operation.trace = record.trace;
-    operation.take_over_unknown = true;
-    operation.previous = store::ended_attempt(record);
-    const auto result = co_await engine_.store.execute(std::move(operation));
-    if (!result) {
-        if (result.error().certainty == store::StoreError::Certainty::uncertain)
-            engine_.finalizer.abandon_claim(due.id, pending.owner());
-        co_return std::nullopt;
-    }
-    const auto* granted = std::get_if<store::Claimed>(&*result);
-    if (granted == nullptr) {
-        co_await defer(due, delay_while_busy);
-        co_return std::nullopt;
-    }
-    auto claim = pending.activate(engine_, std::move(*leader), *granted);
-    if (!granted->took_over) {
-        // The record that this stored request belongs to has expired or was deleted.
-        const store::Release release{claim.token};
-        co_await engine_.store.execute(release);
-        const store::DropRequest drop{due.id, due.created_ms};
-        co_await engine_.store.execute(drop);
-        co_return std::nullopt;
-    }
-    claim.leader.mark_running();
-    co_return QueuedRequest{due.route,
-                            record.fingerprint,
-                            std::move(claim),
-                            std::make_shared<const store::StoredRequest>(std::move(due.request)),
-                            core::delivery_attempts(*route.policy, due.tries, granted->attempt),
-                            count_if_unsent(due)};
+    co_await defer(due, delay_while_busy, busy_cause);
+    co_return std::nullopt;
 }
 
-Task<void> DeliveryScheduler::defer(const store::DueRequest& due, milliseconds delay) {
-    store::Reschedule command;
-    command.id = due.id;
-    command.created_ms = due.created_ms;
-    command.after = delay;
-    command.reason = "delivery postponed because another attempt to send this request was in progress";
+/// Postpones a dequeued request without an attempt. `cause` is stored only if no attempt has left a reason, because the
+/// operator needs to see why the last one failed.
+Task<void> DeliveryScheduler::defer(const store::DueRequest& due, milliseconds delay, const char* cause) {
+    const store::FindRequest find{due.id};
+    const auto status = co_await engine_.store.execute(find);
+    if (!status || !*status) co_return;
+    store::Reschedule command{due.id, due.created_ms, delay, (*status)->reason};
+    if (command.reason.empty()) command.reason = fmt::format("delivery postponed because {}", cause);
     command.tries = count_if_unsent(due);
     command.unless_dead_lettered = true;
     co_await engine_.store.execute(std::move(command));
@@ -247,7 +221,7 @@ Task<void> DeliveryScheduler::handle_missing_route(const store::DueRequest& due)
     command.missing_route_count = count;
     command.unless_dead_lettered = true;
     bool give_up = false;
-    if (count >= max_missing_route_count) give_up = co_await restart_ttl(engine_.store, due.id);
+    if (count >= max_missing_route_count) give_up = co_await restart_ttl(engine_, due.id);
     if (!give_up) command.after = delay_without_route;
     command.reason = fmt::format("route '{}' was removed or no longer stores requests", due.route);
     process_.log.warn_throttled("delivery on route " + due.route,

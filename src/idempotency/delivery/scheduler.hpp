@@ -5,7 +5,7 @@
 #include <map>
 
 #include "async/semaphore.hpp"
-#include "idempotency/engine.hpp"
+#include "idempotency/delivery/message.hpp"
 
 namespace oncegate::idempotency {
 
@@ -16,7 +16,7 @@ class DeliveryScheduler final : public DeliveryQueue {
                       std::shared_ptr<proxy::WorkerConfig> config)
         : engine_(engine), process_(process), tasks_(tasks), config_(std::move(config)) {}
 
-    void enqueue(QueuedRequest message) override { tasks_.spawn(deliver_new(std::move(message))); }
+    void enqueue(QueuedRequest&& message) override { tasks_.spawn(deliver_new(std::move(message))); }
     /// Polls the store for requests that are due for delivery, until the task is cancelled. Polling does not start
     /// until the configuration has a route that stores requests (`completer` or `delivery: async`).
     Task<void> run(std::chrono::milliseconds interval = std::chrono::seconds(1));
@@ -37,9 +37,9 @@ class DeliveryScheduler final : public DeliveryQueue {
     Task<void> deliver_new(QueuedRequest message);
     Task<void> run_job(const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message);
     Task<void> deliver_due(store::DueRequest due);
-    Task<std::optional<QueuedRequest>> take_over(const config::Route& route, store::DueRequest& due,
-                                                 const core::Record& record);
-    Task<void> defer(const store::DueRequest& due, std::chrono::milliseconds delay);
+    Task<std::optional<Attempt>> start_attempt(const config::Route& route, const store::DueRequest& due,
+                                               const core::Record& record);
+    Task<void> defer(const store::DueRequest& due, std::chrono::milliseconds delay, const char* cause);
     Task<void> handle_missing_route(const store::DueRequest& due);
 
     Engine& engine_;

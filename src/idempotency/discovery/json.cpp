@@ -9,7 +9,7 @@
 #include "core/policy/problem.hpp"
 #include "core/record/scope.hpp"
 #include "idempotency/discovery/page.hpp"
-#include "idempotency/stored_request.hpp"
+#include "idempotency/identity.hpp"
 
 namespace oncegate::idempotency {
 

@@ -48,7 +48,7 @@ std::string verified_scheme(const RequestContext& request) {
     return request.signed_payload ? scheme_of(*request.route.signature) : std::string();
 }
 
-http::RequestHead head_for_delivery(const RequestContext& request, std::string_view scheme, std::string_view body) {
+http::RequestHead head_for_delivery(const RouteContext& request, std::string_view scheme, std::string_view body) {
     auto head = request.head();
     const auto& rule = request.route.signature;
     // The signature header is absent if the route's `headers.request.remove` lists it.

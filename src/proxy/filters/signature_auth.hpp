@@ -18,6 +18,6 @@ std::string verified_scheme(const RequestContext& request);
 
 /// Returns the head with which to deliver a stored request. `scheme` is the stored result of verified_scheme(). The
 /// signature is renewed only if that is the route's current scheme.
-http::RequestHead head_for_delivery(const RequestContext& request, std::string_view scheme, std::string_view body);
+http::RequestHead head_for_delivery(const RouteContext& request, std::string_view scheme, std::string_view body);
 
 }  // namespace oncegate::proxy

@@ -13,8 +13,7 @@ namespace oncegate::idempotency {
 /// A bounded queue of body data, and the task that writes it to the client. Data that does not fit in memory is queued
 /// in temporary files, which count toward `limits.spool`.
 ///
-/// The caller must start the response before it creates the relay, and must await close() on every code path. The
-/// relay never ends the response.
+/// The relay withholds the end of the response until finish(). The owner must await finish() or abort() on every path.
 class ResponseRelay {
  public:
     /// What push() does if the queue is full.
@@ -23,12 +22,20 @@ class ResponseRelay {
         abort,  ///< Waits briefly and then resets the client's stream. The client's retry gets a replay.
     };
 
-    ResponseRelay(const Executor& executor, proxy::RequestContext& request);
+    /// Starts the response. If `is_last` is true, the whole body has arrived, and push() must not be called.
+    ResponseRelay(const Executor& executor, proxy::RequestContext& request, http::ResponseHead head,
+                  codec::BodyLength length, bool is_last);
 
     /// Queues a copy of `data`. Does nothing if the client has disconnected.
     Task<void> push(std::string_view data, WhenFull when_full);
-    /// Waits until the queued data has been sent or the client's stream has failed.
-    Task<void> close();
+    /// Keeps the last part of the body and the trailers for finish().
+    void end(std::string_view last_part, http::Fields trailers);
+    /// Aborts the response because the upstream failed. A gRPC call ends with the status for `kind` instead.
+    void fail(core::ProblemKind kind);
+    /// Waits until the queued data has been sent or the client's stream has failed, and then ends the response.
+    Task<void> finish();
+    /// Resets the client's stream, so that the client does not receive a complete response.
+    Task<void> abort();
 
  private:
     /// A part of the queue. The queue is divided so that space is freed while the client reads.
@@ -41,16 +48,18 @@ class ResponseRelay {
 
     bool try_push(std::string_view data);
     Task<void> send_queued();
-    Task<void> abort();
+    Task<void> discard();
 
     proxy::RequestContext& request_;
+    bool is_grpc_;
+    std::string last_part_;
     std::list<Segment> queue_;
     /// The remaining total time for which push() waits with WhenFull::abort.
     std::chrono::steady_clock::duration wait_budget_ = std::chrono::seconds(1);
     bool closed_ = false;
     Timer data_available_;
     Timer space_available_;
-    async::ChildTask sender_;
+    std::optional<async::ChildTask> sender_;
 };
 
 }  // namespace oncegate::idempotency

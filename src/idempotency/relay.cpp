@@ -1,7 +1,10 @@
-#include "idempotency/response/relay.hpp"
+#include "idempotency/relay.hpp"
 
 #include <algorithm>
 #include <boost/asio/post.hpp>
+
+#include "core/policy/grpc.hpp"
+#include "http/field_values.hpp"
 
 #include "base/clock.hpp"
 
@@ -16,11 +19,18 @@ constexpr std::uint64_t min_relay_capacity = 64U << 20;
 
 }  // namespace
 
-ResponseRelay::ResponseRelay(const Executor& executor, proxy::RequestContext& request)
+ResponseRelay::ResponseRelay(const Executor& executor, proxy::RequestContext& request, http::ResponseHead head,
+                             codec::BodyLength length, bool is_last)
     : request_(request),
+      is_grpc_(http::is_grpc(request.head().fields) && http::is_grpc(head.fields)),
       data_available_(executor, Timer::time_point::max()),
-      space_available_(executor),
-      sender_(executor, async::on_exception(send_queued(), [this] { return abort(); })) {}
+      space_available_(executor) {
+    request_.edit_response(head);
+    request_.info.outcome = telemetry::Outcome::forwarded;
+    // HTTP/1.1 can carry the trailers of a gRPC call only if the response has no length.
+    request_.client.start_response(std::move(head), is_grpc_ ? codec::BodyLength() : length);
+    if (!is_last) sender_.emplace(executor, async::on_exception(send_queued(), [this] { return discard(); }));
+}
 
 Task<void> ResponseRelay::push(std::string_view data, WhenFull when_full) {
     while (!data.empty() && !request_.client.disconnected() && !try_push(data)) {
@@ -57,10 +67,27 @@ bool ResponseRelay::try_push(std::string_view data) {
     return !segment.data.append(data);
 }
 
-Task<void> ResponseRelay::close() {
+void ResponseRelay::end(std::string_view last_part, http::Fields trailers) {
+    last_part_ = last_part;
+    request_.client.set_trailers(std::move(trailers));
+}
+
+void ResponseRelay::fail(core::ProblemKind kind) {
+    request_.info.outcome = proxy::outcome_of(kind);
+    if (!is_grpc_) return request_.client.stream().reset();
+    request_.client.set_trailers(core::grpc_trailers(proxy::rejection(kind).problem));
+}
+
+Task<void> ResponseRelay::finish() {
     closed_ = true;
     data_available_.cancel();
-    return sender_.join();
+    if (sender_) co_await sender_->join();
+    co_await request_.client.finish(last_part_);
+}
+
+Task<void> ResponseRelay::abort() {
+    request_.client.stream().reset();
+    return finish();
 }
 
 Task<void> ResponseRelay::send_queued() {
@@ -82,10 +109,10 @@ Task<void> ResponseRelay::send_queued() {
         }
         co_await client.write(part);
     }
-    co_await abort();
+    co_await discard();
 }
 
-Task<void> ResponseRelay::abort() {
+Task<void> ResponseRelay::discard() {
     request_.client.stream().reset();
     queue_.clear();
     space_available_.cancel();

@@ -1,0 +1,465 @@
+#include "idempotency/acquire.hpp"
+
+#include <fmt/format.h>
+
+#include "base/result.hpp"
+#include "core/record/decide.hpp"
+#include "core/record/scope_limit.hpp"
+#include "idempotency/delivery/message.hpp"
+#include "idempotency/redirect.hpp"
+#include "idempotency/store_call.hpp"
+#include "proxy/filters/forward_auth.hpp"
+#include "proxy/subrequest.hpp"
+
+namespace oncegate::idempotency {
+
+namespace {
+
+using core::ProblemKind;
+using std::chrono::milliseconds;
+
+/// The bounds of the polling interval for a key that is in flight on another instance.
+constexpr milliseconds min_poll_interval{10};
+constexpr milliseconds max_poll_interval{40};
+/// The minimum Retry-After for `unknown_outcome: hold`. An operator must resolve the record, which takes time.
+constexpr milliseconds held_retry_after{30'000};
+/// The maximum number of steps in a row that a request takes for its key without waiting. This prevents a busy loop
+/// if the record keeps changing. At the limit, the client gets a 409 `in-flight` error.
+constexpr int max_rounds = 200;
+
+/// The key needs another decision: for `record`, or after another claim if it is null.
+struct DecideAgain {
+    RecordPtr record = nullptr;
+    bool has_waited = false;
+};
+using Step = std::variant<DecideAgain, Attempt, Reply>;
+
+struct ProbeResponse {
+    core::ProbeResult result = core::ProbeResult::inconclusive;
+    codec::BufferedResponse response;
+};
+
+/// Requests the `ask.get` URL to find out whether the upstream executed the request with `key`. `age` is the time since
+/// that attempt ended. If the result is inconclusive, logs the cause.
+Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::string_view key,
+                                  std::chrono::milliseconds age) {
+    const auto inconclusive = [&request](std::string_view cause) {
+        request.process.log.warn_throttled("outcome probe to upstream " + request.upstream().name,
+                                           fmt::format("outcome is still unknown: {}", cause));
+        return ProbeResponse();
+    };
+    const auto& rule = request.route.policy->ask;
+    const auto target = core::probe_target(rule, key);
+    if (!target)
+        co_return inconclusive(
+            "probe not sent because the idempotency key is unsafe in a URL path; move {key} to the query string of the "
+            "ask.get setting");
+
+    auto head = proxy::make_subrequest(request, *target);
+    // The probe's response may be sent to the client, so the client must be authorized for the probe URL.
+    if (auto get = proxy::route_subrequest(request, *target)) {
+        const auto authorized = co_await proxy::authorize(*get, *target);
+        if (!authorized)
+            co_return inconclusive("probe not sent because authorization failed for the URL configured in ask.get");
+        get->add_auth_headers(head.fields);
+    }
+    auto response = co_await proxy::subrequest(request, std::move(head));
+    if (!response) co_return inconclusive(response.error().message);
+    const auto result = core::classify_probe(rule, response->head.status, age);
+    if (result == core::ProbeResult::inconclusive)
+        co_return inconclusive(fmt::format("status {}", response->head.status));
+    co_return ProbeResponse{result, std::move(*response)};
+}
+
+/// The steps with which one request obtains its key. Each returns what it found. Between steps, the object keeps only
+/// the request's role in SingleFlight and values that are expensive to compute.
+class Acquisition {
+ public:
+    Acquisition(Engine& engine, const KeyedRequest& keyed) : engine_(engine), keyed_(keyed) {
+        if (policy_.in_flight.action == core::InFlightRule::Action::wait)
+            wait_until_ = base::SteadyClock::now() + policy_.in_flight.wait;
+    }
+
+    /// Claims the key, unless another request in this process is already handling it. In that case, this request
+    /// becomes a single-flight follower and does not query the store.
+    Task<Step> claim_or_follow() {
+        auto role = engine_.shared.single_flight.join(id_, keyed_.fingerprint, engine_.executor);
+        if (auto* leader = std::get_if<SingleFlight::Leader>(&role)) {
+            leader_.emplace(std::move(*leader));
+            return claim(nullptr, request_.info.tracing.span);
+        }
+        follower_.emplace(std::get<SingleFlight::Follower>(std::move(role)));
+        return follow();
+    }
+
+    /// Performs the action that core::decide() chooses for the key's `record`.
+    Task<Step> act_on(const RecordPtr& record) {
+        const auto input = compare(*record);
+        if (!input) return ready(input.error());
+        const bool may_be_redirected = !input->fingerprint_matches && !is_async() &&
+                                       core::differs_in_target(record->fingerprint, comparable_fingerprint());
+        return may_be_redirected ? allow_for_redirects(record, *input) : decide(record, *input);
+    }
+
+    /// Stops coordinating with other requests in this process that have the same key. If this request is the leader and
+    /// `record` is finished, the waiting duplicates receive it. Otherwise they try to claim the key themselves.
+    void leave_single_flight(const RecordPtr& record) {
+        if (leader_ && record && is_finished(*record)) leader_->finish(record);
+        leader_.reset();
+        follower_.reset();
+    }
+
+    /// Repeats authorization after a wait, during which access may have been revoked or the identity may have changed.
+    Task<Result<void, proxy::Rejection>> reauthorize() {
+        auto authorized = co_await proxy::authorize(request_);
+        // Discard the copy of the request that was prepared for storage, because it has the old authorization headers.
+        stored_request_.reset();
+        if (!authorized || !request_.authorization ||
+            core::auth_scope_matches(policy_.scope, keyed_.identity.scope, *request_.authorization))
+            co_return authorized;
+        auto changed =
+            proxy::rejection(ProblemKind::in_flight,
+                             "The authenticated identity changed while the request was waiting. Retry the request.");
+        changed.problem.retry_after = policy_.in_flight.retry_after;
+        co_return changed;
+    }
+
+    /// Hands the attempt to background delivery (`delivery: async`).
+    Task<Reply> enqueue(Attempt attempt) {
+        engine_.deliveries->enqueue({request_.route.id(), std::move(attempt), stored_request_});
+        if (policy_.order) {
+            // The arrival order is recorded in milliseconds, and the sender's next message must get a later time.
+            Timer timer(engine_.executor, milliseconds(1));
+            co_await timer.async_wait(as_result);
+        }
+        co_return Acknowledged();
+    }
+
+    proxy::Rejection reject(ProblemKind kind) const {
+        auto error = proxy::rejection(kind);
+        if (kind != ProblemKind::in_flight && kind != ProblemKind::outcome_unknown) return error;
+        const bool held = kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
+        error.problem.retry_after = std::max(policy_.in_flight.retry_after, held ? held_retry_after : milliseconds(0));
+        return error;
+    }
+
+    bool is_async() const { return policy_.delivery == core::Delivery::async; }
+
+ private:
+    static Task<Step> ready(Step step) { co_return std::move(step); }
+
+    Task<Step> follow() {
+        if (follower_->phase() == SingleFlight::Phase::running) co_return DecideAgain{follower_->running_record()};
+        auto record = co_await follower_->wait(request_.config().store.timeout * 2);
+        co_return DecideAgain{std::move(record)};
+    }
+
+    /// Returns the attempt, or the record that prevented the claim. `previous` is as for claim_key().
+    Task<Step> claim(const core::Record* previous, http::SpanContext trace) {
+        base::require(leader_.has_value(), "only the leader may claim a key");
+        const auto& identity = keyed_.identity;
+        const auto& target = request_.upstream();
+        async::KeyedLimiter::Permit permit;
+        if (const auto limit = core::scope_limit(identity.credentials(request_), identity.scope, target.name,
+                                                 target.max_connections)) {
+            permit = engine_.shared.in_flight_per_scope.try_acquire(limit->group, limit->requests);
+            if (!permit && previous != nullptr) co_return reject_at_scope_limit();
+            if (!permit) co_return co_await lookup_at_scope_limit();
+        }
+        if (policy_.stores_requests() && !stored_request_) {
+            auto stored = make_stored_request(keyed_);
+            if (!stored) co_return std::move(stored).error();
+            stored_request_ = std::move(*stored);
+        }
+        auto operation = claim_for(request_.route, id_, keyed_.fingerprint);
+        operation.trace = trace;
+        operation.summary = summarize(keyed_);
+        operation.request = stored_request_;
+        operation.take_over_unknown = policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async();
+        auto result = co_await timed(request_, store::Claim::name,
+                                     claim_key(engine_.store, &engine_.finalizer, std::move(operation), previous));
+        // The registry may have cleared the mark before the record was created.
+        const bool is_open = request_.gate().enter();
+        if (!result && previous != nullptr) co_return reject(ProblemKind::store_unavailable);
+        if (!result) co_return reply_to_store_error(request_, result.error());
+        if (auto* record = std::get_if<RecordPtr>(&*result)) co_return DecideAgain{std::move(*record)};
+
+        const auto& grant = std::get<Grant>(*result);
+        Attempt attempt(engine_, grant, policy_.lease, keyed_.fingerprint, std::move(*leader_), std::move(permit));
+        if (grant.took_over()) co_return std::move(attempt);
+        if (is_open) {
+            report_new_key(grant);
+            co_return std::move(attempt);
+        }
+        // A reload has replaced the route's settings meanwhile, so a retry might not find this record.
+        FinalWrite release = store::Release{grant.token};
+        co_await attempt.end(request_, std::move(release));
+        co_return proxy::closed_route_rejection();
+    }
+
+    /// Replaces the claim if the caller has reached `max_in_flight_per_scope`, because a retry may not need the
+    /// upstream. Writes nothing to the store.
+    Task<Step> lookup_at_scope_limit() {
+        auto found = co_await lookup(request_, engine_.store, id_);
+        if (!found) co_return reject(ProblemKind::store_unavailable);
+        if (!*found || ((*found)->state == core::State::tombstone && policy_.after_ttl == core::AfterTtl::execute))
+            co_return reject_at_scope_limit();
+        co_return DecideAgain{std::make_shared<const core::Record>(std::move(**found))};
+    }
+
+    proxy::Rejection reject_at_scope_limit() const {
+        request_.warn("limit on route",
+                      fmt::format("a caller reached max_in_flight_per_scope; key_hash {}", request_.info.key_hash));
+        return proxy::rejection(
+            ProblemKind::overloaded,
+            "The caller has too many requests in progress. The request was not processed. Retry with the same key.",
+            429);
+    }
+
+    Result<core::DecisionInput, proxy::Rejection> compare(const core::Record& record, bool is_same_caller = false) {
+        core::DecisionInput input;
+        const auto& stored = record.fingerprint;
+        request_.info.differing_credential.clear();
+        input.credentials_match = is_same_caller || record.state == core::State::tombstone ||
+                                  stored.credentials == keyed_.fingerprint.credentials ||
+                                  check_credentials(request_, keyed_.identity, record);
+        // Fingerprint this request with the settings saved in the record, so that a retry still matches after the
+        // route's `fingerprint` settings change.
+        if (comparable_fingerprint().spec != stored.spec) {
+            if (const auto rule = core::parse_fingerprint_spec(stored.spec)) {
+                auto recomputed = keyed_.body.fingerprint(*rule);
+                if (!recomputed) return recomputed.error();
+                recomputed_ = std::move(*recomputed);
+            }
+        }
+        input.fingerprint_matches =
+            comparable_fingerprint().digest == stored.digest && comparable_fingerprint().spec == stored.spec;
+        input.may_wait = record.state == core::State::in_flight && !is_shadow_ && remaining_wait() > milliseconds(0);
+        return input;
+    }
+
+    /// Decides with a revised `input` if this request and the record are steps of the same series of redirects. The
+    /// revision never lets the request be forwarded.
+    Task<Step> allow_for_redirects(RecordPtr record, core::DecisionInput input) {
+        auto redirect = co_await find_redirect(request_, engine_.store, id_, comparable_fingerprint().digest);
+        if (redirect && *redirect) {
+            leave_single_flight(record);  // Duplicates must not receive the redirect as the record of the key.
+            // The request may have cookies from the final response, which the redirect's record does not know.
+            const bool is_same_caller =
+                input.credentials_match &&
+                core::has_same_caller(keyed_.identity.key, **redirect, *record, base::unix_time_ms() / 1000);
+            const auto revised = compare(**redirect, is_same_caller);
+            if (!revised) co_return revised.error();
+            co_return co_await decide(*redirect, *revised);
+        }
+        const auto state = record->state;
+        if (redirect && input.credentials_match && (state == core::State::in_flight || state == core::State::unknown))
+            redirect = co_await find_redirect(request_, engine_.store, id_, record->fingerprint.digest);
+        if (!redirect) co_return reject(ProblemKind::store_unavailable);
+        // If the key's owner received a redirect, a duplicate holds the key at the old target while this request
+        // follows that redirect.
+        if (*redirect && state == core::State::unknown) co_return reject(ProblemKind::outcome_unknown);
+        input.fingerprint_matches = *redirect != nullptr;
+        co_return co_await decide(record, input);
+    }
+
+    Task<Step> decide(const RecordPtr& record, const core::DecisionInput& input) {
+        return std::visit([&](auto action) { return on(action, record); }, core::decide(policy_, record.get(), input));
+    }
+
+    // One overload for each result of core::decide().
+
+    /// The record has expired. Only a claim allows forwarding, so the next round tries to obtain one.
+    static Task<Step> on(core::Forward, const RecordPtr&) { return ready(DecideAgain()); }
+
+    static Task<Step> on(core::Replay, const RecordPtr& record) { return ready(Replayed{record}); }
+
+    Task<Step> on(core::Reject action, const RecordPtr& record) {
+        return ready(action.kind == ProblemKind::key_reused ? reject_reuse(record->fingerprint) : reject(action.kind));
+    }
+
+    Task<Step> on(core::Accept, RecordPtr record) {
+        const auto deliver = co_await prepare_resend(request_, engine_.store, id_, *record);
+        if (!deliver) co_return reject(deliver.error());
+        if (!*deliver) co_return Acknowledged();
+        co_return co_await take_over(*record, request_.info.tracing.span);
+    }
+
+    Task<Step> on(core::Wait, RecordPtr) {
+        if (!follower_) co_return co_await poll_store();
+        if (!follower_->reserve(core::InFlightRule::max_waiters)) co_return reject(ProblemKind::in_flight);
+        auto record = co_await follower_->wait(remaining_wait(), &engine_.draining);
+        co_return DecideAgain{std::move(record), true};
+    }
+
+    Task<Step> on(core::TakeOver, RecordPtr record) {
+        co_return co_await take_over(*record, request_.info.tracing.span);
+    }
+
+    Task<Step> on(core::RecordFailure, RecordPtr record) {
+        UpstreamResult result{.failure = core::Failure{core::Failure::Cause::broken, http::SendState::maybe_processed}};
+        if (is_shadow_) co_return result.error();
+        auto step = co_await take_over(*record, record->trace);
+        auto* attempt = replacing_attempt(step);
+        if (attempt == nullptr) co_return std::move(step);
+        const auto finished = co_await attempt->finish(request_, result);
+        co_return reply_for(request_, result, finished);
+    }
+
+    /// Asks the upstream whether it executed the earlier attempt (`unknown_outcome: ask`). The key is claimed first, so
+    /// that no other request with this key queries the upstream or is forwarded at the same time.
+    Task<Step> on(core::Probe, RecordPtr record) {
+        if (is_shadow_) co_return reject(ProblemKind::outcome_unknown);
+        auto step = co_await take_over(*record, record->trace);
+        auto* attempt = replacing_attempt(step);
+        if (attempt == nullptr) co_return std::move(step);
+
+        // The request may have waited for the upstream, so it can have been sent as late as the end of its lease.
+        const milliseconds age(record->now_ms - record->lease_until_ms);
+        auto probe = co_await probe_outcome(request_, keyed_.identity.key, std::max(age, milliseconds(0)));
+        if (probe.result == core::ProbeResult::done) {
+            auto result = UpstreamResult::buffered(request_, std::move(probe.response));
+            const bool is_replayable = result.response->outcome().storability == core::Storability::replayable;
+            const auto disposition =
+                is_replayable ? core::Disposition::complete : core::Disposition::complete_unreplayable;
+            const auto finished = co_await attempt->finish(request_, result, disposition);
+            co_return reply_for(request_, result, finished);
+        }
+        const bool not_done = probe.result == core::ProbeResult::not_done;
+        auto unknown = restore(attempt->token(), *record);
+        unknown.reason = probe.result == core::ProbeResult::not_yet
+                             ? "outcome probe found no result, but the upstream may still be processing the request"
+                             : "outcome probe could not determine whether the upstream executed the request";
+        FinalWrite write = std::move(unknown);
+        if (not_done) write = store::Release{attempt->token()};
+        const auto written = co_await attempt->end(request_, std::move(write));
+        if (!not_done || written != Finished::Write::applied) co_return reject(ProblemKind::outcome_unknown);
+        ++request_.metrics().takeovers;
+        co_return DecideAgain();
+    }
+
+    /// Claims the key of the `unknown` record. If another request was first, the next round starts from the beginning.
+    Task<Step> take_over(const core::Record& record, http::SpanContext trace) {
+        auto step = co_await claim(&record, trace);
+        if (std::holds_alternative<DecideAgain>(step)) co_return DecideAgain();
+        co_return std::move(step);
+    }
+
+    /// Returns the attempt in `step` if it replaces an earlier one. If the record has expired, the key is new instead.
+    static Attempt* replacing_attempt(Step& step) {
+        auto* attempt = std::get_if<Attempt>(&step);
+        return attempt != nullptr && attempt->token().attempt > 1 ? attempt : nullptr;
+    }
+
+    /// Waits for a request that is in flight on another instance.
+    Task<Step> poll_store() {
+        leader_->mark_running();
+        Timer timer(engine_.executor);
+        auto last_poll = base::SteadyClock::now();
+        for (auto interval = min_poll_interval;; interval = std::min(interval * 2, max_poll_interval)) {
+            const auto earliest = base::SteadyClock::now() + std::min(min_poll_interval, remaining_wait());
+            timer.expires_at(std::max(last_poll + std::min(interval, remaining_wait()), earliest));
+            co_await engine_.draining.wait(timer);
+            last_poll = base::SteadyClock::now();
+            auto found = co_await lookup(request_, engine_.store, id_);
+            if (!found) co_return reject(ProblemKind::store_unavailable);
+            if (*found && (*found)->state == core::State::in_flight && remaining_wait() > milliseconds(0)) continue;
+            // If the record is gone or its outcome is unknown, the next round tries to claim the key again.
+            if (!*found || (*found)->state == core::State::unknown) co_return DecideAgain{nullptr, true};
+            co_return DecideAgain{std::make_shared<const core::Record>(std::move(**found)), true};
+        }
+    }
+
+    /// Returns the error for a request that differs from the one with the `stored` fingerprint.
+    proxy::Rejection reject_reuse(const core::Fingerprint& stored) const {
+        if (!is_shadow_ && core::differs_in_spelling(stored, comparable_fingerprint()))
+            return proxy::rejection(
+                ProblemKind::bad_request,
+                "The idempotency key was first used with another spelling of this path. This request "
+                "was not processed. Retry with the same key and exactly the original path.");
+        auto error = proxy::rejection(ProblemKind::key_reused, {}, policy_.fingerprint.mismatch_status);
+        if (const auto part = core::differing_part(stored, comparable_fingerprint()); !part.empty())
+            error.problem.detail = fmt::format(
+                "The idempotency key was already used for a request whose {} differs. Use a new key for a "
+                "different request.",
+                part);
+        return error;
+    }
+
+    void report_new_key(const Grant& grant) {
+        if (grant.after_expiry) {
+            ++request_.metrics().expired_key_retries;
+            request_.warn("expired key on route",
+                          fmt::format("key reused after its ttl; executing the request as a new request; key_hash {}",
+                                      request_.info.key_hash));
+        }
+        if (policy_.suspect_window.count() == 0) return;
+        const auto& digest = keyed_.fingerprint.digest;
+        const auto content_id = core::make_record_id(keyed_.identity.scope, std::string(digest.begin(), digest.end()));
+        const auto earlier = engine_.shared.duplicates.detect(content_id, id_, policy_.suspect_window);
+        if (!earlier) return;
+        ++request_.metrics().suspected_duplicates;
+        request_.warn(
+            "suspected duplicate on route",
+            fmt::format("request matches a recent request with a different key; key_hash {}; previous key_hash {}",
+                        request_.info.key_hash, request_.process.log_ids.encode_record(*earlier)));
+        if (is_shadow_) request_.response_fields.add("Idempotency-Suspected", "true");
+    }
+
+    /// Returns how much longer this duplicate may wait for the original request. Returns zero during a graceful
+    /// shutdown, so that the client retries on another instance.
+    milliseconds remaining_wait() const {
+        if (engine_.draining.is_set()) return milliseconds(0);
+        return std::max(std::chrono::floor<milliseconds>(wait_until_ - base::SteadyClock::now()), milliseconds(0));
+    }
+
+    const core::Fingerprint& comparable_fingerprint() const { return recomputed_ ? *recomputed_ : keyed_.fingerprint; }
+
+    Engine& engine_;
+    const KeyedRequest& keyed_;
+    proxy::RequestContext& request_ = keyed_.request;
+    const core::RecordId& id_ = keyed_.identity.id;
+    const core::Policy& policy_ = *request_.route.policy;
+    const bool is_shadow_ = policy_.mode == core::Mode::shadow;
+    base::SteadyClock::time_point wait_until_{};
+    /// This request's fingerprint, recomputed with the settings saved in the record if they differ from the route's.
+    std::optional<core::Fingerprint> recomputed_;
+    std::shared_ptr<const store::StoredRequest> stored_request_;
+    std::optional<SingleFlight::Leader> leader_;
+    std::optional<SingleFlight::Follower> follower_;
+};
+
+}  // namespace
+
+Task<std::variant<Attempt, Reply>> acquire(Engine& engine, const KeyedRequest& keyed) {
+    auto& request = keyed.request;
+    Acquisition acquisition(engine, keyed);
+    RecordPtr record;
+    for (int round = 0; round < max_rounds; ++round) {
+        if (!record) record = engine.store.peek(keyed.identity.id);
+        const bool is_search = !record;
+        auto next = is_search ? acquisition.claim_or_follow() : acquisition.act_on(record);
+        auto step = co_await std::move(next);
+
+        auto* again = std::get_if<DecideAgain>(&step);
+        if (again != nullptr) record = std::move(again->record);
+        // The action on a record that was just found needs this request's role. After any other step, the duplicates
+        // are woken before the response is sent, so that a slow client cannot delay them.
+        if (again == nullptr || !is_search || !record) acquisition.leave_single_flight(record);
+        if (auto* reply = std::get_if<Reply>(&step)) co_return std::move(*reply);
+        if (auto* attempt = std::get_if<Attempt>(&step)) {
+            if (attempt->token().attempt > 1) ++request.metrics().takeovers;
+            if (acquisition.is_async()) co_return co_await acquisition.enqueue(std::move(*attempt));
+            request.info.attempt = attempt->token().attempt;
+            co_return std::move(*attempt);
+        }
+        if (!again->has_waited) continue;
+        // max_rounds only guards against a busy loop. A waiting request can see the key change owners any number of
+        // times, and `in_flight.wait` already limits the total wait.
+        round = 0;
+        if (auto allowed = co_await acquisition.reauthorize(); !allowed) co_return std::move(allowed).error();
+    }
+    co_return acquisition.reject(ProblemKind::in_flight);
+}
+
+}  // namespace oncegate::idempotency

@@ -1,0 +1,206 @@
+#include "idempotency/attempt.hpp"
+
+#include <fmt/format.h>
+
+#include "idempotency/store_call.hpp"
+#include "proxy/upstream_request.hpp"
+
+namespace oncegate::idempotency {
+
+namespace {
+
+using core::Disposition;
+using Write = Finished::Write;
+
+core::UpstreamOutcome outcome_of(const UpstreamResult& result) {
+    if (result.failure) return *result.failure;
+    return result.response->outcome();
+}
+
+void warn_about_missing_evidence(const proxy::RouteContext& request, const core::UpstreamResponse& response) {
+    const auto cause =
+        response.evidence == core::Evidence::gateway_error
+            ? std::string(
+                  "came from a gateway that may have forwarded the request. If the gateway reached no server, make it "
+                  "send Proxy-Status with attempts=0")
+            : fmt::format(
+                  "took more than {} ms and has no Retry-After, so the handler may have run. If the upstream sends it "
+                  "only before it does any work, add Retry-After to it, or list {} without ? in record.free_statuses "
+                  "(`oncegate explain` shows the current list)",
+                  core::max_refusal_delay.count(), response.status);
+    request.warn("unknown outcome on route",
+                 fmt::format("the key was not released because the {} response {}; key_hash {}", response.status, cause,
+                             request.info.key_hash));
+}
+
+/// Returns true if the upstream's HTTP response matches the one that it wrote to the store, and logs a warning
+/// otherwise. `committed` is null if the record could not be read.
+bool matches_committed(const proxy::RouteContext& request, const Recording& received, const RecordPtr& committed) {
+    if (committed && received.matches(*committed->response)) return true;
+    if (!committed && !received.is_streamed()) return false;  // The client's retry will read the record.
+    ++request.metrics().response_mismatches;
+    const auto status = committed ? fmt::format(" (status {})", committed->response->status) : "";
+    request.warn("route", fmt::format("upstream response (status {}) differs from the response that the upstream "
+                                      "committed to the store{}; using the committed response; key_hash {}",
+                                      received.stored()->status, status, request.info.key_hash));
+    return false;
+}
+
+std::optional<Recording> error_response(const proxy::RouteContext& request, core::Problem problem) {
+    problem.reference = request.reference();
+    auto rendered = proxy::render(problem, &request.route, request.head(), request.downstream);
+    return UpstreamResult::buffered(request, std::move(rendered)).response;
+}
+
+}  // namespace
+
+UpstreamResult UpstreamResult::buffered(const proxy::RouteContext& request, codec::BufferedResponse response) {
+    UpstreamResult result;
+    auto& recording = result.response.emplace(request, std::move(response.head), response.body.size(), std::nullopt);
+    recording.append(response.body);
+    recording.end({});
+    return result;
+}
+
+proxy::Rejection UpstreamResult::error() const {
+    if (!is_withheld) return proxy::rejection(proxy::problem_kind(*failure));
+    return proxy::rejection(core::ProblemKind::overloaded,
+                            "The request was not forwarded because the state of its idempotency key could not be "
+                            "confirmed. Retry with the same key.");
+}
+
+Attempt::Attempt(Engine& engine, const Grant& grant, std::chrono::milliseconds lease, core::Fingerprint fingerprint,
+                 SingleFlight::Leader leader, async::KeyedLimiter::Permit permit)
+    : engine_(engine),
+      token_(grant.token),
+      fingerprint_(std::move(fingerprint)),
+      leader_(std::move(leader)),
+      lease_(engine.leases.keep(token_, lease, grant.requested_at)),
+      permit_(std::move(permit)) {
+    leader_.mark_running();
+}
+
+Task<void> Attempt::renew_lease(const proxy::RouteContext& request) {
+    if (!needs_continuous_lease_) co_await timed(request, store::Renew::name, lease_.renew());
+}
+
+Disposition Attempt::classify(const proxy::RouteContext& request, const UpstreamResult& result) const {
+    return core::classify(*request.route.policy, outcome_of(result), token_.attempt);
+}
+
+Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResult& result,
+                               std::optional<Disposition> disposition) {
+    const auto& policy = *request.route.policy;
+    Finished finished;
+    if (!winner_) {
+        const auto outcome = outcome_of(result);
+        finished.disposition = disposition ? *disposition : core::classify(policy, outcome, token_.attempt);
+        if (finished.disposition != Disposition::complete) finished.reason = core::reason_text(outcome);
+        if (const auto* response = std::get_if<core::UpstreamResponse>(&outcome)) {
+            finished.retry_after = response->retry_after;
+            if (core::lacks_evidence(policy, *response)) warn_about_missing_evidence(request, *response);
+        }
+        if (core::may_have_checkpoint(policy, outcome, finished.disposition)) {
+            const store::GetCheckpoint get{token_.id, token_.created_ms};
+            const auto checkpoint = co_await call_store(request, engine_.store, get);
+            if (!checkpoint || *checkpoint) {
+                finished.disposition = Disposition::unknown;
+                finished.reason +=
+                    "; the key was not released because the upstream may have saved a checkpoint of partial work";
+            }
+        }
+        if (finished.disposition == Disposition::complete_failure)
+            result.response = error_response(request, result.error().problem);
+        auto write = final_write(finished, result);
+        auto pending = result.failure ? nullptr : result.response->take_pending();
+        finished.write = co_await end(request, std::move(write), std::move(pending));
+        const bool may_have_winner = finished.write == Write::committed || finished.write == Write::superseded;
+        if (!may_have_winner || policy.mode == core::Mode::shadow) co_return finished;
+        co_await find_winner(request);
+    } else {
+        const bool is_own = winner_->attempt == token_.attempt && winner_->created_ms == token_.created_ms;
+        finished.write = is_own ? Write::committed : Write::superseded;
+        if (!is_own) log_stale_completion(request.process, request.metrics(), token_.id);
+    }
+
+    finished.winner = winner_;
+    if (finished.write == Write::committed) finished.disposition = Disposition::complete;
+    if (result.failure) co_return finished;
+    finished.is_replaced = finished.write == Write::committed ? !matches_committed(request, *result.response, winner_)
+                                                              : winner_ != nullptr;
+    co_return finished;
+}
+
+FinalWrite Attempt::final_write(const Finished& finished, const UpstreamResult& result) const {
+    switch (finished.disposition) {
+        case Disposition::complete:
+        case Disposition::complete_failure:
+            return store::Complete{token_, core::State::completed, result.response->stored(), {}};
+        case Disposition::complete_unreplayable: {
+            const auto* reason = result.response->outcome().storability == core::Storability::no_store
+                                     ? "the response has Cache-Control: no-store"
+                                     : "the response is larger than record.body_limit, or its body could not be stored";
+            return store::Complete{token_, core::State::not_replayable, nullptr, reason};
+        }
+        case Disposition::release: return store::Release{token_};
+        case Disposition::unknown:
+        case Disposition::retryable:
+        case Disposition::permanent_failure: break;
+    }
+    return store::MarkUnknown{token_, finished.reason};
+}
+
+Task<Write> Attempt::end(const proxy::RouteContext& request, FinalWrite write, std::unique_ptr<PendingBody> pending) {
+    // Release the permit before the client has the response, so that its next request is within the limit.
+    permit_.reset();
+    store::StoreResult<store::WriteResult> written = store::StoreError();
+    if (!pending) {
+        auto writing = std::visit([&](const auto& call) { return call_store(request, engine_.store, call); }, write);
+        written = co_await std::move(writing);
+    }
+    if (!written) {
+        ++request.metrics().unrecorded;
+        engine_.finalizer.retry(PendingWrite{std::move(write), std::move(pending), std::move(leader_),
+                                             std::move(lease_), request.metrics()});
+        co_return Write::deferred;
+    }
+    const auto* complete = std::get_if<store::Complete>(&write);
+    const bool is_applied = *written == store::WriteResult::applied;
+    const bool is_shared = is_applied && complete != nullptr && leader_.has_followers();
+    give_up(is_shared ? completed_record(request.route, *complete) : nullptr);
+    if (is_applied) co_return Write::applied;
+    if (*written == store::WriteResult::committed) co_return Write::committed;
+    if (complete != nullptr) log_stale_completion(request.process, request.metrics(), token_.id);
+    co_return Write::superseded;
+}
+
+Task<bool> Attempt::find_winner(const proxy::RouteContext& request) {
+    auto found = co_await lookup(request, engine_.store, token_.id);
+    if (!found || !*found || (*found)->state != core::State::completed) co_return false;
+    // If the key was released and claimed again, the new record may belong to a different request or caller.
+    if ((*found)->created_ms != token_.created_ms && (*found)->fingerprint != fingerprint_) co_return false;
+    winner_ = std::make_shared<const core::Record>(std::move(**found));
+    give_up(winner_);
+    co_return true;
+}
+
+void Attempt::give_up(const RecordPtr& for_followers) {
+    permit_.reset();
+    lease_.drop();
+    leader_.finish(for_followers);
+}
+
+RecordPtr Attempt::completed_record(const config::Route& route, const store::Complete& write) const {
+    auto completed = std::make_shared<core::Record>();
+    completed->id = token_.id;
+    completed->route = route.id();
+    completed->state = write.state;
+    completed->attempt = token_.attempt;
+    completed->fingerprint = fingerprint_;
+    completed->created_ms = token_.created_ms;
+    completed->expires_ms = token_.created_ms + route.policy->ttl.count();
+    completed->response = write.response;
+    return completed;
+}
+
+}  // namespace oncegate::idempotency

@@ -1,0 +1,98 @@
+#pragma once
+// One attempt to execute a keyed request. The attempt owns the claim from the store's grant to the write that ends it,
+// and decides which response the client and all retries receive. It does not need a client.
+
+#include "async/counters.hpp"
+#include "idempotency/claim.hpp"
+#include "idempotency/engine.hpp"
+#include "upstream/pool.hpp"
+
+namespace oncegate::idempotency {
+
+/// What an attempt got from the upstream. At least one of `response` and `failure` is set.
+struct UpstreamResult {
+    std::optional<Recording> response = std::nullopt;  ///< Set once the head has arrived.
+    std::optional<core::Failure> failure = std::nullopt;
+    bool is_withheld = false;  ///< The request was not sent because the claim could not be confirmed.
+    /// After a timeout, the connection on which the response may still arrive.
+    std::optional<upstream::PooledConnection> connection = std::nullopt;
+
+    /// Returns the result for a response that is already in memory and did not come from the request itself.
+    static UpstreamResult buffered(const proxy::RouteContext& request, codec::BufferedResponse response);
+    /// Returns the error that reports `failure` to the client.
+    proxy::Rejection error() const;
+};
+
+/// How an attempt ended.
+struct Finished {
+    enum class Write : std::uint8_t {
+        applied,
+        deferred,    ///< The store failed, and the finalizer retries the write.
+        superseded,  ///< Another attempt or an operator has taken over the record.
+        committed,   ///< The upstream wrote its response to the store, using the attempt token (`expose_token`).
+    };
+    Write write = Write::applied;
+    core::Disposition disposition = core::Disposition::unknown;
+    /// The record, if the upstream, an operator or another attempt completed it first. Retries receive its response, so
+    /// the client must too. Null in shadow mode, and if the record cannot be read.
+    RecordPtr winner;
+    /// True if retries receive another response than the one that the upstream sent to this attempt.
+    bool is_replaced = false;
+    /// Describes the upstream's status or failure for operators. Empty if the response was recorded normally.
+    std::string reason;
+    std::chrono::seconds retry_after{0};  ///< The upstream's Retry-After.
+};
+
+/// Owns a claim. Until the attempt ends, its lease is renewed, and other requests in this process with the same key do
+/// not query the store (see SingleFlight). If it is destroyed before that, the outcome becomes unknown when the lease
+/// expires. The `request` argument of each function receives the timings and logs of the call. Not thread-safe.
+class Attempt {
+ public:
+    /// `permit` counts the attempt towards `max_in_flight_per_scope`, and may be null.
+    Attempt(Engine& engine, const Grant& grant, std::chrono::milliseconds lease, core::Fingerprint fingerprint,
+            SingleFlight::Leader leader, async::KeyedLimiter::Permit permit = nullptr);
+
+    Engine& engine() const { return engine_; }
+    const store::FencingToken& token() const { return token_; }
+    const core::Fingerprint& fingerprint() const { return fingerprint_; }
+
+    /// Makes a lease that has expired even briefly invalid for good. Ordered delivery needs this, because the lock on
+    /// the message's entity is valid only while the lease is.
+    void require_continuous_lease() { needs_continuous_lease_ = true; }
+    /// Returns true if no other attempt can own the key. The caller must not suspend between this check and the write
+    /// that sends the request.
+    bool has_valid_lease() const { return needs_continuous_lease_ ? lease_.never_expired() : lease_.is_valid(); }
+    /// Tries to make an expired lease valid again. The attempt must not have ended.
+    Task<void> renew_lease(const proxy::RouteContext& request);
+
+    /// Returns what the policy does with the record after `result`.
+    core::Disposition classify(const proxy::RouteContext& request, const UpstreamResult& result) const;
+    /// Classifies `result` unless `disposition` is set, writes it to the store, and finds the response that wins. With
+    /// `unknown_outcome: fail`, the recorded error becomes the response of `result`. After an unknown outcome, the
+    /// caller may call this function again with a late response.
+    Task<Finished> finish(const proxy::RouteContext& request, UpstreamResult& result,
+                          std::optional<core::Disposition> disposition = std::nullopt);
+    /// Ends the attempt with `write`, and wakes the requests in this process that wait for the key. If the store fails,
+    /// the finalizer retries the write. `pending` holds any chunks that must be stored first.
+    Task<Finished::Write> end(const proxy::RouteContext& request, FinalWrite write,
+                              std::unique_ptr<PendingBody> pending = nullptr);
+    /// Returns true and ends the attempt if the record already holds a response for this request, which finish() then
+    /// reports as the winner. Returns false if it does not, or if the store fails.
+    Task<bool> find_winner(const proxy::RouteContext& request);
+
+ private:
+    FinalWrite final_write(const Finished& finished, const UpstreamResult& result) const;
+    void give_up(const RecordPtr& for_followers);
+    RecordPtr completed_record(const config::Route& route, const store::Complete& write) const;
+
+    Engine& engine_;
+    store::FencingToken token_;
+    core::Fingerprint fingerprint_;
+    SingleFlight::Leader leader_;
+    LeaseRenewer::Guard lease_;
+    async::KeyedLimiter::Permit permit_;
+    RecordPtr winner_;
+    bool needs_continuous_lease_ = false;
+};
+
+}  // namespace oncegate::idempotency

@@ -1,0 +1,90 @@
+#include "idempotency/delivery/message.hpp"
+
+#include "core/record/ordering.hpp"
+#include "core/record/retry_schedule.hpp"
+#include "http/content_coding.hpp"
+#include "idempotency/store_call.hpp"
+#include "proxy/filters/signature_auth.hpp"
+#include "store/record_codec.hpp"
+
+namespace oncegate::idempotency {
+
+namespace {
+
+core::StoredCopy stored_copy(const std::optional<store::DeliveryStatus>& status) {
+    if (!status) return core::StoredCopy::none;
+    if (!status->dead_lettered) return core::StoredCopy::queued;
+    return status->maybe_executed ? core::StoredCopy::maybe_executed : core::StoredCopy::not_executed;
+}
+
+}  // namespace
+
+Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(const KeyedRequest& keyed) {
+    const auto& request = keyed.request;
+    const auto& body = keyed.body;
+    const auto& policy = *request.route.policy;
+    if (body.size() > max_stored_request_bytes) {
+        request.warn("route", "request body is too large to store for background retries; only the client can retry");
+        return nullptr;
+    }
+    net::MappedBytes mapping;
+    const auto bytes = body.bytes(mapping);
+    if (!bytes) return bytes.error();
+    auto head = keyed.upstream_head();
+    if (head.fields.contains("Content-Length")) head.fields.set("Content-Length", std::to_string(body.size()));
+
+    auto stored = std::make_shared<store::StoredRequest>();
+    stored->head = store::encode_request_head(head, proxy::verified_scheme(request));
+    stored->body = *bytes;
+    stored->after = core::first_due_delay(policy);
+    stored->acknowledged = policy.delivery == core::Delivery::async;
+    if (!policy.order) return stored;
+    std::string decoded;
+    const auto content = http::readable_content(request.head().fields, *bytes, decoded);
+    if (const auto key = core::read_sequence_key(*policy.order, request.route.id(), keyed.identity.scope,
+                                                 content ? *content : *bytes)) {
+        stored->entity.assign(key->entity.begin(), key->entity.end());
+        stored->sequence = key->sequence;
+    } else {
+        // The body has no usable entity or sequence value. Deliver the message anyway: the route may also receive event
+        // types without these values, and webhook senders disable endpoints that keep returning errors.
+        request.warn("message ordering on route", "delivering the message without ordering: " + key.error().message);
+    }
+    return stored;
+}
+
+Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext& request, store::Store& store,
+                                                     const core::RecordId& id, const core::Record& record) {
+    if (is_finished(record)) co_return false;
+    const auto& policy = *request.route.policy;
+    const store::FindRequest find{id};
+    const auto status = co_await call_store(request, store, find);
+    if (!status) co_return core::ProblemKind::store_unavailable;
+
+    const auto action = core::decide_resend(policy, record.state, stored_copy(*status));
+    if (action == core::ResendAction::reject) {
+        // The copy is also absent if the delivery has finished since the record was read.
+        const auto current = co_await lookup(request, store, id);
+        if (!current) co_return core::ProblemKind::store_unavailable;
+        if (*current && is_finished(**current)) co_return false;
+        if (record.state == core::State::unknown) co_return core::ProblemKind::outcome_unknown;
+        co_return core::ProblemKind::in_flight;
+    }
+    if (action == core::ResendAction::hold) {
+        request.warn("resent message on route",
+                     "the message remains a dead letter because it may have been executed; resolve or redeliver it; "
+                     "key_hash " +
+                         request.info.key_hash);
+    }
+    if (action != core::ResendAction::deliver) co_return false;
+
+    // Queue the message before the takeover, because other duplicates are acknowledged while the record is in flight.
+    store::Reschedule command{id, record.created_ms, core::first_due_delay(policy), "the sender resent the message"};
+    command.tries = store::Reschedule::RetryCount::reset;
+    command.attempt = record.attempt;
+    const auto queued = co_await call_store(request, store, command);
+    if (!queued) co_return core::ProblemKind::store_unavailable;
+    co_return true;
+}
+
+}  // namespace oncegate::idempotency

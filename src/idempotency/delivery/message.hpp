@@ -1,0 +1,30 @@
+#pragma once
+// Requests that are stored with their records, so that the proxy can send them later (`completer`, `delivery: async`).
+
+#include "idempotency/identity.hpp"
+
+namespace oncegate::idempotency {
+
+/// A stored request that is ready for background delivery, with the attempt that owns its idempotency key.
+struct QueuedRequest {
+    std::string route;
+    Attempt attempt;
+    std::shared_ptr<const store::StoredRequest> request;
+    std::uint32_t attempts = 1;  ///< The number of background attempts, including this one.
+    /// How to update the stored attempt count if the request is requeued without being sent.
+    store::Reschedule::RetryCount count_if_unsent = store::Reschedule::RetryCount::reset;
+};
+
+/// Encodes the request for storage, so that the proxy can send it in the background. Returns null if the body exceeds
+/// max_stored_request_bytes. The proxy cannot resend such a request, so any retry must come from the client.
+Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(const KeyedRequest& keyed);
+
+/// Applies core::decide_resend() to a duplicate of `record`, and queues its dead letter again if the policy allows it.
+///
+/// Returns false if the caller only has to acknowledge the duplicate. Returns true if the caller must take over the
+/// record, which replaces the stored copy: the credentials or the signature in that copy may have expired. The
+/// arguments must stay valid until the task ends.
+Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext& request, store::Store& store,
+                                                     const core::RecordId& id, const core::Record& record);
+
+}  // namespace oncegate::idempotency

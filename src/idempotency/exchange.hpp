@@ -1,0 +1,75 @@
+#pragma once
+// Sends the request of an attempt to the upstream and reads the response.
+//
+// A small response is recorded before any of it is sent to the client. A large or slow one streams to the client while
+// it is stored, and its end is withheld until the record is complete. A response that the client has received in full
+// is therefore already recorded, unless the store failed.
+
+#include "idempotency/attempt.hpp"
+#include "idempotency/relay.hpp"
+#include "proxy/upstream_request.hpp"
+
+namespace oncegate::idempotency {
+
+/// The upstream side of one attempt. It sends the request at most once, and only under a valid lease. Use the object
+/// only inside run(). The arguments of its constructor must outlive it.
+class Exchange {
+ public:
+    /// Creates an exchange whose response goes only to the store.
+    Exchange(const proxy::RouteContext& request, Attempt& attempt) : request_(request), attempt_(attempt) {}
+    /// Creates an exchange that streams a large or slow response to the client of `request`.
+    Exchange(proxy::RequestContext& request, Attempt& attempt)
+        : request_(request), attempt_(attempt), client_(&request) {}
+
+    /// Awaits `work`, the coroutine that uses this object. If it throws, the upstream request and the relay are
+    /// stopped.
+    Task<void> run(Task<void> work) {
+        return async::on_exception(std::move(work), [this] { return abort(); });
+    }
+
+    /// Connects to the upstream without sending the request, and returns false if that fails. The data of `body` must
+    /// stay valid until send() has returned.
+    Task<bool> connect(http::RequestHead head, proxy::RequestBody body);
+    /// Prevents send() from sending the request, and logs `cause`.
+    void withhold(std::string_view cause);
+    /// Sends the request and reads the response. If the request cannot be sent, the result says so.
+    Task<UpstreamResult> send();
+
+    /// Returns the relay if the response is being streamed to the client, or null. The caller must finish or abort it.
+    ResponseRelay* relay() { return relay_.get(); }
+
+ private:
+    friend class LateReader;
+    Exchange(const proxy::RouteContext& request, Attempt& attempt, upstream::PooledConnection connection,
+             codec::Timeout idle)
+        : request_(request), attempt_(attempt), upstream_(request, std::move(connection), idle) {}
+
+    proxy::UpstreamRequest::OnRefused on_refused() const;
+    Task<std::optional<core::Failure>> read_body(Recording& response);
+    Task<void> pass_on(Recording& response, std::string_view data);
+    Task<void> abort();
+
+    const proxy::RouteContext& request_;
+    const core::Policy& policy_ = *request_.route.policy;
+    /// In shadow mode, the request is sent like any other, and the client gets the response without delay.
+    const bool is_shadow_ = policy_.mode == core::Mode::shadow;
+    Attempt& attempt_;
+    proxy::RequestContext* client_ = nullptr;
+    proxy::UpstreamRequest upstream_{request_};
+    proxy::RequestBody body_;
+    std::optional<core::Failure> failure_;
+    bool is_withheld_ = false;
+    std::unique_ptr<ResponseRelay> relay_;
+};
+
+/// If the attempt has timed out, starts a background task that reads the rest of the response and records it. The task
+/// takes `attempt` and the connection and response of `result`. Call this function after Attempt::finish().
+///
+/// The record is already `unknown`, so retries and operators can act on it in the meantime. The late write has no
+/// effect if one of them has taken over the record. The task stops reading after a minute or `timeouts.response`,
+/// whichever is longer. It stops earlier if another request needs the connection's place in the pool, or shortly after
+/// a drain starts.
+void await_late_response(const proxy::RouteContext& request, Attempt& attempt, UpstreamResult& result,
+                         const Finished& finished);
+
+}  // namespace oncegate::idempotency

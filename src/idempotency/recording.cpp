@@ -1,0 +1,144 @@
+#include "idempotency/recording.hpp"
+
+#include "base/text/ascii.hpp"
+#include "core/policy/grpc.hpp"
+#include "http/field_values.hpp"
+#include "http/routing/location.hpp"
+#include "http/routing/rewrite.hpp"
+#include "http/routing/route_table.hpp"
+#include "http/target.hpp"
+#include "idempotency/store_call.hpp"
+#include "proxy/date.hpp"
+
+namespace oncegate::idempotency {
+
+namespace {
+
+http::Fields stored_fields(const core::Policy& policy, http::Fields fields) {
+    for (const auto& name : policy.record.exclude_headers) fields.remove(name);
+    return fields;
+}
+
+}  // namespace
+
+core::Storability response_storability(const core::Policy& policy, const http::Fields& fields) {
+    auto storability = core::Storability::replayable;
+    if (!policy.record.respect_no_store) return storability;
+    http::for_each_element(fields.combined("Cache-Control").value_or(""), [&](std::string_view directive) {
+        if (base::iequals(directive, "no-store")) storability = core::Storability::no_store;
+    });
+    return storability;
+}
+
+bool repeats_request(const http::RequestHead& request, const http::ResponseHead& response) {
+    if (response.status != 301 || request.method == "POST") return response.status == 307 || response.status == 308;
+    const auto location = response.fields.find("Location").value_or("");
+    const auto path = http::split_target(request.target).path;
+    const std::vector hosts{std::string(http::target_authority(location).value_or(""))};
+    const auto target = http::local_target(location, path, hosts).value_or(std::string(path));
+    const auto new_path = http::split_target(target).path;
+    const auto with_slash = [](std::string_view text) { return http::normalise_path(std::string(text).append("/")); };
+    return new_path != path && with_slash(new_path) == with_slash(path);
+}
+
+std::optional<store::PutChunk> PendingBody::next_chunk(const store::FencingToken& token) const {
+    store::PutChunk chunk{token, next_index_, {}};
+    const auto size = std::min<std::uint64_t>(chunk_bytes, bytes_.size() - offset_);
+    for (std::string part; chunk.bytes.size() < size; chunk.bytes.append(part, 0, size - chunk.bytes.size())) {
+        if (bytes_.read(offset_ + chunk.bytes.size(), part)) return std::nullopt;
+    }
+    return chunk;
+}
+
+Recording::Recording(const proxy::RouteContext& request, http::ResponseHead received, codec::BodyLength length,
+                     std::optional<std::chrono::nanoseconds> delay)
+    : policy_(&*request.route.policy),
+      received_(std::move(received)),
+      head_(http::for_client(received_, proxy::http_date_now())),
+      declared_length_(length),
+      delay_(delay),
+      outcome_field_(received_.fields.combined("Idempotency-Outcome").value_or("")),
+      // The request alone must not decide this. A client could then turn any response into an unknown outcome.
+      is_grpc_((policy_->grpc || http::is_grpc(received_.fields)) && http::is_grpc(request.head().fields)) {
+    stored_->status = head_.status;
+    stored_->reason = head_.reason;
+    stored_->fields = stored_fields(*policy_, head_.fields);
+    stored_->span = request.info.tracing.span;
+    outcome_.status = head_.status == 301 && repeats_request(request.head(), received_) ? 308 : head_.status;
+    outcome_.storability = response_storability(*policy_, received_.fields);
+    outcome_.retry_after = http::retry_after(received_.fields);
+}
+
+void Recording::append(std::string_view data) {
+    stored_->body.append(data);
+    stored_->body_bytes += data.size();
+}
+
+void Recording::end(const http::Fields& trailers) {
+    is_complete_ = true;
+    if (!is_streamed_) examine();
+    if (!is_grpc_) return;
+    trailers_ = http::forwarded_trailers(trailers, received_.fields);
+    stored_->trailers = stored_fields(*policy_, trailers_);
+    const auto& rule = policy_->record;
+    const bool trailers_only = size() == 0 && trailers_.empty();
+    const auto result = core::grpc_result(rule, outcome_.status, trailers_only ? received_.fields : trailers_);
+    // A response message shows that the call had an effect, so its status must not release the key.
+    outcome_.status = size() > 0 && rule.free_statuses.mentions(result.http_status) ? 500 : result.http_status;
+    outcome_.grpc_status = result.name;
+    if (const auto directive = trailers.combined("Idempotency-Outcome")) outcome_field_ = *directive;
+}
+
+/// Takes the beginning of the body into account, which can identify the error page of a gateway.
+void Recording::examine() {
+    constexpr std::size_t max_examined_bytes = 1024;
+    outcome_.evidence = core::find_evidence(received_, buffered().substr(0, max_examined_bytes), delay_);
+}
+
+std::string Recording::start_streaming(std::uint32_t attempt) {
+    examine();
+    is_streamed_ = true;
+    if (core::classify(*policy_, outcome(), attempt) != core::Disposition::complete) is_discarded_ = true;
+    return stored_->body;
+}
+
+Task<void> Recording::store_chunks(const proxy::RouteContext& request, store::Store& store,
+                                   const store::FencingToken& token) {
+    auto& buffer = stored_->body;
+    // A body of exactly one chunk stays in the record, so a full chunk is stored only when more data follows it.
+    const std::size_t kept_bytes = is_complete_ && size() > chunk_bytes ? 0 : chunk_bytes;
+    while (!is_discarded() && !pending_ && buffer.size() > kept_bytes) {
+        store::PutChunk chunk{token, stored_->chunks, buffer.substr(0, chunk_bytes)};
+        const auto result = co_await call_store(request, store, std::move(chunk));
+        if (result) {
+            is_discarded_ = *result == store::WriteResult::stale;
+            buffer.erase(0, chunk_bytes);
+            ++stored_->chunks;
+        } else {
+            pending_ = std::make_unique<PendingBody>(stored_->chunks);
+        }
+    }
+    if (pending_) {
+        is_discarded_ = is_discarded_ || !pending_->append(buffer);
+        stored_->chunks = static_cast<std::uint32_t>((size() + chunk_bytes - 1) / chunk_bytes);
+    }
+    if (is_discarded() || pending_) buffer.clear();
+    if (is_discarded()) pending_.reset();
+}
+
+core::UpstreamResponse Recording::outcome() const {
+    auto outcome = outcome_;
+    outcome.outcome_field = outcome_field_;
+    if (is_discarded() && outcome.storability == core::Storability::replayable)
+        outcome.storability = core::Storability::too_large;
+    return outcome;
+}
+
+bool Recording::matches(const core::StoredResponse& other) const {
+    const auto length = is_complete_ ? size() : declared_length_.value_or(other.body_bytes);
+    const bool are_in_memory = other.chunks == 0 && buffered().size() == length;
+    return stored_->status == other.status && length == other.body_bytes &&
+           (!are_in_memory || buffered() == other.body);
+}
+
+}  // namespace oncegate::idempotency
