@@ -7,7 +7,7 @@
 #include "async/with_timeout.hpp"
 #include "config/addresses.hpp"
 #include "config/config.hpp"
-#include "config/yaml/environment.hpp"
+#include "config/yaml/parser.hpp"
 #include "upstream/fetch.hpp"
 
 namespace oncegate::cli {

@@ -9,7 +9,6 @@
 #include "config/addresses.hpp"
 #include "config/coverage.hpp"
 #include "config/format.hpp"
-#include "config/load/signature.hpp"
 #include "config/units.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/key/canonical.hpp"

@@ -42,7 +42,7 @@ std::string comma_separated(const Items& items, Format format) {
 }
 
 template <class T>
-std::string yaml_text(const std::vector<T>& items) {
+auto yaml_text(const std::vector<T>& items) -> decltype(yaml_text(items.front())) {
     return fmt::format("[{}]", comma_separated(items, [](const T& item) { return yaml_text(item); }));
 }
 

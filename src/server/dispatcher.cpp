@@ -6,7 +6,6 @@
 
 #include "async/counters.hpp"
 #include "base/clock.hpp"
-#include "config/load/forwarding.hpp"
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"

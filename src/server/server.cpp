@@ -12,7 +12,7 @@
 #include "base/clock.hpp"
 #include "base/cpu_count.hpp"
 #include "config/addresses.hpp"
-#include "config/load/server.hpp"
+#include "config/load/load.hpp"
 #include "server/startup_summary.hpp"
 #include "server/task_failure.hpp"
 #include "server/version.hpp"

@@ -17,7 +17,7 @@
 #include "cli/keys/api.hpp"
 #include "cli/keys/bulk.hpp"
 #include "cli/keys/output.hpp"
-#include "config/yaml/environment.hpp"
+#include "config/yaml/parser.hpp"
 #include "config/yaml/readers.hpp"
 
 namespace oncegate::cli {

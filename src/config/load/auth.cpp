@@ -1,4 +1,4 @@
-#include "config/load/auth.hpp"
+// A route's `authorize` and `jwt` blocks. The loader checks that JWT key files are readable but does not parse them.
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -8,31 +8,19 @@
 #include "base/jwt/verifier.hpp"
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
-#include "config/format.hpp"
-#include "config/load/forwarding.hpp"
-#include "config/yaml/readers.hpp"
-#include "config/yaml/section.hpp"
+#include "config/load/sections.hpp"
 #include "http/known_fields.hpp"
 
 namespace oncegate::config {
 
 namespace {
 
+using namespace std::chrono_literals;
 using http::FieldId;
 using http::FieldTrait;
 
 bool contains_header(const std::vector<std::string>& names, std::string_view name) {
     return std::ranges::any_of(names, [&](const std::string& other) { return base::iequals(other, name); });
-}
-
-/// Reads a single string or a list of strings.
-template <class Reader>
-std::vector<std::string> string_list(const Node& node, Diagnostics& errors, const Reader& reader) {
-    std::vector<std::string> out;
-    for (const Node* item : one_or_more(node, errors, "must not be an empty list")) {
-        if (auto value = reader(*item, errors)) out.push_back(std::move(*value));
-    }
-    return out;
 }
 
 /// Returns an error if the header `name` is not allowed in `authorize.forward`, the list of headers that are copied
@@ -68,6 +56,30 @@ std::vector<std::string> read_header_list(const Node& node, Diagnostics& errors,
     }
     return names;
 }
+
+void read_sent_headers(const Node& node, Diagnostics& errors, Authorize& authorize) {
+    authorize.all_headers = false;
+    authorize.headers = read_header_list(node, errors, check_subrequest_header);
+}
+
+void read_forwarded_headers(const Node& node, Diagnostics& errors, std::vector<std::string>& names) {
+    names = read_header_list(node, errors, check_forwarded_header);
+}
+
+void read_service_url(const Node& node, Diagnostics& errors, std::string& target) {
+    if (const auto url = parse_scalar(node, errors, parse_service_url)) target = url->target;
+}
+
+constexpr Setting<Authorize> authorize_settings[] = {
+    {"url", member<&Authorize::target, read_service_url>(), text_value("HTTP or HTTPS URL"), required,
+     "The URL of the authorization service, which Oncegate requests with `GET`."},
+    {"headers", member<&Authorize::headers, read_sent_headers>(), header_names, described("all eligible headers"),
+     "The request headers to send to the service."},
+    {"forward", member<&Authorize::forward, read_forwarded_headers>(), header_names,
+     "The headers to copy from the authorization service's response to the upstream request."},
+    {"timeout", member<&Authorize::timeout>(), duration(1ms, 1h),
+     "The timeout for the complete authorization response, after which the client receives 504."},
+};
 
 /// Returns the index of the upstream through which to reach the authorization service at `url`. If an existing upstream
 /// has that service as its only server, it is reused with its TLS and pool settings. Otherwise a new upstream named
@@ -125,6 +137,24 @@ std::optional<std::string> algorithm(const Node& node, Diagnostics& errors) {
                          fmt::to_string(fmt::join(supported, ", ")));
 }
 
+constexpr Setting<Jwt> jwt_settings[] = {
+    {"keys", member<&Jwt::keys>(), single_or_list(text_value("", key_file_or_url), "file path, URL or list of them"),
+     described("discovered from `jwt.issuer`"), "The keys for verifying token signatures."},
+    {"issuer", single_or_list(text_value(), "string or list"), described("any issuer"),
+     "The accepted values of `iss`."},
+    {"audience", member<&Jwt::audience>(), single_or_list(text_value("", name), "string or list"),
+     described("any audience"), "The accepted values of `aud`."},
+    {"algorithms", member<&Jwt::algorithms>(),
+     single_or_list(one_of(base::token_algorithms, algorithm), "{}, or a list of them"),
+     described("all algorithms that match the keys"),
+     "The accepted signature algorithms, where `EdDSA` means Ed25519."},
+    {"header", member<&Jwt::header>(), header_name, "The header that carries the token."},
+    {"ca", member<&Jwt::ca>(), nullable(file_path), described("the system trust store"),
+     "A PEM file of the CAs that are trusted when keys are fetched."},
+    {"refresh", member<&Jwt::refresh>(), duration(1s, 24h),
+     "The interval at which Oncegate fetches keys again and drops those that the provider has withdrawn."},
+};
+
 /// Reports an error if the policy's scope or fingerprint uses a header that is also listed in `authorize.forward`. The
 /// policy would read the value that the client sent, not the value from the authorization service, so a client could
 /// forge the header to access another client's records.
@@ -149,46 +179,20 @@ void check_overridden_headers(const ResolvedPolicy& resolved, const Route& route
 
 }  // namespace
 
-void load_authorize(const Node& node, std::vector<Upstream>& upstreams, Route& route, Diagnostics& errors) {
-    Section section(node, errors);
-    const auto errors_before = errors.count();
-    Authorize authorize;
-    std::optional<ServiceUrl> url;
-    if (const Node* url_node = section.find("url")) url = parse_scalar(*url_node, errors, parse_service_url);
-    if (const Node* names = section.find("headers")) {
-        authorize.all_headers = false;
-        authorize.headers = read_header_list(*names, errors, check_subrequest_header);
+constinit const Table<Authorize> authorize_table = authorize_settings;
+constinit const Table<Jwt> jwt_table = jwt_settings;
+
+void read_issuer(const Section& section, Diagnostics& errors, Jwt& jwt) {
+    const bool has_keys = section.find("keys") != nullptr;
+    if (const Node* issuer = section.find("issuer")) {
+        jwt.issuer = text_list(*issuer, errors, has_keys ? name : discoverable_issuer);
+    } else if (!has_keys) {
+        errors.add(section.node(), "requires 'keys', or 'issuer' for OpenID Connect Discovery");
     }
-    if (const Node* names = section.find("forward"))
-        authorize.forward = read_header_list(*names, errors, check_forwarded_header);
-    section.read("timeout", authorize.timeout, Duration{});
-    section.finish();
-    if (url && errors.count() == errors_before) {
-        authorize.target = url->target;
-        authorize.upstream = find_or_add_upstream(*url, authorize.timeout, upstreams);
-    }
-    route.authorize = std::move(authorize);
 }
 
-void load_jwt(const Node& node, Route& route, Diagnostics& errors) {
-    Section section(node, errors);
-    Jwt& jwt = route.jwt.emplace();
-    const Node* keys = section.find("keys");
-    const Node* issuer = section.find("issuer");
-    if (keys != nullptr) {
-        jwt.keys = string_list(*keys, errors, key_file_or_url);
-        if (issuer != nullptr) jwt.issuer = string_list(*issuer, errors, name);
-    } else if (issuer != nullptr) {
-        jwt.issuer = string_list(*issuer, errors, discoverable_issuer);
-    } else {
-        errors.add(node, "requires 'keys', or 'issuer' for OpenID Connect Discovery");
-    }
-    if (const Node* audience = section.find("audience")) jwt.audience = string_list(*audience, errors, name);
-    if (const Node* names = section.find("algorithms")) jwt.algorithms = string_list(*names, errors, algorithm);
-    section.read("header", jwt.header, field_name);
-    section.read("ca", jwt.ca, readable_file);
-    section.read("refresh", jwt.refresh, Duration{});
-    section.finish();
+void resolve_service(const Node& node, std::vector<Upstream>& upstreams, Authorize& authorize) {
+    authorize.upstream = find_or_add_upstream(*parse_service_url(node.find("url")->text), authorize.timeout, upstreams);
 }
 
 void check_auth(const Node& node, const Route& route, Diagnostics& errors) {

@@ -2,17 +2,29 @@
 
 #include <algorithm>
 
-#include "config/load/routes.hpp"
-#include "config/load/server.hpp"
-#include "config/load/store.hpp"
-#include "config/load/upstreams.hpp"
+#include "config/load/sections.hpp"
 #include "config/yaml/parser.hpp"
-#include "config/yaml/readers.hpp"
-#include "config/yaml/section.hpp"
 
 namespace oncegate::config {
 
 namespace {
+
+constexpr Setting<Config> sections[] = {
+    {"server", section<&Config::server, server_table>(), required,
+     "The listeners, limits and timeouts for client connections."},
+    {"admin", section<&Config::admin, admin_table, check_admin>("{ bind: 127.0.0.1:9901 }"), none,
+     "The listener for the admin API, the console and metrics."},
+    {"store", section<&Config::store, store_table, check_store>(), none,
+     "The database that holds idempotency records."},
+    {"upstreams", member<&Config::upstreams, read_upstreams>(), by_name(mapping_of<upstream_table>()), required,
+     "Named groups of servers to which routes forward requests."},
+    {"policies", by_name(mapping_of<policy_table>()), none,
+     "Named idempotency policies, which routes and other policies can inherit."},
+    {"routes", list_of(mapping_of<route_table>()), required,
+     "The routes, of which the first that matches a request handles it."},
+    {"log", section<&Config::log, log_table>(), none, "The access log and the error log."},
+    {"tracing", nullable(section<&Config::tracing, tracing_table>()), none, "Enables OpenTelemetry span export."},
+};
 
 bool requests_certificate(const Listener& listener) {
     return listener.tls && listener.tls->client_auth != base::ClientAuth::none;
@@ -20,26 +32,24 @@ bool requests_certificate(const Listener& listener) {
 
 void load_document(const Node& root, Config& config, Diagnostics& errors) {
     Section section(root, errors);
-    const auto errors_before = errors.count();
-    if (const Node* server = section.find("server")) load_server(*server, config.server, errors);
-    const auto allow_client_cert =
-        errors.count() != errors_before || std::ranges::any_of(config.server.listeners, requests_certificate);
-    if (const Node* admin = section.find("admin")) load_admin(*admin, config.admin, errors);
-    if (const Node* store = section.find("store")) load_store(*store, config.store, errors);
-    if (const Node* upstreams = section.find("upstreams")) load_upstreams(*upstreams, config.upstreams, errors);
+    section.read(sections, config);
+    const bool allow_client_cert =
+        section.has_errors("server") || std::ranges::any_of(config.server.listeners, requests_certificate);
     NamedPolicies policies;
     if (const Node* named = section.find("policies")) policies = read_named_policies(*named, errors);
     if (const Node* routes = section.find("routes")) {
         load_routes(*routes, {config.upstreams, policies, allow_client_cert, config.server.limits}, config.routes,
                     errors);
     }
-    if (const Node* log = section.find("log")) load_log(*log, config.log, errors);
-    if (const Node* tracing = section.find("tracing")) load_tracing(*tracing, config.tracing.emplace(), errors);
-    section.finish();
     check_binds(root, config.admin, errors);
 }
 
 }  // namespace
+
+const ValueType& configuration_type() {
+    static constexpr ValueType type = mapping_of<sections>();
+    return type;
+}
 
 LoadResult load_text(std::string_view yaml, const std::string& file_name, const Environment& environment) {
     Diagnostics errors;
@@ -70,8 +80,16 @@ std::optional<std::string> read_admin_bind(const std::string& path, const Enviro
     auto root = yaml ? parse_yaml(*yaml, environment, ignored) : std::nullopt;
     if (!root) return std::nullopt;
     Admin admin;
-    if (const Node* node = root->find("admin")) load_admin(*node, admin, ignored);
+    if (const Node* node = root->find("admin")) read_mapping<admin_table>(*node, ignored, admin);
     return admin.bind;
+}
+
+std::size_t worker_threads(const Config& config, std::size_t cpus) {
+    // With this default, ten instances fit within PostgreSQL's default max_connections of 100.
+    constexpr std::size_t default_connections = 8;
+    if (config.server.threads > 0) return config.server.threads;
+    if (config.store.url.starts_with("sqlite:")) return cpus;
+    return std::min(cpus, config.store.connections > 0 ? config.store.connections : default_connections);
 }
 
 }  // namespace oncegate::config

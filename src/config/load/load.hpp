@@ -9,7 +9,7 @@
 
 #include "config/config.hpp"
 #include "config/yaml/diagnostics.hpp"
-#include "config/yaml/environment.hpp"
+#include "config/yaml/parser.hpp"
 
 namespace oncegate::config {
 
@@ -29,5 +29,9 @@ LoadResult load_text(std::string_view yaml, const std::string& file_name, const 
 /// Other configuration errors are ignored, so that `oncegate health` can still check a running process after an
 /// operator has made a mistake elsewhere in the file.
 std::optional<std::string> read_admin_bind(const std::string& path, const Environment& environment);
+
+/// Returns the number of worker threads for a process that can use `cpus` CPUs. Each worker needs its own PostgreSQL
+/// connection, so `threads: 0` starts no more workers than `store.connections` allows.
+std::size_t worker_threads(const Config& config, std::size_t cpus);
 
 }  // namespace oncegate::config

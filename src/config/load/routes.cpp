@@ -1,24 +1,37 @@
-#include "config/load/routes.hpp"
+// The `routes` section. auth.cpp, signature.cpp and config/policy have the remaining blocks of a route.
 
 #include <algorithm>
+#include <array>
+#include <set>
 #include <utility>
 
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
-#include "config/format.hpp"
-#include "config/load/auth.hpp"
-#include "config/load/forwarding.hpp"
-#include "config/load/signature.hpp"
-#include "config/policy/validate.hpp"
-#include "config/yaml/readers.hpp"
-#include "config/yaml/section.hpp"
+#include "config/load/sections.hpp"
 #include "core/policy/presets.hpp"
 #include "http/known_fields.hpp"
+#include "http/routing/cors.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::config {
 
 namespace {
+
+using namespace std::chrono_literals;
+using http::FieldId;
+using http::FieldTrait;
+using http::RouteMatch;
+
+std::optional<std::string> host_pattern(const Node& node, Diagnostics& errors) {
+    const auto value = text(node, errors);
+    if (!value) return std::nullopt;
+    if (*value == "_" || *value == "*")
+        return errors.reject(node, "'{}' is not a valid host name; omit the key to match all hosts", *value);
+    if (is_host_pattern(*value)) return base::to_lower(*value);
+    return errors.reject(
+        node, "'{}' is not a valid host pattern; use a name such as api.example.com or *.example.com, without a port",
+        redact_url(*value));
+}
 
 std::optional<std::string> method_name(const Node& node, Diagnostics& errors) {
     auto value = text(node, errors);
@@ -32,7 +45,7 @@ std::optional<std::string> method_name(const Node& node, Diagnostics& errors) {
     return errors.reject(node, "'{}' is not a valid HTTP method", *value);
 }
 
-void load_methods(const Node& node, http::RouteMatch& match, Diagnostics& errors) {
+void read_methods(const Node& node, Diagnostics& errors, RouteMatch& match) {
     for (const Node* item :
          list_items(node, errors, "must contain at least one method; omit the key to match all methods")) {
         auto method = method_name(*item, errors);
@@ -44,7 +57,7 @@ void load_methods(const Node& node, http::RouteMatch& match, Diagnostics& errors
     }
 }
 
-void load_match_headers(const Node& node, http::RouteMatch& match, Diagnostics& errors) {
+void read_match_headers(const Node& node, Diagnostics& errors, RouteMatch& match) {
     if (node.kind != Node::Kind::mapping || node.entries.empty())
         return errors.add(node, "expected a mapping of header names to values, such as { X-Api-Version: \"2\" }");
     for (const auto& [header, location, value] : node.entries) {
@@ -63,42 +76,345 @@ void load_match_headers(const Node& node, http::RouteMatch& match, Diagnostics& 
     }
 }
 
-void load_match(const Node& node, http::RouteMatch& match, Diagnostics& errors) {
-    Section section(node, errors, "{ path: /** }");
-    if (const Node* host = section.find("host")) {
-        const auto value = text(*host, errors);
-        if (value && (*value == "_" || *value == "*")) {
-            errors.add(*host, "'{}' is not a valid host name; omit the key to match all hosts", *value);
-        } else if (value && !is_host_pattern(*value)) {
-            errors.add(
-                *host,
-                "'{}' is not a valid host pattern; use a name such as api.example.com or *.example.com, without a port",
-                redact_url(*value));
-        }
-        match.host = base::to_lower(value.value_or(""));
-    }
-    if (const Node* methods = section.find("methods")) load_methods(*methods, match, errors);
-    if (const Node* path = section.find("path")) {
-        const auto value = text(*path, errors);
-        if (value) {
-            auto pattern = http::PathPattern::parse(*value);
-            if (pattern) match.path = std::move(*pattern);
-            if (!pattern) errors.add(*path, "'{}' is not a valid path pattern: {}", *value, pattern.error().message);
-        }
-    }
-    if (const Node* headers = section.find("headers")) load_match_headers(*headers, match, errors);
-    static const Choice<std::pair<bool, bool>> host_and_path{
-        {{"false", {false, false}}, {"true", {true, true}}, {"host", {true, false}}, {"path", {false, true}}}};
-    std::pair<bool, bool> exact;
-    section.read("exact", exact, host_and_path);
-    match.exact_host = exact.first;
-    match.exact_path = exact.second;
-    section.finish();
+std::optional<http::PathPattern> read_path(const Node& node, Diagnostics& errors) {
+    if (!text(node, errors)) return std::nullopt;
+    auto pattern = http::PathPattern::parse(node.text);
+    if (pattern) return std::move(*pattern);
+    return errors.reject(node, "'{}' is not a valid path pattern: {}", node.text, pattern.error().message);
 }
+
+/// The error message lists the booleans first, unlike the reference.
+void read_exact(const Node& node, Diagnostics& errors, RouteMatch& match) {
+    if (!find_keyword(node, errors, {"false", "true", "host", "path"})) return;
+    match.exact_host = node.text == "true" || node.text == "host";
+    match.exact_path = node.text == "true" || node.text == "path";
+}
+
+std::string show_exact(const RouteMatch& match) {
+    if (match.exact_host == match.exact_path) return yaml_text(match.exact_host);
+    return match.exact_host ? "host" : "path";
+}
+
+constexpr Setting<RouteMatch> match_settings[] = {
+    {"host", member<&RouteMatch::host>(), text_value("string", host_pattern), described("any host"),
+     "The host name, without a port."},
+    {"methods", member<&RouteMatch::methods, read_methods>(), list_of(text_value(), "list of uppercase methods"),
+     described("any method"), "The methods to match."},
+    {"path", member<&RouteMatch::path, read_path>(), text_value("path pattern"), described("any path"),
+     "An exact path, a prefix such as `/orders/**`, or a pattern such as `/orders/{id}`, where `{id}` matches one "
+     "segment."},
+    {"headers", member<&RouteMatch::headers, read_match_headers>(),
+     by_name(text_value(), "mapping of header names to values"), none,
+     "Headers that the request must contain exactly once, with exactly these values."},
+    {"exact", member<&RouteMatch::exact_host, read_exact, show_exact>(), one_of("false host path true"),
+     "Whether the route matches only the exact host, the exact path or both, and ignores their variants."},
+};
+
+/// Returns an error if `name` is a message framing or hop-by-hop header. The proxy generates these headers itself, so a
+/// route cannot modify them in requests or responses.
+Result<void, Error> check_end_to_end(std::string_view name) {
+    const auto known = http::known_field(name);
+    if (known.is(FieldTrait::framing)) return Error{"cannot be modified because the proxy controls message framing"};
+    if (known.is(FieldTrait::hop_by_hop)) return Error{"cannot be modified because it is a hop-by-hop header"};
+    return {};
+}
+
+Result<void, Error> check_response_edit(std::string_view name) {
+    if (http::known_field(name).id != FieldId::idempotency_outcome) return check_end_to_end(name);
+    return Error{"is consumed by the proxy and is never sent to clients"};
+}
+
+/// Returns true if the text has the form of an nginx variable name, such as `remote_addr`.
+bool is_nginx_name(std::string_view text) {
+    return !text.empty() && text.front() >= 'a' && text.front() <= 'z' &&
+           std::all_of(text.begin(), text.end(),
+                       [](char c) { return (c >= 'a' && c <= 'z') || base::is_digit(c) || c == '_'; });
+}
+
+/// Returns true if a configured value appears to contain an nginx variable. A value that consists only of `$name`
+/// always counts. Within longer text only well-known variable names count, because `$` could be a currency sign.
+bool contains_nginx_variable(std::string_view value) {
+    constexpr std::array<std::string_view, 14> prefixes{"host",    "http_",  "remote_", "scheme",    "request",
+                                                        "server_", "proxy_", "ssl_",    "upstream_", "arg_",
+                                                        "cookie_", "uri",    "realip_", "time_"};
+    for (auto position = value.find('$'); position != std::string_view::npos;
+         position = value.find('$', position + 1)) {
+        auto name = value.substr(position + 1);
+        if (name.starts_with('{')) name.remove_prefix(1);
+        if (std::any_of(prefixes.begin(), prefixes.end(), [&](auto prefix) { return name.starts_with(prefix); }))
+            return true;
+    }
+    return value.starts_with('$') && is_nginx_name(value.substr(1));
+}
+
+/// Detects an Envoy variable such as `%PROTOCOL%` or `%REQ(X-A)%`. Does not match percent-encoding such as `%E2%80%`.
+bool contains_envoy_variable(std::string_view value) {
+    for (auto position = value.find('%'); position != std::string_view::npos;
+         position = value.find('%', position + 1)) {
+        std::size_t end = position + 1;
+        while (end < value.size() && ((value[end] >= 'A' && value[end] <= 'Z') || value[end] == '_')) ++end;
+        if (end - position - 1 < 3) continue;
+        if (end < value.size() && value[end] == '(') end = std::min(value.find(')', end), value.size() - 1) + 1;
+        if (end < value.size() && value[end] == '%') return true;
+    }
+    return false;
+}
+
+/// Returns true if `value` appears to contain a variable copied from an nginx, Envoy or HAProxy configuration. Oncegate
+/// does not expand such variables, so it would send their names as literal text.
+bool contains_variable(std::string_view value) {
+    return contains_nginx_variable(value) || contains_envoy_variable(value) ||
+           value.find("%[") != std::string_view::npos;
+}
+
+/// Validates a header value (RFC 9110, section 5.5). Surrounding whitespace is rejected because recipients strip it.
+bool is_field_value(std::string_view value) {
+    const bool printable = std::ranges::all_of(value, [](char c) {
+        const auto byte = static_cast<unsigned char>(c);
+        return c == '\t' || (byte >= 0x20 && byte != 0x7f);
+    });
+    return printable && base::trim_ows(value).size() == value.size();
+}
+
+constexpr const char* variables_unsupported =
+    "appears to contain an nginx, Envoy or HAProxy variable, which is not supported";
+
+/// Returns a suffix for the error about an unsupported variable. If `value` refers to the client's address (as in
+/// nginx's `$remote_addr`), the suffix points out X-Forwarded-For. Otherwise it is empty.
+std::string client_hint(std::string_view value) {
+    const bool is_client_address =
+        value.find("remote_addr") != std::string_view::npos || value.find("forwarded_for") != std::string_view::npos ||
+        value.find("REMOTE_ADDRESS") != std::string_view::npos || value.find("[src]") != value.npos;
+    return is_client_address ? "; the client address is already sent in X-Forwarded-For" : "";
+}
+
+constexpr std::string_view empty_block = "must not be empty; add an entry or remove the key";
+
+/// Reads the `set` and `remove` settings that modify either the request headers or the response headers of a route.
+/// Reports a header name that `check` rejects or that appears more than once.
+template <Result<void, Error> (*check)(std::string_view)>
+void read_edits(const Node& node, Diagnostics& errors, http::HeaderEdits& edits) {
+    std::set<std::string> seen;
+    const auto accept = [&](const std::string& name, SourceLocation location, const std::string& path) {
+        auto result = check(name);
+        if (!seen.insert(base::to_lower(name)).second)
+            result =
+                Error{"is listed more than once; a header can appear only once across the 'set' and 'remove' settings"};
+        if (name.find('*') != std::string::npos)
+            result = Error{"contains a wildcard, which is not supported; list each header by name"};
+        if (!base::is_token(name)) result = Error{"is not a valid header name"};
+        if (!result) errors.add(location, "{}: '{}' {}", path, name, result.error().message);
+        return result.has_value();
+    };
+    const Section section(node, errors);
+    if (node.kind == Node::Kind::mapping && node.entries.empty()) errors.add(node, empty_block);
+    if (const Node* set = section.find("set")) {
+        const bool mapping = set->kind == Node::Kind::mapping;
+        if (!mapping) errors.add(*set, "expected a mapping of header names to values");
+        if (mapping && set->entries.empty()) errors.add(*set, empty_block);
+        for (const auto& [name, location, value] : set->entries) {
+            if (!accept(name, location, set->path) || !text(value, errors)) continue;
+            if (!is_field_value(value.text)) {
+                errors.add(value,
+                           "a header value must not contain control characters, or start or end with whitespace");
+            }
+            if (contains_variable(value.text)) {
+                errors.add(value, "'{}' {}{}", value.text, variables_unsupported, client_hint(value.text));
+            }
+            edits.set.emplace_back(name, value.text);
+        }
+    }
+    if (const Node* remove = section.find("remove")) {
+        for (const Node* item : list_items(*remove, errors, empty_block)) {
+            if (text(*item, errors) && accept(item->text, item->location, item->path))
+                edits.remove.push_back(item->text);
+        }
+    }
+}
+
+constexpr Definition request_header_settings[] = {
+    {"set", by_name(text_value(), "mapping of header names to literal values"), none,
+     "The headers to add or replace in requests to the upstream."},
+    {"remove", header_names, none, "The request headers to remove."},
+};
+
+constexpr Definition response_header_settings[] = {
+    {"set", by_name(text_value(), "mapping of header names to literal values"), none,
+     "The headers to add or replace in upstream responses, including replayed ones."},
+    {"remove", header_names, none, "The response headers to remove."},
+};
+
+constexpr Setting<Route> header_settings[] = {
+    {"request", member<&Route::request_headers, read_edits<check_request_edit>>(),
+     mapping_of<request_header_settings>(), none, "Changes to the headers of requests to the upstream."},
+    {"response", member<&Route::response_headers, read_edits<check_response_edit>>(),
+     mapping_of<response_header_settings>(), none, "Changes to the headers of upstream responses."},
+};
+
+void check_headers(const Section& section, Diagnostics& errors, const Route&) {
+    const Node& node = section.node();
+    if (node.kind == Node::Kind::mapping && node.entries.empty()) errors.add(node, empty_block);
+}
+
+void read_host(const Node& node, Diagnostics& errors, HostRule& host) {
+    const auto value = name(node, errors);
+    if (!value) return;
+    const std::vector<std::pair<std::string, HostRule::Kind>> keywords{{"preserve", HostRule::Kind::preserve},
+                                                                       {"upstream", HostRule::Kind::upstream}};
+    for (const auto& [keyword, kind] : keywords) {
+        if (*value == keyword) {
+            host.kind = kind;
+            return;
+        }
+        // Reject likely misspellings of `preserve` and `upstream`, which would otherwise be sent as the Host header.
+        if (edit_distance(base::to_lower(*value), keyword) <= 1) {
+            return errors.add(node, "unknown value '{}'; did you mean '{}'?", *value, keyword);
+        }
+    }
+    if (contains_variable(*value)) {
+        return errors.add(node, "'{}' {}; use 'host: preserve' to forward the client's Host header", redact_url(*value),
+                          variables_unsupported);
+    }
+    if (has_invalid_port(*value))
+        return errors.add(node, "'{}' has an invalid port; use a port between 1 and 65535", redact_url(*value));
+    if (!is_host_with_port(*value)) {
+        return errors.add(node, "must be 'preserve', 'upstream' or a host name, not '{}'", redact_url(*value));
+    }
+    host.kind = HostRule::Kind::name;
+    host.name = *value;
+}
+
+std::string show_host(const HostRule& host) {
+    if (host.kind == HostRule::Kind::name) return host.name;
+    return host.kind == HostRule::Kind::preserve ? "preserve" : "upstream";
+}
+
+/// Reads a path that consists of literal segments, and returns it without a trailing slash.
+std::optional<std::string> literal_path(const Node& node, Diagnostics& errors) {
+    auto path = name(node, errors);
+    if (!path) return std::nullopt;
+    if (!path->starts_with('/') || !is_request_target(*path) || path->find_first_of("?*{}$") != std::string::npos ||
+        http::normalise_path(*path) != *path) {
+        return errors.reject(node, "'{}' must be a normalized path without patterns or a query, such as /v1",
+                             redact_url(*path));
+    }
+    if (path->ends_with('/')) path->pop_back();
+    return path;
+}
+
+std::string show_path(const std::string& path) { return path.empty() ? "/" : path; }
+
+constexpr Setting<http::PrefixRewrite> rewrite_settings[] = {
+    {"prefix", member<&http::PrefixRewrite::prefix, literal_path, show_path>(), text_value("path"),
+     "The leading segments of `match.path` to replace with `rewrite.to`."},
+    {"to", member<&http::PrefixRewrite::to, literal_path, show_path>(), text_value("path"),
+     "The replacement for `rewrite.prefix`."},
+};
+
+constexpr Setting<Route> route_timeout_settings[] = {
+    {"response", member<&Route::response_timeout>(), duration(1ms, 24h), described("the upstream's value"),
+     "Overrides the upstream's `timeouts.response`."},
+    {"body_idle", member<&Route::body_idle>(), duration(1ms, 24h), described("the server's value"),
+     "Overrides `server.timeouts.body_idle` in both directions."},
+};
+
+constexpr Setting<Route> route_limit_settings[] = {
+    {"request_body", member<&Route::request_body_limit>(), byte_size(0, tib), described("the server's value"),
+     "Overrides `server.limits.request_body` with a lower or higher limit."},
+};
+
+void read_retries(const Node& node, Diagnostics& errors, unsigned& retries) {
+    if (node.kind != Node::Kind::mapping) return read_value(node, errors, retries);
+    errors.add(node, "expected the number of retries; retry conditions are not supported");
+}
+
+bool has_wildcard(const std::vector<std::string>& names) { return std::ranges::find(names, "*") != names.end(); }
+
+void read_origins(const Node& node, Diagnostics& errors, std::vector<std::string>& origins) {
+    for (const Node* item :
+         list_items(node, errors, "must contain at least one origin; remove the cors block to disable CORS")) {
+        if (!text(*item, errors)) continue;
+        if (const auto valid = http::validate_origin(item->text); item->text != "*" && !valid) {
+            errors.add(*item, "'{}' {}", redact_url(item->text), valid.error().message);
+            continue;
+        }
+        if (std::ranges::count(origins, item->text) > 0) errors.add(*item, "is already in this list");
+        origins.push_back(item->text);
+    }
+    if (has_wildcard(origins) && origins.size() > 1) errors.add(node, "'*' cannot be combined with other origins");
+}
+
+constexpr Setting<Cors> cors_settings[] = {
+    {"allow_origins", member<&Cors::allow_origins, read_origins>(), list_of(text_value(), "list of origins"), required,
+     "The origins whose pages may read the route's responses, or `[\"*\"]` for all origins."},
+    {"allow_headers", member<&Cors::allow_headers>(), header_names,
+     "Additional headers that browsers may send in cross-origin requests."},
+    {"expose_headers", member<&Cors::expose_headers>(), header_names,
+     "The response headers to expose in addition to `Retry-After`, `Link`, `Location`, `WWW-Authenticate` and "
+     "Oncegate's idempotency headers."},
+    {"allow_credentials", member<&Cors::allow_credentials>(), boolean,
+     "Allows browsers to send cookies and client certificates in cross-origin requests."},
+    {"max_age", member<&Cors::max_age>(), duration(0s, 365 * 24h),
+     "How long browsers may cache a preflight response, in whole seconds."},
+};
+
+/// Rejects `*` in the CORS settings if `allow_credentials` is true, because browsers do not treat `*` as a wildcard in
+/// requests with credentials (Fetch standard, "CORS check").
+void check_cors(const Section& section, Diagnostics& errors, const Cors& cors) {
+    if (!cors.allow_credentials) return;
+    if (has_wildcard(cors.allow_origins)) {
+        errors.add(section.node(),
+                   "allow_origins cannot contain '*' when allow_credentials is true; list the origins explicitly");
+    }
+    if (has_wildcard(cors.allow_headers) || has_wildcard(cors.expose_headers)) {
+        errors.add(section.node(),
+                   "allow_headers and expose_headers cannot contain '*' when allow_credentials is true; list the "
+                   "headers explicitly");
+    }
+}
+
+constexpr Setting<Route> route_settings[] = {
+    {"name", member<&Route::name>(), text_value("string", name), required,
+     "A unique name that identifies the route in logs and metrics."},
+    {"match", section<&Route::match, match_settings>("{ path: /** }"), required,
+     "The requests that this route handles."},
+    {"upstream", text_value(), required, "The name of an entry in `upstreams`."},
+    {"authorize", section<&Route::authorize, authorize_table>(), none,
+     "Checks every request with an external authorization service."},
+    {"jwt", section<&Route::jwt, jwt_table, read_issuer>(), none,
+     "Verifies the caller's JSON Web Token so that a claim, such as `sub`, can separate the idempotency keys of "
+     "different callers."},
+    {"idempotency", mapping_of<policy_table>(), none, "The policy that controls how the route deduplicates requests."},
+    {"signature", member<&Route::signature, read_signature>(),
+     mapping_of<signature_table>("{ scheme: standard-webhooks, secret_file: FILE }"), none,
+     "Requires a valid HMAC signature on every request that matches the route, regardless of its method and of the "
+     "policy's `mode`."},
+    {"host", member<&Route::host, read_host, show_host>(),
+     with_keywords(text_value(), "preserve upstream", "`preserve`, `upstream` or `HOST[:PORT]`"),
+     "The `Host` header to send to the upstream."},
+    {"forwarding_headers", member<&Route::forwarding_headers>(), boolean,
+     "Whether Oncegate sets `Via`, `Forwarded`, `traceparent` and the `X-Forwarded-*` headers."},
+    {"headers", subsection<header_settings, check_headers>("{ response: { set: { NAME: VALUE } } }"), none,
+     "Changes to request and response headers."},
+    {"rewrite", section<&Route::rewrite, rewrite_settings>("{ prefix: /billing, to: /v1 }"), none,
+     "Replaces the leading segments of the path that is sent to the upstream."},
+    {"timeouts", subsection<route_timeout_settings>("{ response: 2m }"), none, "Overrides timeouts for this route."},
+    {"limits", subsection<route_limit_settings>("{ request_body: 1MiB }"), none, "Overrides limits for this route."},
+    {"upgrade", member<&Route::upgrade>(), boolean,
+     "Allows WebSocket and other protocol upgrades, which Oncegate tunnels to the upstream."},
+    {"retries", member<&Route::retries, read_retries>(), integer(0, 10),
+     "How many times Oncegate resends a request if the upstream connection breaks or times out before the response "
+     "headers arrive."},
+    {"cors", section<&Route::cors, cors_settings, check_cors>(), none,
+     "Adds `Access-Control-*` headers and `Vary: Origin` to the route's responses, including replays and errors, and "
+     "overrides the upstream's CORS headers."},
+    {"id", member<&Route::explicit_id>(), text_value("string", name), described("the route's name"),
+     "Identifies the route in records, in queued deliveries and in the `scope` component `route`."},
+};
 
 /// Returns the HTTP methods that a route's idempotency policy applies to: the methods in `match` other than safe ones
 /// such as GET, or POST and PATCH if `match` lists no methods.
-std::vector<std::string> enforced_methods(const http::RouteMatch& match) {
+std::vector<std::string> enforced_methods(const RouteMatch& match) {
     if (match.methods.empty()) return {"POST", "PATCH"};
     std::vector<std::string> methods = match.methods;
     std::erase_if(methods, http::is_safe_method);
@@ -156,86 +472,136 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
     route.policy_values = std::move(resolved->values);
 }
 
-void load_name(Section& section, const std::vector<Route>& previous_routes, Route& route, Diagnostics& errors) {
-    const Node* node = section.find("name");
-    if (node == nullptr) return;
-    route.name = name(*node, errors).value_or("");
-    const bool is_duplicate = !route.name.empty() && std::ranges::count(previous_routes, route.name, &Route::name) > 0;
-    if (is_duplicate) errors.add(*node, "duplicate route name '{}'", route.name);
-}
-
-/// Reads `id`. The route's policy must already be loaded.
-void load_route_id(const Node& node, Section& section, const std::vector<Route>& previous_routes, Route& route,
-                   Diagnostics& errors) {
-    section.read("id", route.explicit_id, name);
-    for (const auto& other : previous_routes) {
-        if (other.id() != route.id() || other.name == route.name || !other.policy || !route.policy) continue;
-        // A queued request names its route only by ID, and it must be delivered to the right upstream.
-        if (other.policy->completer || route.policy->completer)
-            errors.add(node,
-                       "route '{}' also has the id '{}'; a route with a completer or delivery: async needs a unique id",
-                       other.name, route.id());
-    }
-}
-
-void load_upstream_reference(Section& section, const std::vector<Upstream>& upstreams, Route& route,
-                             Diagnostics& errors) {
-    const Node* node = section.find("upstream");
-    if (node == nullptr) return;
-    const auto value = name(*node, errors);
-    if (!value) return;
+void resolve_upstream(const Node& node, const std::vector<Upstream>& upstreams, Route& route, Diagnostics& errors) {
+    if (!name(node, errors)) return;
     std::vector<std::string> names;
     for (const auto& upstream : upstreams) {
         if (!upstream.implicit) names.push_back(upstream.name);
     }
-    const auto found = std::ranges::find(names, *value);
-    if (found == names.end()) {
-        errors.add(*node, "unknown upstream '{}'{}", *value, name_hint(*value, names));
-    } else {
-        route.upstream = static_cast<std::size_t>(found - names.begin());
+    const auto found = std::ranges::find(names, node.text);
+    if (found == names.end())
+        return errors.add(node, "unknown upstream '{}'{}", node.text, name_hint(node.text, names));
+    route.upstream = static_cast<std::size_t>(found - names.begin());
+}
+
+/// Reports the forwarding settings that conflict with the route's policy or signature.
+void check_against_policy(const Section& section, const Limits& limits, const Route& route, Diagnostics& errors) {
+    const bool has_policy = route.policy && route.policy->mode != core::Mode::off;
+    if ((has_policy || route.signature) && route.request_body_limit.value_or(0) > limits.spool) {
+        errors.add(*section.find("limits")->find("request_body"),
+                   "must not exceed server.limits.spool ({}) because this route buffers request bodies",
+                   size_text(limits.spool));
+    }
+    if (!has_policy) return;
+    auto edited = route.request_headers.remove;
+    for (const auto& [name, value] : route.request_headers.set) edited.push_back(name);
+    for (const auto& name : edited) {
+        if (const auto* key = find_key_header(route, name)) {
+            errors.add(*section.find("headers")->find("request"),
+                       "'{}' cannot be modified because it contains the idempotency key", key->name);
+        }
+    }
+    // After a protocol upgrade the proxy only relays bytes, so it cannot enforce an idempotency policy.
+    if (route.upgrade) {
+        errors.add(
+            *section.find("upgrade"),
+            "cannot be enabled on a route with an idempotency policy; use a separate route for upgrade requests");
     }
 }
 
-bool matches_everything(const http::RouteMatch& match) {
+/// Reports the forwarding settings that conflict with `match` or with each other.
+void check_forwarding(const Section& section, const Route& route, Diagnostics& errors) {
+    const auto pattern = route.match.path.value_or(http::PathPattern()).text();
+    if (const Node* rewrite = section.find_valid("rewrite"); rewrite != nullptr && !route.rewrite.apply(pattern))
+        errors.add(*rewrite->find("prefix"), "must be the leading segments of match.path ({})", pattern);
+    const auto& methods = route.match.methods;
+    if (route.retries > 0 && !methods.empty() && std::ranges::none_of(methods, http::is_safe_method)) {
+        errors.add(*section.find("retries"),
+                   "has no effect because only GET, HEAD, OPTIONS and TRACE are retried, and match.methods includes "
+                   "none of them");
+    }
+    for (const auto& [name, value] : route.response_headers.set) {
+        if (!route.cors || !base::to_lower(name).starts_with("access-control-")) continue;
+        errors.add(*section.find("cors"),
+                   "conflicts with {} in headers.response.set; remove that header or the cors block", name);
+    }
+}
+
+/// Reports a name or ID that `route` must not share with the earlier route `other`.
+void check_unique(const Section& section, const Route& route, const Route& other, Diagnostics& errors) {
+    if (other.name == route.name) {
+        if (!route.name.empty()) errors.add(*section.find("name"), "duplicate route name '{}'", route.name);
+    } else if (other.id() == route.id() && other.policy && route.policy &&
+               (other.policy->completer || route.policy->completer)) {
+        // A queued request names its route only by ID, and it must be delivered to the right upstream.
+        errors.add(section.node(),
+                   "route '{}' also has the id '{}'; a route with a completer or delivery: async needs a unique id",
+                   other.name, route.id());
+    }
+}
+
+/// Reads the settings that refer to upstreams and policies, and runs the checks that involve several settings.
+void complete_route(const Section& section, const RouteContext& context, Route& route, Diagnostics& errors) {
+    if (const Node* upstream = section.find("upstream")) resolve_upstream(*upstream, context.upstreams, route, errors);
+    if (const Node* authorize = section.find_valid("authorize"))
+        resolve_service(*authorize, context.upstreams, *route.authorize);
+    const bool has_auth_errors = (route.authorize && section.has_errors("authorize")) ||
+                                 (route.jwt && section.has_errors("jwt")) || section.has_errors("signature");
+    const auto errors_before = errors.count();
+    if (const Node* policy = section.find("idempotency")) load_policy(*policy, context, route, errors);
+    if (!has_auth_errors && errors.count() == errors_before) check_auth(section.node(), route, errors);
+    check_against_policy(section, context.limits, route, errors);
+    check_forwarding(section, route, errors);
+}
+
+bool matches_everything(const RouteMatch& match) {
     return match.host.empty() && match.methods.empty() && match.headers.empty() &&
            (!match.path || match.path->text() == "/**");
 }
 
 }  // namespace
 
+constinit const Table<Route> route_table = route_settings;
+
 void load_routes(const Node& node, const RouteContext& context, std::vector<Route>& routes, Diagnostics& errors) {
     std::optional<std::string> catch_all;  // Name of the first route that matches all requests.
     for (const Node* item : list_items(node, errors, "must contain at least one route")) {
-        Section section(*item, errors);
         Route route;
-        load_name(section, routes, route, errors);
+        Section section(*item, errors);
+        section.read(route_settings, route);
+        complete_route(section, context, route, errors);
+        for (const auto& other : routes) check_unique(section, route, other, errors);
         if (catch_all) {
             errors.add(
                 *item,
                 "this route is unreachable because the earlier route '{}' matches all requests; reorder the routes",
                 *catch_all);
+        } else if (section.find_valid("match") != nullptr && matches_everything(route.match)) {
+            catch_all = route.name;
         }
-        if (const Node* match = section.find("match")) {
-            const auto errors_before = errors.count();
-            load_match(*match, route.match, errors);
-            const bool valid = errors.count() == errors_before;
-            if (valid && !catch_all && matches_everything(route.match)) catch_all = route.name;
-        }
-        load_upstream_reference(section, context.upstreams, route, errors);
-        const Node* authorize = section.find("authorize");
-        const Node* jwt = section.find("jwt");
-        const Node* policy = section.find("idempotency");
-        const auto errors_before_auth = errors.count();
-        if (authorize != nullptr) load_authorize(*authorize, context.upstreams, route, errors);
-        if (jwt != nullptr) load_jwt(*jwt, route, errors);
-        if (const Node* signature = section.find("signature")) load_signature(*signature, route, errors);
-        if (policy != nullptr) load_policy(*policy, context, route, errors);
-        if (errors.count() == errors_before_auth) check_auth(*item, route, errors);
-        load_forwarding(section, context.limits, route, errors);
-        load_route_id(*item, section, routes, route, errors);
-        section.finish();
         routes.push_back(std::move(route));
     }
+}
+
+Result<void, Error> check_request_edit(std::string_view name) {
+    if (auto result = check_end_to_end(name); !result) return result;
+    const auto known = http::known_field(name);
+    if (known.is(FieldTrait::proxy_only)) return Error{"is reserved for use by the proxy"};
+    if (known.id == FieldId::host) return Error{"cannot be modified here; use the route's host setting"};
+    if (known.id == FieldId::via)
+        return Error{"cannot be modified because the proxy uses it to detect forwarding loops"};
+    if (known.id == FieldId::expect) return Error{"is handled by the proxy and is never forwarded"};
+    return {};
+}
+
+const core::KeyLocation* find_key_header(const Route& route, std::string_view name) {
+    if (!route.policy) return nullptr;
+    for (const auto& alternative : route.policy->key.from) {
+        for (const auto& source : alternative) {
+            if (source.kind == core::KeyLocation::Kind::header && base::iequals(source.name, name)) return &source;
+        }
+    }
+    return nullptr;
 }
 
 }  // namespace oncegate::config

@@ -1,16 +1,18 @@
-#include "config/load/server.hpp"
+// The process-wide sections `server`, `admin`, `log` and `tracing`.
 
 #include <charconv>
 #include <utility>
 
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
-#include "config/yaml/readers.hpp"
-#include "config/yaml/section.hpp"
+#include "config/load/sections.hpp"
 
 namespace oncegate::config {
 
 namespace {
+
+using namespace std::chrono_literals;
+using base::ClientAuth;
 
 void check_listener_overlap(const Node& first, const Node& second, Diagnostics& errors) {
     if (!binds_overlap(first.text, second.text)) return;
@@ -34,20 +36,28 @@ void check_admin_overlap(const Node& listener, const Node* admin_node, const std
                line);
 }
 
-std::optional<std::string> bind(const Node& node, Diagnostics& errors) {
+std::optional<std::string> bind_address(const Node& node, Diagnostics& errors) {
     return parse_scalar(node, errors, parse_bind) ? std::optional(node.text) : std::nullopt;
 }
 
-const Choice<base::ClientAuth> client_auth_modes{{{"none", base::ClientAuth::none},
-                                                  {"optional", base::ClientAuth::optional},
-                                                  {"required", base::ClientAuth::required}}};
+/// An entry of a listener's `tls` setting. `client_ca` and `client_auth` apply to the whole listener, but can be
+/// written in any entry.
+struct TlsEntry {
+    std::string certificate;
+    std::string private_key;
+    std::string client_ca;
+    ClientAuth client_auth = ListenerTls().client_auth;
+};
 
-/// The YAML nodes at which a listener first sets `client_ca` and `client_auth`. Both settings apply to the whole
-/// listener but can be written in any of its certificate entries.
-struct ClientAuthNodes {
-    const Node* ca_node = nullptr;
-    const Node* auth_node = nullptr;
-    bool has_client_auth = false;  ///< True if `client_auth` is present, even if its value is invalid.
+constexpr Setting<TlsEntry> listener_tls_settings[] = {
+    {"certificate", member<&TlsEntry::certificate>(), file_path, required, "The PEM certificate chain, leaf first."},
+    {"private_key", member<&TlsEntry::private_key>(), file_path, required, "The PEM private key of the certificate."},
+    {"client_ca", member<&TlsEntry::client_ca>(), nullable(file_path), none,
+     "The PEM CA certificates used to verify client certificates."},
+    {"client_auth",
+     choice<&TlsEntry::client_auth, ClientAuth::none, ClientAuth::optional, ClientAuth::required>(
+         "none optional required"),
+     "Whether clients must present a TLS certificate."},
 };
 
 /// Stores a listener's first `client_ca` or `client_auth` value in `target`, and reports an error if a later
@@ -65,55 +75,47 @@ void merge_listener_value(const Node& node, const Node*& first, T& target, T val
     }
 }
 
-void load_certificate(const Node& node, ListenerTls& tls, ClientAuthNodes& nodes, Diagnostics& errors) {
-    Section section(node, errors);
-    CertificateFiles files;
-    section.read("certificate", files.certificate, readable_file);
-    section.read("private_key", files.private_key, readable_file);
-    if (const Node* ca = section.find("client_ca")) {
-        merge_listener_value(*ca, nodes.ca_node, tls.client_ca, readable_file(*ca, errors).value_or(""), errors);
-    }
-    if (const Node* auth = section.find("client_auth")) {
-        nodes.has_client_auth = true;
-        if (const auto value = client_auth_modes(*auth, errors)) {
-            merge_listener_value(*auth, nodes.auth_node, tls.client_auth, *value, errors);
-        }
-    }
-    section.finish();
-    tls.certificates.push_back(std::move(files));
-}
-
-void load_listener_tls(const Node& node, ListenerTls& tls, Diagnostics& errors) {
-    ClientAuthNodes nodes;
+void read_listener_tls(const Node& node, Diagnostics& errors, ListenerTls& tls) {
+    const Node* first_ca = nullptr;
+    const Node* first_auth = nullptr;
+    bool has_client_auth = false;  // Also true if the value is invalid.
     for (const Node* item :
-         one_or_more(node, errors, "must contain at least one entry with certificate and private_key")) {
-        load_certificate(*item, tls, nodes, errors);
+         list_items(node, errors, "must contain at least one entry with certificate and private_key")) {
+        TlsEntry entry;
+        Section section(*item, errors);
+        section.read(listener_tls_settings, entry);
+        tls.certificates.push_back({entry.certificate, entry.private_key});
+        if (const Node* ca = section.find("client_ca"))
+            merge_listener_value(*ca, first_ca, tls.client_ca, entry.client_ca, errors);
+        if (const Node* auth = section.find_valid("client_auth"))
+            merge_listener_value(*auth, first_auth, tls.client_auth, entry.client_auth, errors);
+        if (section.find("client_auth") != nullptr) has_client_auth = true;
     }
-    if (tls.client_auth != base::ClientAuth::none && nodes.ca_node == nullptr) {
-        errors.add(*nodes.auth_node, "requires client_ca to verify client certificates");
-    }
-    if (nodes.ca_node != nullptr && !nodes.has_client_auth) {
-        errors.add(*nodes.ca_node, "has no effect unless client_auth is 'optional' or 'required'");
-    }
+    if (tls.client_auth != ClientAuth::none && first_ca == nullptr)
+        errors.add(*first_auth, "requires client_ca to verify client certificates");
+    if (first_ca != nullptr && !has_client_auth)
+        errors.add(*first_ca, "has no effect unless client_auth is 'optional' or 'required'");
 }
 
 std::optional<std::string> listener_bind(const Node& node, Diagnostics& errors) {
-    if (!node.text.starts_with("unix:")) return bind(node, errors);
+    if (!node.text.starts_with("unix:")) return bind_address(node, errors);
     return name(node, errors) && parse_scalar(node, errors, parse_server) ? std::optional(node.text) : std::nullopt;
 }
 
-std::optional<base::Protocols> listener_protocols(const Node& node, Diagnostics& errors) {
-    static const Choice<bool base::Protocols::*> members{
-        {{"http1", &base::Protocols::http1}, {"http2", &base::Protocols::http2}}};
-    base::Protocols protocols{false, false};
+void read_protocols(const Node& node, Diagnostics& errors, base::Protocols& protocols) {
+    protocols = {false, false};
     for (const Node* item : list_items(node, errors, "must contain http1, http2 or both")) {
-        const auto member = members(*item, errors);
-        if (member && std::exchange(protocols.**member, true)) errors.add(*item, "is already in this list");
+        if (!read_keyword(*item, errors)) continue;
+        if (std::exchange(item->text == "http1" ? protocols.http1 : protocols.http2, true))
+            errors.add(*item, "is already in this list");
     }
-    return protocols;
 }
 
-std::optional<unsigned> socket_mode(const Node& node, Diagnostics& errors) {
+std::string show_protocols(const base::Protocols& protocols) {
+    return !protocols.http2 ? "[http1]" : protocols.http1 ? "[http1, http2]" : "[http2]";
+}
+
+std::optional<unsigned> read_mode(const Node& node, Diagnostics& errors) {
     const auto value = text(node, errors);
     if (!value) return std::nullopt;
     unsigned mode = 0;
@@ -123,32 +125,47 @@ std::optional<unsigned> socket_mode(const Node& node, Diagnostics& errors) {
     return mode;
 }
 
+std::string show_mode(unsigned mode) { return fmt::format("{:04o}", mode); }
+
 /// Reads a boolean or a port number. `true` is port 443, and `false` is 0.
-std::optional<std::uint64_t> redirect_port(const Node& node, Diagnostics& errors) {
-    if (!node.text.empty() && base::is_digit(node.text.front())) return Integer{}(node, errors);
-    const auto enabled = flag(node, errors);
-    if (!enabled) return std::nullopt;
-    return *enabled ? 443U : 0U;
+void read_redirect(const Node& node, Diagnostics& errors, std::uint16_t& port) {
+    if (!node.text.empty() && base::is_digit(node.text.front())) return read_value(node, errors, port);
+    if (const auto enabled = flag(node, errors)) port = *enabled ? 443 : 0;
 }
 
-void load_listener(const Node& node, Server& server, Diagnostics& errors) {
-    Section section(node, errors);
-    Listener listener;
-    section.read("bind", listener.bind, listener_bind);
-    if (const Node* tls = section.find("tls")) load_listener_tls(*tls, listener.tls.emplace(), errors);
-    section.read("proxy_protocol", listener.proxy_protocol, flag);
-    section.read("protocols", listener.protocols, listener_protocols);
-    section.read("socket_mode", listener.socket_mode, socket_mode);
-    section.read("https_redirect", listener.https_redirect, redirect_port);
+std::string show_redirect(std::uint16_t port) { return port == 0 ? "false" : yaml_text(port); }
+
+constexpr Setting<Listener> listener_settings[] = {
+    {"bind", member<&Listener::bind>(), text_value("`ADDRESS:PORT` or `unix:/PATH`", listener_bind), required,
+     "The IP address and port, which must not overlap with another listener."},
+    {"tls", member<&Listener::tls, read_listener_tls>(),
+     single_or_list(mapping_of<listener_tls_settings>(), "mapping or list of mappings"), none,
+     "Enables TLS 1.2 and 1.3."},
+    {"proxy_protocol", member<&Listener::proxy_protocol>(), boolean,
+     "Requires a PROXY protocol v1 or v2 header on each connection and uses its source address as the peer address."},
+    {"protocols", member<&Listener::protocols, read_protocols, show_protocols>(),
+     list_of(one_of("http1 http2"), "list of {}"), "The HTTP versions to accept."},
+    {"socket_mode", member<&Listener::socket_mode, read_mode, show_mode>(), text_value("octal file mode"),
+     "The permissions of a Unix socket."},
+    {"https_redirect", member<&Listener::https_redirect, read_redirect, show_redirect>(),
+     with_keywords(integer(1, 65'535), "true false", "boolean or port"),
+     "Responds to cleartext requests with status 308 and the same URL on this HTTPS port; `true` means 443."},
+};
+
+void check_listener(const Section& section, Diagnostics& errors, const Listener& listener) {
     if (listener.socket_mode != Listener().socket_mode && !listener.bind.empty() && listener.unix_path().empty())
-        errors.add(*node.find("socket_mode"), "has no effect unless bind is a unix socket");
+        errors.add(*section.find("socket_mode"), "has no effect unless bind is a unix socket");
     if (listener.https_redirect != 0 && listener.tls)
-        errors.add(*node.find("https_redirect"), "has no effect on a listener with tls");
-    section.finish();
-    server.listeners.push_back(std::move(listener));
+        errors.add(*section.find("https_redirect"), "has no effect on a listener with tls");
 }
 
-void load_trusted_proxies(const Node& node, Server& server, Diagnostics& errors) {
+void read_listeners(const Node& node, Diagnostics& errors, std::vector<Listener>& listeners) {
+    for (const Node* item :
+         list_items(node, errors, "must contain at least one listener, such as { bind: 127.0.0.1:8080 }"))
+        read_mapping<listener_settings, check_listener>(*item, errors, listeners.emplace_back());
+}
+
+void read_proxies(const Node& node, Diagnostics& errors, Server& server) {
     for (const Node* item : list_items(node, errors)) {
         const auto value = text(*item, errors);
         if (!value) continue;
@@ -167,97 +184,110 @@ void load_trusted_proxies(const Node& node, Server& server, Diagnostics& errors)
     }
 }
 
-void load_limits(const Node& node, Limits& limits, Diagnostics& errors) {
-    Section section(node, errors);
-    section.read("request_head", limits.request_head, Size{});
-    section.read("request_body", limits.request_body, Size{});
-    section.read("memory_body", limits.memory_body, Size{});
-    limits.spool = std::max(limits.spool, limits.request_body);
-    section.read("spool", limits.spool, Size{});
-    if (limits.spool < limits.request_body) {
-        errors.add(*node.find("spool"), "must be at least limits.request_body ({})", size_text(limits.request_body));
-    }
-    section.read("connections", limits.connections, Integer{});
-    section.read("in_flight", limits.in_flight, Integer{});
-    section.read("min_body_rate", limits.min_body_rate, Size{});
-    section.finish();
+std::string show_proxies(const std::vector<base::Cidr>& networks) {
+    return fmt::format("[{}]", comma_separated(networks, [](const base::Cidr& network) { return network.text(); }));
 }
 
-void load_timeouts(const Node& node, Timeouts& timeouts, Diagnostics& errors) {
-    Section section(node, errors, "{ head: 10s }");
-    section.read("head", timeouts.head, Duration{});
-    section.read("body_idle", timeouts.body_idle, Duration{});
-    section.read("keep_alive", timeouts.keep_alive, Duration{});
-    section.read("write_idle", timeouts.write_idle, Duration{});
-    section.read("drain", timeouts.drain, Duration{});
-    section.finish();
+constexpr Setting<Limits> limit_settings[] = {
+    {"request_head", member<&Limits::request_head>(), byte_size(kib, 16 * mib),
+     "The maximum combined size of the request line and headers."},
+    {"request_body", member<&Limits::request_body>(), byte_size(0, tib),
+     "The maximum request body size, unless a route overrides it."},
+    {"memory_body", member<&Limits::memory_body>(), byte_size(kib, gib),
+     "The maximum memory used to buffer the body of one request that has an idempotency key."},
+    {"spool", member<&Limits::spool>(), byte_size(0, 1024 * tib, "size ({}, at least `request_body`)"),
+     "The maximum total size of the temporary files in which one process buffers large request bodies."},
+    {"connections", member<&Limits::connections>(), integer(1, 1'000'000), "The maximum number of client connections."},
+    {"in_flight", member<&Limits::in_flight>(), integer(1, 1'000'000), "The maximum number of concurrent requests."},
+    {"min_body_rate", member<&Limits::min_body_rate>(), byte_size(0, gib, "size per second ({})"),
+     "The minimum rate of a request body."},
+};
+
+/// Raises the default of `spool` to `request_body`, and reports a lower explicit value.
+void check_spool(const Section& section, Diagnostics& errors, Limits& limits) {
+    if (limits.spool >= limits.request_body) return;
+    if (const Node* spool = section.find_valid("spool"))
+        return errors.add(*spool, "must be at least limits.request_body ({})", size_text(limits.request_body));
+    limits.spool = limits.request_body;
 }
+
+constexpr Setting<Timeouts> timeout_settings[] = {
+    {"head", member<&Timeouts::head>(), duration(1ms, 24h), "The timeout for receiving the request line and headers."},
+    {"body_idle", member<&Timeouts::body_idle>(), duration(1ms, 24h),
+     "The maximum time between two reads of a request or response body."},
+    {"keep_alive", member<&Timeouts::keep_alive>(), duration(1ms, 24h),
+     "How long an idle client connection stays open."},
+    {"write_idle", member<&Timeouts::write_idle>(), duration(1ms, 24h),
+     "How long Oncegate waits when a client or upstream stops reading the data sent to it."},
+    {"drain", member<&Timeouts::drain>(), duration(0s, 24h),
+     "How long active requests and upgraded connections, such as WebSockets, may continue during a graceful shutdown."},
+};
+
+constexpr Setting<Server> server_settings[] = {
+    {"listeners", member<&Server::listeners, read_listeners>(), list_of(mapping_of<listener_settings>()), required,
+     "The sockets that accept client connections."},
+    {"threads", member<&Server::threads>(), integer(0, 1024), "The number of worker threads."},
+    {"trusted_proxies", member<&Server::trusted_proxies, read_proxies, show_proxies>(),
+     list_of(with_keywords(text_value(), "unix"), "list of IP addresses, networks or {}"),
+     "The proxies whose forwarding headers determine the client address, scheme and host."},
+    {"limits", section<&Server::limits, limit_settings, check_spool>(), none,
+     "Limits on the size and number of requests."},
+    {"timeouts", section<&Server::timeouts, timeout_settings>("{ head: 10s }"), none,
+     "Timeouts for client connections and for shutdown."},
+};
+
+constexpr Setting<Admin> admin_settings[] = {
+    {"bind", member<&Admin::bind>(), text_value("`ADDRESS:PORT`", bind_address), "The address of the admin API."},
+    {"token_file", member<&Admin::token>(), nullable(secret_path), none,
+     "A file that contains the bearer token for the admin API."},
+};
+
+constexpr Setting<Log> log_settings[] = {
+    {"level",
+     choice<&Log::level, Log::Level::debug, Log::Level::info, Log::Level::warning, Log::Level::error>(
+         "debug info warning error"),
+     "The minimum severity of messages in the error log."},
+    {"format", choice<&Log::format, Log::Format::json, Log::Format::text>("json text"),
+     "The format of the access log and the error log."},
+    {"keys", choice<&Log::keys, Log::Keys::hash, Log::Keys::plain>("hash plain"),
+     "Whether the access log contains only a hash of each idempotency key or also the key itself."},
+    {"hash_key_file", member<&Log::hash_key>(), nullable(secret_path), described("a secret saved in the store"),
+     "A file that contains the secret used to hash idempotency keys and request fingerprints in logs."},
+    {"file", member<&Log::file>(), nullable(text_value("file path", name)), described("standard output"),
+     "The destination of the access log."},
+    {"slow", member<&Log::slow>(), nullable(duration(1ms, 24h)), none,
+     "Writes a message to the error log when a request takes at least this long."},
+    {"access", member<&Log::access>(), boolean, "Whether to write the access log."},
+};
+
+void read_collector(const Node& node, Diagnostics& errors, Tracing& tracing) {
+    auto url = parse_scalar(node, errors, parse_service_url);
+    if (!url) return;
+    tracing.server = std::move(url->server);
+    // /v1/traces is the default path in the OTLP/HTTP specification.
+    tracing.target = url->target == "/" ? "/v1/traces" : std::move(url->target);
+}
+
+constexpr ValueType fraction_type{.scalar = ValueType::Scalar::fraction, .label = "number (0–1)"};
+std::string show_fraction(double value) { return value == 1 ? "1.0" : fmt::to_string(value); }
+
+constexpr Setting<Tracing> tracing_settings[] = {
+    {"otlp", member<&Tracing::server, read_collector>(), text_value("HTTP or HTTPS URL"), required,
+     "The collector's OTLP/HTTP endpoint; the path defaults to `/v1/traces`."},
+    {"sample", member<&Tracing::sample, fraction, show_fraction>(), fraction_type,
+     "The fraction of requests to trace when the client sends no `traceparent` header."},
+};
 
 }  // namespace
 
-void load_server(const Node& node, Server& server, Diagnostics& errors) {
-    Section section(node, errors);
-    if (const Node* listeners = section.find("listeners")) {
-        for (const Node* item :
-             list_items(*listeners, errors, "must contain at least one listener, such as { bind: 127.0.0.1:8080 }"))
-            load_listener(*item, server, errors);
-    }
-    section.read("threads", server.threads, Integer{});
-    if (const Node* proxies = section.find("trusted_proxies")) load_trusted_proxies(*proxies, server, errors);
-    if (const Node* limits = section.find("limits")) load_limits(*limits, server.limits, errors);
-    if (const Node* timeouts = section.find("timeouts")) load_timeouts(*timeouts, server.timeouts, errors);
-    section.finish();
-}
+constinit const Table<Server> server_table = server_settings;
+constinit const Table<Admin> admin_table = admin_settings;
+constinit const Table<Log> log_table = log_settings;
+constinit const Table<Tracing> tracing_table = tracing_settings;
 
-std::size_t worker_threads(const Config& config, std::size_t cpus) {
-    // With this default, ten instances fit within PostgreSQL's default max_connections of 100.
-    constexpr std::size_t default_connections = 8;
-    if (config.server.threads > 0) return config.server.threads;
-    if (config.store.url.starts_with("sqlite:")) return cpus;
-    return std::min(cpus, config.store.connections > 0 ? config.store.connections : default_connections);
-}
-
-void load_admin(const Node& node, Admin& admin, Diagnostics& errors) {
-    Section section(node, errors, "{ bind: 127.0.0.1:9901 }");
-    const Node* address = section.find("bind");
-    if (address != nullptr) admin.bind = bind(*address, errors).value_or(admin.bind);
-    const Node* token_file = section.find("token_file");
-    if (token_file != nullptr) admin.token = read_secret(*token_file, errors).value_or("");
-    if (token_file == nullptr && !parse_bind(admin.bind)->is_loopback()) {
-        errors.add(*address, "{} is not a loopback address, so admin.token_file is required", admin.bind);
-    }
-    section.finish();
-}
-
-void load_log(const Node& node, Log& log, Diagnostics& errors) {
-    static const Choice<Log::Level> levels{{{"debug", Log::Level::debug},
-                                            {"info", Log::Level::info},
-                                            {"warning", Log::Level::warning},
-                                            {"error", Log::Level::error}}};
-    static const Choice<Log::Format> formats{{{"json", Log::Format::json}, {"text", Log::Format::text}}};
-    static const Choice<Log::Keys> keys{{{"hash", Log::Keys::hash}, {"plain", Log::Keys::plain}}};
-    Section section(node, errors);
-    section.read("level", log.level, levels);
-    section.read("format", log.format, formats);
-    section.read("keys", log.keys, keys);
-    section.read("hash_key_file", log.hash_key, read_secret);
-    section.read("file", log.file, name);
-    section.read("slow", log.slow, Duration{});
-    section.read("access", log.access, flag);
-    section.finish();
-}
-
-void load_tracing(const Node& node, Tracing& tracing, Diagnostics& errors) {
-    Section section(node, errors);
-    if (const Node* collector = section.find("otlp")) {
-        if (auto url = parse_scalar(*collector, errors, parse_service_url)) {
-            tracing.server = std::move(url->server);
-            // /v1/traces is the default path in the OTLP/HTTP specification.
-            tracing.target = url->target == "/" ? "/v1/traces" : std::move(url->target);
-        }
-    }
-    section.read("sample", tracing.sample, fraction);
-    section.finish();
+void check_admin(const Section& section, Diagnostics& errors, const Admin& admin) {
+    if (section.find("token_file") == nullptr && !parse_bind(admin.bind)->is_loopback())
+        errors.add(*section.find("bind"), "{} is not a loopback address, so admin.token_file is required", admin.bind);
 }
 
 void check_binds(const Node& root, const Admin& admin, Diagnostics& errors) {

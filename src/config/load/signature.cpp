@@ -1,23 +1,81 @@
-#include "config/load/signature.hpp"
+// A route's `signature` block, and the checks of how the route authenticates webhook senders. The loader checks that
+// the secret file is readable but does not parse it.
 
 #include <fmt/format.h>
 
 #include <algorithm>
 
 #include "base/text/ascii.hpp"
-#include "config/yaml/readers.hpp"
-#include "config/yaml/section.hpp"
+#include "config/load/sections.hpp"
 #include "core/key/key.hpp"
 
 namespace oncegate::config {
 
 namespace {
 
+using namespace std::chrono_literals;
 using core::SignatureRule;
+using Encoding = SignatureRule::Encoding;
 
-void load_list_settings(Section& section, SignatureRule& rule, Diagnostics& errors) {
-    section.read("separator", rule.separator, text);
-    section.read("timestamp_prefix", rule.timestamp_prefix, name);
+std::vector<std::string> scheme_names() {
+    std::vector<std::string> names;
+    for (const auto& rule : core::signature_schemes()) names.push_back(rule.scheme);
+    return names;
+}
+
+void read_scheme(const Node& node, Diagnostics& errors, SignatureRule& rule) {
+    if (const auto index = read_keyword(node, errors)) rule = core::signature_schemes().at(*index);
+}
+
+std::optional<std::string> signature_prefix(const Node& node, Diagnostics& errors) {
+    return node.text.empty() ? text(node, errors) : name(node, errors);
+}
+
+/// The error message lists the names in alphabetical order, unlike the reference.
+std::optional<std::string> hash_function(const Node& node, Diagnostics& errors) {
+    auto names = node.type->keyword_list();
+    std::sort(names.begin(), names.end());
+    return find_keyword(node, errors, names) ? std::optional(node.text) : std::nullopt;
+}
+
+std::optional<std::vector<core::PayloadPart>> read_payload(const Node& node, Diagnostics& errors) {
+    return parse_scalar(node, errors, core::parse_payload_template);
+}
+
+/// The number of rows that apply to all schemes. The others apply only to `hmac`.
+constexpr std::size_t common_signature_settings = 3;
+
+constexpr Setting<SignatureRule> signature_settings[] = {
+    {"scheme", member<&SignatureRule::scheme, read_scheme>(), one_of(scheme_names), required,
+     "The sender's signature format."},
+    {"secret_file", member<&SignatureRule::secret_file>(), file_path, required,
+     "A file with up to 16 secrets, one per line, in the form that the sender displays, including any `whsec_` "
+     "prefix."},
+    {"tolerance", member<&SignatureRule::tolerance>(), duration(1s, 30 * 24h),
+     "The maximum difference between the signed timestamp and the current time, in either direction."},
+    {"header", member<&SignatureRule::header>(), header_name, "The header that contains the signature."},
+    {"separator", member<&SignatureRule::separator>(), text_value("character"), none,
+     "The character between the fields of a header that contains a timestamp or several signatures."},
+    {"prefix", member<&SignatureRule::prefix>(), text_value("string", signature_prefix),
+     "The text that precedes the signature in the header, such as `sha256=`."},
+    {"algorithm", member<&SignatureRule::algorithm>(), one_of("sha256 sha512 sha1", hash_function),
+     "The hash function of the HMAC."},
+    {"encoding", choice<&SignatureRule::encoding, Encoding::hex, Encoding::base64>("hex base64"),
+     "The encoding of the signature."},
+    {"secret_encoding",
+     choice<&SignatureRule::secret_encoding, Encoding::text, Encoding::base64, Encoding::hex>("text base64 hex"),
+     "The encoding of the secrets in the secret file."},
+    {"timestamp_header", member<&SignatureRule::timestamp_header>(), header_name, none,
+     "The header that contains the signed timestamp, as a Unix time in seconds."},
+    {"timestamp_prefix", member<&SignatureRule::timestamp_prefix>(), text_value("string", name), none,
+     "The text that precedes the timestamp if it is a field of the signature header, such as `t=`."},
+    {"payload", member<&SignatureRule::payload, read_payload>(), text_value("template"),
+     described("the body, or `{timestamp}.{body}` if there is a timestamp"), "The content that the sender signs."},
+};
+
+void check_signature_fields(const Section& section, Diagnostics& errors, const SignatureRule& rule) {
+    if (base::iequals(rule.timestamp_header, rule.header))
+        errors.add(*section.find("timestamp_header"), "must differ from signature.header");
     if (const Node* node = section.find("separator")) {
         if (rule.separator.size() != 1 || rule.separator.find_first_of(",;:|& ") != 0)
             errors.add(*node, "must be a space or one of the characters , ; : | &");
@@ -31,34 +89,18 @@ void load_list_settings(Section& section, SignatureRule& rule, Diagnostics& erro
     if (rule.prefix.starts_with(rule.timestamp_prefix)) errors.add(node, "must not be the start of signature.prefix");
 }
 
-void load_hmac_settings(Section& section, SignatureRule& rule, Diagnostics& errors) {
-    using Encoding = SignatureRule::Encoding;
-    section.read("header", rule.header, field_name);
-    section.read("prefix", rule.prefix, [](const Node& node, Diagnostics& found) {
-        return node.text.empty() ? text(node, found) : name(node, found);
-    });
-    section.read("algorithm", rule.algorithm,
-                 Choice<std::string>{{{"sha1", "sha1"}, {"sha256", "sha256"}, {"sha512", "sha512"}}});
-    section.read("encoding", rule.encoding, Choice<Encoding>{{{"hex", Encoding::hex}, {"base64", Encoding::base64}}});
-    section.read("secret_encoding", rule.secret_encoding,
-                 Choice<Encoding>{{{"text", Encoding::text}, {"base64", Encoding::base64}, {"hex", Encoding::hex}}});
-    section.read("timestamp_header", rule.timestamp_header, field_name);
-    if (base::iequals(rule.timestamp_header, rule.header))
-        errors.add(*section.find("timestamp_header"), "must differ from signature.header");
-    load_list_settings(section, rule, errors);
+/// Adds the timestamp to the default payload, and checks that an explicit payload agrees with the timestamp settings.
+void check_payload(const Section& section, Diagnostics& errors, SignatureRule& rule) {
     const bool has_timestamp = !rule.timestamp_header.empty() || !rule.timestamp_prefix.empty();
-    if (has_timestamp) rule.payload = *core::parse_payload_template("{timestamp}.{body}");
-
-    const Node* node = section.find("payload");
-    if (node == nullptr) return;
-    auto payload = parse_scalar(*node, errors, core::parse_payload_template);
-    if (!payload) return;
-    rule.payload = std::move(*payload);
-    if (rule.signs_timestamp() && !has_timestamp)
+    const Node* node = section.find_valid("payload");
+    if (node == nullptr) {
+        if (has_timestamp) rule.payload = *core::parse_payload_template("{timestamp}.{body}");
+    } else if (rule.signs_timestamp() && !has_timestamp) {
         errors.add(*node,
                    "a timestamp in the payload requires signature.timestamp_header or signature.timestamp_prefix");
-    if (!rule.signs_timestamp() && has_timestamp)
-        errors.add(*node, "must contain {}, because an unsigned timestamp can be changed", "{timestamp}");
+    } else if (!rule.signs_timestamp() && has_timestamp) {
+        errors.add(*node, "must contain {timestamp}, because an unsigned timestamp can be changed");
+    }
 }
 
 /// Returns true if a request without verified credentials cannot create a record on the route.
@@ -110,24 +152,22 @@ bool requires_certificate(const Listener& listener) {
 
 }  // namespace
 
-void load_signature(const Node& node, Route& route, Diagnostics& errors) {
-    Section section(node, errors, "{ scheme: standard-webhooks, secret_file: FILE }");
-    Choice<SignatureRule> schemes;
-    for (const auto& scheme : core::signature_schemes()) schemes.values.emplace_back(scheme.scheme, scheme);
-    auto& rule = route.signature.emplace();
-    section.read("scheme", rule, schemes);
-    section.read("secret_file", rule.secret_file, readable_file);
-    section.read("tolerance", rule.tolerance, Duration{});
+constinit const Table<SignatureRule> signature_table = signature_settings;
+
+void read_signature(const Node& node, Diagnostics& errors, SignatureRule& rule) {
+    Section section(node, errors);
+    section.read(signature_table.first(common_signature_settings), rule);
+    const auto hmac_settings = signature_table.subspan(common_signature_settings);
     if (rule.is_custom()) {
-        load_hmac_settings(section, rule, errors);
+        section.read(hmac_settings, rule);
+        check_signature_fields(section, errors, rule);
+        check_payload(section, errors, rule);
     } else {
-        for (const auto* key : {"header", "separator", "prefix", "algorithm", "encoding", "secret_encoding",
-                                "timestamp_header", "timestamp_prefix", "payload"}) {
-            if (const Node* value = section.find(key)) errors.add(*value, "requires scheme: hmac");
+        for (const auto& row : hmac_settings) {
+            if (const Node* value = section.find(row.key)) errors.add(*value, "requires scheme: hmac");
         }
     }
     rule.tolerance_ignored = !rule.signs_timestamp() && node.find("tolerance") != nullptr;
-    section.finish();
 }
 
 void apply_sender_defaults(const Route& route, ResolvedPolicy& resolved) {

@@ -1,16 +1,17 @@
-#include "config/load/store.hpp"
+// The `store` section.
 
 #include <algorithm>
 #include <boost/url/pct_string_view.hpp>
 #include <string_view>
 
 #include "base/text/ascii.hpp"
-#include "config/yaml/readers.hpp"
-#include "config/yaml/section.hpp"
+#include "config/load/sections.hpp"
 
 namespace oncegate::config {
 
 namespace {
+
+using namespace std::chrono_literals;
 
 bool has_valid_port_syntax(std::string_view host) {
     const auto colon = host.rfind(':');
@@ -66,53 +67,75 @@ std::optional<std::string> schema_name(const Node& node, Diagnostics& errors) {
         node, "must consist of at most 63 lower-case letters, digits or underscores, and must not start with a digit");
 }
 
-void load_url(Section& section, Store& store, Diagnostics& errors) {
-    const Node* url = section.find("url");
-    const Node* url_file = section.find("url_file");
-    if (url != nullptr && name(*url, errors)) {
-        store.url = url->text;
-        check_store_url(*url, store.url, "be sqlite:PATH or postgresql://USER@HOST/DATABASE", errors);
+std::optional<std::string> store_url(const Node& node, Diagnostics& errors) {
+    auto url = name(node, errors);
+    if (url) check_store_url(node, *url, "be sqlite:PATH or postgresql://USER@HOST/DATABASE", errors);
+    return url;
+}
+
+std::optional<std::string> store_url_file(const Node& node, Diagnostics& errors) {
+    auto url = read_secret(node, errors);
+    if (url) check_store_url(node, *url, "contain sqlite:PATH or postgresql://USER:PASSWORD@HOST/DATABASE", errors);
+    return url;
+}
+
+void read_acknowledgments(const Node& node, Diagnostics& errors, std::set<std::string>& entries) {
+    for (const Node* item : list_items(node, errors)) {
+        if (!name(*item, errors)) continue;
+        if (item->text.find('@') == std::string::npos)
+            errors.add(*item, "must have the form ROUTE@CODE; copy the entry from the message that refuses the change");
+        entries.insert(item->text);
     }
-    if (url_file == nullptr) return;
-    if (url != nullptr) errors.add(*url_file, "cannot be combined with store.url; remove one of them");
-    const auto secret = read_secret(*url_file, errors);
-    if (!secret) return;
-    store.url = *secret;
-    check_store_url(*url_file, store.url, "contain sqlite:PATH or postgresql://USER:PASSWORD@HOST/DATABASE", errors);
 }
 
-void load_acknowledgment(const Node& node, Store& store, Diagnostics& errors) {
-    const auto value = name(node, errors);
-    if (!value) return;
-    if (value->find('@') == std::string::npos)
-        errors.add(node, "must have the form ROUTE@CODE; copy the entry from the message that refuses the change");
-    store.abandon_keys.insert(*value);
+std::string show_acknowledgments(const std::set<std::string>& entries) {
+    return yaml_text(std::vector(entries.begin(), entries.end()));
 }
 
-void load_cache(const Node& node, Store::Cache& cache, Diagnostics& errors) {
-    Section section(node, errors);
-    section.read("size", cache.bytes, Size{});
-    section.read("max_age", cache.max_age, Duration{});
-    section.finish();
+constexpr ValueType store_location(std::string_view label, TextReader read) {
+    return {.scalar = ValueType::Scalar::text, .selects_store = true, .label = label, .read_text = read};
 }
+
+constexpr Setting<Store::Cache> cache_settings[] = {
+    {"size", member<&Store::Cache::bytes>(), byte_size(0, tib),
+     "The size of the in-memory LRU response cache, or `0` to disable it."},
+    // The maximum is `max_entry_age` in store/cache/response_cache.hpp.
+    {"max_age", member<&Store::Cache::max_age>(), duration(100ms, 30s),
+     "How long an instance may keep replaying a response from its in-memory cache after another instance deletes the "
+     "record or the database becomes unavailable."},
+};
+
+constexpr Setting<Store> store_settings[] = {
+    {"url", member<&Store::url>(), store_location("URL", store_url),
+     "The database in which Oncegate stores idempotency records and responses."},
+    {"url_file", member<&Store::url>(), store_location("file path", store_url_file), none,
+     "A file that contains the store URL."},
+    {"schema", member<&Store::schema>(),
+     store_location("string (up to 63 lowercase letters, digits and `_`; no leading digit)", schema_name),
+     "The PostgreSQL schema."},
+    {"connections", member<&Store::connections>(), integer(0, 1000),
+     "The maximum number of database connections per process."},
+    {"timeout", member<&Store::timeout>(), duration(10ms, 1h),
+     "The timeout for one store operation or connection attempt."},
+    {"required", member<&Store::required>(), boolean,
+     "Whether Oncegate exits if its database is unavailable at startup."},
+    {"migrate", choice<&Store::migrate, true, false>("auto never"),
+     "Whether to upgrade the database schema at startup."},
+    {"cache", section<&Store::cache, cache_settings>(), none, "The in-memory cache of recorded responses."},
+    {"encryption_key_file", member<&Store::encryption_key_file>(), nullable(file_path), none,
+     "Enables encryption at rest with a file of `KEYID:BASE64` lines."},
+    {"abandon_keys", member<&Store::abandon_keys, read_acknowledgments, show_acknowledgments>(),
+     list_of(text_value(), "list of `ROUTE@CODE` entries"),
+     "Acknowledges route changes after which retries of unexpired keys execute again."},
+};
 
 }  // namespace
 
-void load_store(const Node& node, Store& store, Diagnostics& errors) {
-    static const Choice<bool> migrations{{{"auto", true}, {"never", false}}};
-    Section section(node, errors);
-    load_url(section, store, errors);
-    section.read("schema", store.schema, schema_name);
-    section.read("connections", store.connections, Integer{});
-    section.read("timeout", store.timeout, Duration{});
-    section.read("required", store.required, flag);
-    section.read("migrate", store.migrate, migrations);
-    if (const Node* cache = section.find("cache")) load_cache(*cache, store.cache, errors);
-    section.read("encryption_key_file", store.encryption_key_file, readable_file);
-    if (const Node* routes = section.find("abandon_keys")) {
-        for (const Node* id : list_items(*routes, errors)) load_acknowledgment(*id, store, errors);
-    }
-    section.finish();
+constinit const Table<Store> store_table = store_settings;
+
+void check_store(const Section& section, Diagnostics& errors, const Store&) {
+    if (const Node* file = section.find("url_file"); file != nullptr && section.find("url") != nullptr)
+        errors.add(*file, "cannot be combined with store.url; remove one of them");
 }
 
 }  // namespace oncegate::config

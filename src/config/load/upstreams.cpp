@@ -1,16 +1,21 @@
-#include "config/load/upstreams.hpp"
+// The `upstreams` section.
 
 #include <algorithm>
 
 #include "config/addresses.hpp"
-#include "config/yaml/readers.hpp"
-#include "config/yaml/section.hpp"
+#include "config/load/sections.hpp"
 
 namespace oncegate::config {
 
 namespace {
 
-void load_servers(const Node& node, Upstream& upstream, Diagnostics& errors) {
+using namespace std::chrono_literals;
+using base::Balance;
+using base::Ejection;
+using base::Protocol;
+using http::Handoff;
+
+void read_servers(const Node& node, Diagnostics& errors, Upstream& upstream) {
     for (const Node* item :
          list_items(node, errors, "must contain at least one server, such as http://127.0.0.1:9000")) {
         if (item->kind == Node::Kind::mapping) {
@@ -20,112 +25,126 @@ void load_servers(const Node& node, Upstream& upstream, Diagnostics& errors) {
         }
     }
     if (!node.items.empty() && std::ranges::all_of(node.items, is_h2c, &Node::text))
-        upstream.protocol = base::Protocol::http2;
+        upstream.protocol = Protocol::http2;
 }
 
-const Choice<base::Balance> balance_methods{
-    {{"round_robin", base::Balance::round_robin}, {"least_requests", base::Balance::least_requests}}};
+constexpr Setting<Upstream::Timeouts> upstream_timeout_settings[] = {
+    {"connect", member<&Upstream::Timeouts::connect>(), duration(1ms, 24h),
+     "The timeout for opening a connection or waiting for a pooled one."},
+    {"response", member<&Upstream::Timeouts::response>(), duration(1ms, 24h),
+     "The maximum time between sending the complete request and receiving the response headers."},
+    {"idle", member<&Upstream::Timeouts::idle>(), duration(1ms, 24h),
+     "How long an idle upstream connection stays open, whether it is pooled or upgraded (such as a WebSocket)."},
+};
 
-const Choice<http::Handoff> handoff_modes{{{"auto", http::Handoff::automatic},
-                                           {"confirm", http::Handoff::confirm},
-                                           {"fresh", http::Handoff::fresh},
-                                           {"reuse", http::Handoff::reuse}}};
+constexpr Setting<Upstream> pool_settings[] = {
+    {"max_connections", member<&Upstream::max_connections>(), integer(1, 100'000),
+     "The maximum number of connections from one Oncegate process to this upstream."},
+};
 
-const Choice<base::Protocol> upstream_protocols{
-    {{"http1", base::Protocol::http1}, {"http2", base::Protocol::http2}, {"auto", base::Protocol::automatic}}};
-
-void load_health(const Node& node, Upstream& upstream, Diagnostics& errors) {
-    Health& health = upstream.health.emplace();
-    Section section(node, errors, "{ path: /healthz }");
-    if (const Node* path = section.find("path")) {
-        health.path = name(*path, errors).value_or("/");
-        if (!health.path.starts_with('/')) {
-            errors.add(*path, "must start with '/'");
-        } else if (!is_request_target(health.path)) {
-            errors.add(*path, "'{}' contains an invalid character, such as a space or '#'; percent-encode it",
-                       health.path);
-        }
-    }
-    section.read("interval", health.interval, Duration{});
-    section.read("unhealthy_after", health.unhealthy_after, Integer{});
-    section.read("healthy_after", health.healthy_after, Integer{});
-    section.finish();
+std::optional<std::string> health_path(const Node& node, Diagnostics& errors) {
+    auto path = name(node, errors);
+    if (path && !path->starts_with('/')) return errors.reject(node, "must start with '/'");
+    if (!path || is_request_target(*path)) return path;
+    return errors.reject(node, "'{}' contains an invalid character, such as a space or '#'; percent-encode it", *path);
 }
 
-void load_ejection(const Node& node, base::Ejection& ejection, Diagnostics& errors) {
-    Section section(node, errors, "{ failures: 3 }, or { failures: 0 } to disable ejection");
-    section.read("failures", ejection.failures, Integer{});
-    const Node* time = section.find("time");
-    if (time != nullptr) ejection.time = Duration{}(*time, errors).value_or(ejection.time);
-    if (time != nullptr && ejection.failures == 0) {
+constexpr Setting<Health> health_settings[] = {
+    {"path", member<&Health::path>(), text_value("URL path with optional query", health_path), required,
+     "The path to request with `GET`, using the server's own name as `Host`."},
+    {"interval", member<&Health::interval>(), duration(10ms, 24h),
+     "The time between checks, and the timeout for each check."},
+    {"unhealthy_after", member<&Health::unhealthy_after>(), integer(1, 1000),
+     "The number of consecutive failed checks that mark a server unhealthy."},
+    {"healthy_after", member<&Health::healthy_after>(), integer(1, 1000),
+     "The number of consecutive successful checks that mark a server healthy."},
+};
+
+constexpr Setting<Ejection> ejection_settings[] = {
+    {"failures", member<&Ejection::failures>(), integer(0, 1000),
+     "The number of consecutive connection errors or timeouts after which a server is ejected, that is, temporarily "
+     "removed from load balancing."},
+    {"time", member<&Ejection::time>(), duration(10ms, 24h),
+     "How long a failing server is excluded from load balancing before Oncegate sends it one request to test whether "
+     "it has recovered."},
+};
+
+void check_ejection(const Section& section, Diagnostics& errors, const Ejection& ejection) {
+    if (const Node* time = section.find("time"); time != nullptr && ejection.failures == 0)
         errors.add(*time, "has no effect because 'failures: 0' disables the ejection of failing servers");
-    }
-    section.finish();
 }
 
-void load_upstream_tls(const Node& node, Upstream& upstream, bool servers_valid, Diagnostics& errors) {
-    UpstreamTls& tls = upstream.tls;
-    Section section(node, errors);
-    const auto errors_before = errors.count();
-    section.read("ca", tls.ca, readable_file);
-    section.read("certificate", tls.certificate, readable_file);
-    section.read("private_key", tls.private_key, readable_file);
-    if (const Node* server_name = section.find("server_name")) {
-        tls.server_name = name(*server_name, errors).value_or("");
-        if (!tls.server_name.empty() && !is_host(tls.server_name)) {
-            errors.add(*server_name, "'{}' is not a valid host name; use a DNS name or IP address without a port",
-                       redact_url(tls.server_name));
-        }
-    }
-    section.read("verify", tls.verify, flag);
-    section.finish();
-    if (errors.count() != errors_before) return;
+std::optional<std::string> tls_server_name(const Node& node, Diagnostics& errors) {
+    auto host = name(node, errors);
+    if (!host || is_host(*host)) return host;
+    return errors.reject(node, "'{}' is not a valid host name; use a DNS name or IP address without a port",
+                         redact_url(*host));
+}
+
+constexpr Setting<UpstreamTls> upstream_tls_settings[] = {
+    {"ca", member<&UpstreamTls::ca>(), nullable(file_path), described("the system trust store"),
+     "The PEM CA certificates used to verify `https://` servers."},
+    {"certificate", member<&UpstreamTls::certificate>(), nullable(file_path), none,
+     "The PEM client certificate for mutual TLS."},
+    {"private_key", member<&UpstreamTls::private_key>(), nullable(file_path), none,
+     "The PEM private key of the client certificate."},
+    {"server_name", member<&UpstreamTls::server_name>(), nullable(text_value("string", tls_server_name)),
+     described("the host in the server URL"), "The name to send in SNI and verify in the server's certificate."},
+    {"verify", member<&UpstreamTls::verify>(), boolean, "Whether to verify the server's certificate chain and name."},
+};
+
+/// Resets `tls` if one of its values is invalid, so that check_upstream() reports nothing more about it.
+void check_upstream_tls(const Section& section, Diagnostics& errors, UpstreamTls& tls) {
+    if (section.has_errors()) tls = {};
     if (tls.certificate.empty() != tls.private_key.empty()) {
-        errors.add(node, tls.certificate.empty() ? "private_key is set but certificate is missing"
-                                                 : "certificate is set but private_key is missing");
+        errors.add(section.node(), tls.certificate.empty() ? "private_key is set but certificate is missing"
+                                                           : "certificate is set but private_key is missing");
     }
-    if (!tls.verify && !tls.ca.empty()) {
-        errors.add(*node.find("ca"), "has no effect because 'verify: false' disables certificate verification");
-    }
-    if (tls != UpstreamTls{} && servers_valid && !upstream.has_https()) {
-        errors.add(node, "has no effect because this upstream has no https:// servers");
-    }
+    if (!tls.verify && !tls.ca.empty())
+        errors.add(*section.find("ca"), "has no effect because 'verify: false' disables certificate verification");
 }
 
-void load_upstream(const Node& node, Upstream& upstream, Diagnostics& errors) {
-    Section section(node, errors);
-    const auto errors_before = errors.count();
+constexpr Setting<Upstream> upstream_settings[] = {
+    {"servers", member<&Upstream::servers, read_servers>(), list_of(text_value(), "list of URLs"), required,
+     "The servers, each as `http://HOST[:PORT]`, `https://HOST[:PORT]`, `h2c://HOST[:PORT]` or `unix:/PATH`."},
+    {"protocol", choice<&Upstream::protocol, Protocol::http1, Protocol::http2, Protocol::automatic>("http1 http2 auto"),
+     "The HTTP version for requests and health checks, whichever version the client uses."},
+    // The maximum is `max_client_streams` in codec/http2/client_connection.hpp.
+    {"max_keyed_streams", member<&Upstream::max_keyed_streams>(), integer(1, 100),
+     "The maximum number of concurrent keyed requests on one HTTP/2 connection."},
+    {"balance", choice<&Upstream::balance, Balance::round_robin, Balance::least_requests>("round_robin least_requests"),
+     "The load balancing algorithm."},
+    {"handoff",
+     choice<&Upstream::handoff, Handoff::automatic, Handoff::confirm, Handoff::fresh, Handoff::reuse>(
+         "auto confirm fresh reuse"),
+     "How Oncegate sends a keyed request, so that a restart of the upstream does not leave its outcome unknown."},
+    {"timeouts", section<&Upstream::timeouts, upstream_timeout_settings>("{ connect: 2s }"), none,
+     "Timeouts for connections to this upstream."},
+    {"pool", subsection<pool_settings>("{ max_connections: 256 }"), none, "The pool of connections to this upstream."},
+    {"health", nullable(section<&Upstream::health, health_settings>("{ path: /healthz }")), none,
+     "Enables active health checks."},
+    {"ejection",
+     section<&Upstream::ejection, ejection_settings, check_ejection>(
+         "{ failures: 3 }, or { failures: 0 } to disable ejection"),
+     none, "Temporarily removes failing servers from load balancing."},
+    {"tls", nullable(section<&Upstream::tls, upstream_tls_settings, check_upstream_tls>()), none,
+     "The TLS settings for `https://` servers."},
+};
+
+void check_upstream(const Section& section, Diagnostics& errors, const Upstream& upstream) {
     const Node* servers = section.find("servers");
-    if (servers != nullptr) load_servers(*servers, upstream, errors);
-    const auto servers_valid = errors.count() == errors_before;
-    section.read("protocol", upstream.protocol, upstream_protocols);
-    if (servers != nullptr && upstream.protocol != base::Protocol::http2 &&
+    if (servers != nullptr && upstream.protocol != Protocol::http2 &&
         std::ranges::any_of(servers->items, is_h2c, &Node::text))
         errors.add(*servers, "h2c:// requires HTTP/2 for all servers of the upstream; set protocol: http2");
-    section.read("max_keyed_streams", upstream.max_keyed_streams, Integer{});
-    section.read("balance", upstream.balance, balance_methods);
-    section.read("handoff", upstream.handoff, handoff_modes);
-    if (const Node* timeouts = section.find("timeouts")) {
-        Section inner(*timeouts, errors, "{ connect: 2s }");
-        inner.read("connect", upstream.timeouts.connect, Duration{});
-        inner.read("response", upstream.timeouts.response, Duration{});
-        inner.read("idle", upstream.timeouts.idle, Duration{});
-        inner.finish();
-    }
-    if (const Node* pool = section.find("pool")) {
-        Section inner(*pool, errors, "{ max_connections: 256 }");
-        inner.read("max_connections", upstream.max_connections, Integer{});
-        inner.finish();
-    }
-    if (const Node* health = section.find("health")) load_health(*health, upstream, errors);
-    if (const Node* ejection = section.find("ejection")) load_ejection(*ejection, upstream.ejection, errors);
-    if (const Node* tls = section.find("tls")) load_upstream_tls(*tls, upstream, servers_valid, errors);
-    section.finish();
+    if (upstream.tls != UpstreamTls{} && !section.has_errors("servers") && !upstream.has_https())
+        errors.add(*section.find("tls"), "has no effect because this upstream has no https:// servers");
 }
 
 }  // namespace
 
-void load_upstreams(const Node& node, std::vector<Upstream>& upstreams, Diagnostics& errors) {
+constinit const Table<Upstream> upstream_table = upstream_settings;
+
+void read_upstreams(const Node& node, Diagnostics& errors, std::vector<Upstream>& upstreams) {
     if (node.kind != Node::Kind::mapping) {
         return errors.add(node, "expected a mapping of upstream names to their settings");
     }
@@ -134,7 +153,7 @@ void load_upstreams(const Node& node, std::vector<Upstream>& upstreams, Diagnost
         Upstream& upstream = upstreams.emplace_back();
         upstream.name = entry.key;
         if (entry.key.empty()) errors.add(entry.location, "an upstream name must not be empty");
-        load_upstream(entry.value, upstream, errors);
+        read_mapping<upstream_settings, check_upstream>(entry.value, errors, upstream);
     }
 }
 

@@ -1,4 +1,4 @@
-// Policy settings that identify a request: `scope`, `credentials.*` and `fingerprint.*`.
+// The policy settings that identify a request: `key.*`, `scope`, `credentials.*` and `fingerprint.*`.
 
 #include <fmt/format.h>
 
@@ -6,23 +6,126 @@
 
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
-#include "config/format.hpp"
 #include "config/policy/settings.hpp"
-#include "config/yaml/readers.hpp"
-#include "config/yaml/section.hpp"
-#include "core/policy/enum_names.hpp"
+#include "core/key/key.hpp"
 
 namespace oncegate::config {
 
 namespace {
 
-using core::BodyComparison;
 using core::CredentialPart;
 using core::CredentialRule;
 using core::FingerprintPart;
 using core::FingerprintRule;
-using core::Policy;
+using core::KeyLocation;
+using core::KeyRule;
 using core::ScopePart;
+using Locations = std::vector<KeyLocation>;
+
+/// Returns true if `locations` contains `location`. Header names are compared case-insensitively, and all other names,
+/// such as those of query parameters, are compared exactly.
+bool contains_location(const Locations& locations, const KeyLocation& location) {
+    return std::ranges::any_of(locations, [&](const KeyLocation& other) {
+        if (other.kind != location.kind) return false;
+        return location.kind == KeyLocation::Kind::header ? base::iequals(other.name, location.name)
+                                                          : other.name == location.name;
+    });
+}
+
+bool same_locations(const Locations& a, const Locations& b) {
+    return !a.empty() && a.size() == b.size() &&
+           std::ranges::all_of(a, [&](const KeyLocation& location) { return contains_location(b, location); });
+}
+
+/// Reads an `{all: [...]}` list in `key.from`, which builds the idempotency key from several request values. A request
+/// must supply every value in the list.
+Locations read_compound_key(const Node& list, Diagnostics& errors) {
+    Locations parts;
+    for (const Node* item : list_items(list, errors, "must contain at least one key source")) {
+        auto part = key_location(*item, errors);
+        if (!part) continue;
+        if (contains_location(parts, *part)) errors.add(*item, "{} is already in this list", yaml_text(*part));
+        parts.push_back(std::move(*part));
+    }
+    if (has_kind(parts, KeyLocation::Kind::json) && has_kind(parts, KeyLocation::Kind::form)) {
+        errors.add(list, "cannot combine json and form sources because a request body has only one format");
+    }
+    return parts;
+}
+
+Locations read_alternative(const Node& node, Diagnostics& errors) {
+    if (node.kind == Node::Kind::mapping) {
+        const Node* all = Section(node, errors).find("all");
+        return all == nullptr ? Locations{} : read_compound_key(*all, errors);
+    }
+    auto single = key_location(node, errors);
+    return single ? Locations{std::move(*single)} : Locations{};
+}
+
+void read_from(const Node& node, Diagnostics& errors, std::vector<Locations>& from) {
+    from.clear();
+    if (node.kind == Node::Kind::mapping) {
+        const Section section(node, errors);
+        if (const Node* all = section.find("all")) from.push_back(read_compound_key(*all, errors));
+        if (const Node* any = section.find("any")) {
+            for (const Node* item : list_items(*any, errors, "must contain at least one key source")) {
+                auto parts = read_alternative(*item, errors);
+                const auto same = [&](const Locations& other) { return same_locations(parts, other); };
+                if (std::ranges::any_of(from, same)) errors.add(*item, "is already in this list");
+                if (!from.empty() && has_kind(from.back(), KeyLocation::Kind::signed_content))
+                    errors.add(*item, "is never used, because it follows signed_content");
+                from.push_back(std::move(parts));
+            }
+        }
+        if ((node.find("any") == nullptr) == (node.find("all") == nullptr))
+            errors.add(node, "must have either the key 'any' or the key 'all'");
+    } else {
+        from.push_back(read_alternative(node, errors));
+    }
+}
+
+void read_pattern(const Node& node, Diagnostics& errors, KeyRule& key) {
+    const auto value = text(node, errors);
+    if (!value) return;
+    auto compiled = core::KeyPattern::compile(*value);
+    if (!compiled) {
+        errors.add(node, "invalid regular expression (RE2 syntax): {}", compiled.error().message);
+        return;
+    }
+    key.pattern_text = *value;
+    key.pattern = value->empty() ? nullptr : std::move(*compiled);
+}
+
+constexpr ValueType key_sources = list_of(one_of("header:NAME query:NAME json:/POINTER form:NAME"), "list of sources");
+constexpr ValueType key_choice = one_of("header:NAME query:NAME json:/POINTER form:NAME signed_content");
+
+constexpr Definition key_alternative_settings[] = {
+    {"all", key_sources, required,
+     "An entry in the `key.from.any` list that combines the values of several sources into one compound key."},
+};
+
+constexpr Definition key_from_settings[] = {
+    {"any", list_of(or_mapping<key_alternative_settings>(key_choice), "list of sources"), none,
+     "Alternative sources for the key."},
+    {"all", key_sources, none, "The sources whose values form one compound key."},
+};
+
+constexpr Setting<KeyRule> key_settings[] = {
+    {"from", member<&KeyRule::from, read_from>(), or_mapping<key_from_settings>(key_choice, "source or mapping"),
+     "The part of the request that contains the idempotency key."},
+    {"required", member<&KeyRule::required>(), boolean, "Whether to reject requests that have no idempotency key."},
+    {"syntax", choice<&KeyRule::syntax>(), "Whether clients must enclose the idempotency key in double quotes."},
+    {"min_length", member<&KeyRule::min_length>(), integer(1, 4096),
+     "The minimum key length in Unicode code points, excluding the enclosing quotes."},
+    {"max_length", member<&KeyRule::max_length>(), integer(1, 4096),
+     "The maximum key length in code points, excluding quotes."},
+    {"pattern", member<&KeyRule::pattern_text, read_pattern>(), nullable(text_value("RE2 expression")), none,
+     "A pattern that the entire key must match."},
+    {"reject_personal_data", member<&KeyRule::reject_personal_data>(), boolean,
+     "Rejects idempotency keys that contain an email address, payment card number, US Social Security number or Korean "
+     "resident registration number."},
+    {"ignore_uuid_case", member<&KeyRule::ignore_uuid_case>(), boolean, "Compares UUID keys case-insensitively."},
+};
 
 /// Describes one kind of entry in the `scope` or `fingerprint.include` list. An entry has the form
 /// `KEYWORD[:ARGUMENT][?]`, as in `header:Authorization?`, where `?` marks the value as optional.
@@ -62,6 +165,17 @@ const std::vector<PartSyntax<FingerprintPart::Kind>> fingerprint_syntax{
     {"body", FingerprintPart::Kind::body},     {"json", FingerprintPart::Kind::json, ":/POINTER"},
     {"host", FingerprintPart::Kind::host},     {"operation", FingerprintPart::Kind::operation},
 };
+
+/// Returns the entries of `grammar` as the schema lists them.
+template <const auto& grammar>
+std::vector<std::string> part_keywords() {
+    std::vector<std::string> keywords;
+    for (const auto& [keyword, kind, argument, can_be_optional] : grammar) {
+        keywords.push_back(keyword + (argument == ":COOKIE" || argument == ":PATTERN" ? ":NAME" : argument));
+        if (can_be_optional && argument.empty()) keywords.push_back(keyword + "?");
+    }
+    return keywords;
+}
 
 /// Checks a cookie or parameter name. Applications also use names that are not tokens, such as "user[id]".
 bool is_plain_name(const std::optional<std::string>& name) {
@@ -169,20 +283,7 @@ bool is_volatile_claim(std::string_view claim) {
     return claim == "exp" || claim == "iat" || claim == "nbf" || claim == "jti";
 }
 
-std::optional<std::vector<ScopePart>> read_scope(const Node& node, Diagnostics& errors) {
-    auto parts = read_parts<ScopePart>(node, errors, scope_syntax, "use [route] if all clients share one scope");
-    if (!parts) return std::nullopt;
-    for (const auto& part : *parts) {
-        if (part.kind != ScopePart::Kind::jwt || !is_volatile_claim(part.name)) continue;
-        return errors.reject(node,
-                             "jwt:{} changes with every token, so a retry with a new token would be executed again; "
-                             "use a stable claim such as jwt:sub",
-                             part.name);
-    }
-    return parts;
-}
-
-std::optional<std::vector<CredentialPart>> read_credential_parts(const Node& node, Diagnostics& errors) {
+std::optional<std::vector<CredentialPart>> read_credentials(const Node& node, Diagnostics& errors) {
     std::vector<CredentialPart> parts;
     for (const Node* item : list_items(node, errors)) {
         auto part = read_part<CredentialPart>(*item, errors, credential_syntax);
@@ -194,17 +295,14 @@ std::optional<std::vector<CredentialPart>> read_credential_parts(const Node& nod
     return parts;
 }
 
-/// Reads whether request fingerprinting is disabled (`fingerprint: off`) or enabled (the value is a mapping). Nested
-/// settings such as `fingerprint.body` are read separately.
-void read_fingerprint(const Node& node, Diagnostics& errors, Policy& policy) {
-    if (node.kind == Node::Kind::mapping) {
-        policy.fingerprint.off = false;
-    } else if (node.kind == Node::Kind::scalar && node.text == "off") {
-        policy.fingerprint.off = true;
-    } else {
-        errors.add(node, "must be 'off' or a mapping with the keys 'include', 'body', 'ignore' or 'mismatch_status'");
-    }
-}
+constexpr ValueType credential_list = list_of(one_of(part_keywords<credential_syntax>));
+
+constexpr Setting<CredentialRule> credential_settings[] = {
+    {"include", member<&CredentialRule::include, read_credentials>(), credential_list,
+     "Additional credentials, each written as `header:NAME`, `cookie:NAME`, `query:NAME` or `client_cert`."},
+    {"ignore", member<&CredentialRule::ignore, read_credentials>(), credential_list,
+     "Values that may change between retries, in the format of `credentials.include`."},
+};
 
 std::optional<std::vector<FingerprintPart>> read_include(const Node& node, Diagnostics& errors) {
     return read_parts<FingerprintPart>(node, errors, fingerprint_syntax,
@@ -227,27 +325,62 @@ std::optional<std::vector<std::string>> read_ignore(const Node& node, Diagnostic
     return pointers;
 }
 
-const Choice<BodyComparison> comparisons{core::named_values<BodyComparison>()};
-const Choice<int> mismatch_statuses{{{"422", 422}, {"400", 400}, {"409", 409}}};
-
-bool has_fingerprint(const Policy& policy) { return !policy.fingerprint.off; }
+constexpr Setting<FingerprintRule> fingerprint_settings[] = {
+    {"include", member<&FingerprintRule::include, read_include>(), list_of(one_of(part_keywords<fingerprint_syntax>)),
+     "The request parts that must be equal in a retry."},
+    {"body", choice<&FingerprintRule::body>(), "How to compare request bodies."},
+    {"ignore", member<&FingerprintRule::ignore, read_ignore>(), list_of(text_value(), "list of JSON Pointers"),
+     "The values in a JSON request body to ignore when a retry is compared with the original request."},
+    {"mismatch_status", choice<&FingerprintRule::mismatch_status, 422, 400, 409>("422 400 409"),
+     "The HTTP status of the `key-reused` error, which a client receives when it reuses an idempotency key for a "
+     "different request."},
+};
 
 }  // namespace
 
-std::vector<Setting> identity_settings() {
-    return {
-        field<&Policy::scope>("scope", read_scope),
-        field<&Policy::credentials, &CredentialRule::include>("credentials.include", read_credential_parts),
-        field<&Policy::credentials, &CredentialRule::ignore>("credentials.ignore", read_credential_parts),
-        {"fingerprint", read_fingerprint, [](const Policy& p) { return std::string(p.fingerprint.off ? "off" : ""); }},
-        shown_if(has_fingerprint,
-                 field<&Policy::fingerprint, &FingerprintRule::include>("fingerprint.include", read_include)),
-        shown_if(has_fingerprint, field<&Policy::fingerprint, &FingerprintRule::body>("fingerprint.body", comparisons)),
-        shown_if(has_fingerprint,
-                 field<&Policy::fingerprint, &FingerprintRule::ignore>("fingerprint.ignore", read_ignore)),
-        shown_if(has_fingerprint, field<&Policy::fingerprint, &FingerprintRule::mismatch_status>(
-                                      "fingerprint.mismatch_status", mismatch_statuses)),
-    };
+constinit const Table<KeyRule> key_table = key_settings;
+constinit const Table<CredentialRule> credential_table = credential_settings;
+constinit const Table<FingerprintRule> fingerprint_table = fingerprint_settings;
+
+std::vector<std::string> scope_keywords() { return part_keywords<scope_syntax>(); }
+
+std::optional<std::vector<ScopePart>> read_scope(const Node& node, Diagnostics& errors) {
+    auto parts = read_parts<ScopePart>(node, errors, scope_syntax, "use [route] if all clients share one scope");
+    if (!parts) return std::nullopt;
+    for (const auto& part : *parts) {
+        if (part.kind != ScopePart::Kind::jwt || !is_volatile_claim(part.name)) continue;
+        return errors.reject(node,
+                             "jwt:{} changes with every token, so a retry with a new token would be executed again; "
+                             "use a stable claim such as jwt:sub",
+                             part.name);
+    }
+    return parts;
+}
+
+std::optional<KeyLocation> key_location(const Node& node, Diagnostics& errors) {
+    const auto value = text(node, errors);
+    if (!value) return std::nullopt;
+    const auto colon = value->find(':');
+    const auto kind = value->substr(0, colon);
+    const auto name = colon == std::string::npos ? std::string() : value->substr(colon + 1);
+    const auto reject = [&](const std::string& reason) { return errors.reject(node, "'{}' {}", *value, reason); };
+    if (kind == "header") {
+        if (!base::is_token(name)) return reject("requires a valid header name, such as header:Idempotency-Key");
+        if (const auto usable = check_identity_header(name); !usable) return reject(usable.error().message);
+        return KeyLocation{KeyLocation::Kind::header, name};
+    }
+    if (kind == "json") {
+        if (!is_json_pointer(name) || name.empty()) return reject("requires a valid JSON pointer, such as json:/id");
+        return KeyLocation{KeyLocation::Kind::json, name};
+    }
+    if (kind == "query" || kind == "form") {
+        if (name.empty()) return reject(fmt::format("requires a parameter name; use {}:NAME", kind));
+        return KeyLocation{kind == "query" ? KeyLocation::Kind::query : KeyLocation::Kind::form, name};
+    }
+    const auto known = node.type->keyword_list();
+    if (*value == "signed_content" && std::ranges::count(known, *value) > 0)
+        return KeyLocation{KeyLocation::Kind::signed_content, {}};
+    return reject("is not a valid key source" + name_hint(kind, known));
 }
 
 }  // namespace oncegate::config

@@ -6,10 +6,6 @@
 #include <array>
 #include <string_view>
 
-#include "config/format.hpp"
-#include "config/schema/definition.hpp"
-#include "config/yaml/readers.hpp"
-#include "config/yaml/section.hpp"
 #include "core/policy/presets.hpp"
 
 namespace oncegate::config {
@@ -69,7 +65,7 @@ std::optional<std::size_t> find_defining_layer(const PolicyChain& chain, std::st
         for (const auto& assignment : chain[i]->assignments) {
             if (assignment.setting->path == path) return i;
         }
-        if (!preset_layer && chain[i]->preset) preset_layer = i;
+        if (!preset_layer && !chain[i]->preset.empty()) preset_layer = i;
     }
     return preset_layer;
 }
@@ -85,37 +81,11 @@ bool is_overridden(const PolicyChain& chain, std::size_t layer, std::string_view
     });
 }
 
-bool accepts(const Setting& setting, const Node& node, Diagnostics& errors) {
+bool accepts(const PolicySetting& setting, const Node& node, Diagnostics& errors) {
     Policy scratch;
     const auto errors_before = errors.count();
     setting.read(node, errors, scratch);
     return errors.count() == errors_before;
-}
-
-void read_preset(PolicyLayer& layer, Section& section, Diagnostics& errors) {
-    layer.preset_node = section.find("preset");
-    if (layer.preset_node == nullptr) return;
-    const auto value = text(*layer.preset_node, errors);
-    if (!value) return;
-    if (core::preset(*value)) {
-        layer.preset = *value;
-    } else {
-        errors.add(*layer.preset_node, "unknown preset '{}'{}", *value, name_hint(*value, core::preset_names()));
-    }
-}
-
-/// Reads into `layer` the policy settings that are nested under `group`. For example, the group "key" contains
-/// `key.from`. An empty `group` selects the top-level settings.
-void read_group(PolicyLayer& layer, Section& section, const std::string& group, Diagnostics& errors) {
-    const std::string prefix = group.empty() ? "" : group + ".";
-    for (const auto& setting : policy_settings()) {
-        const bool in_group =
-            group.empty() ? setting.path.find('.') == std::string::npos : setting.path.starts_with(prefix);
-        if (!in_group) continue;
-        const Node* node = section.find(setting.path.substr(prefix.size()));
-        // Record the setting even if its value is invalid, so that later checks do not also report it as missing.
-        if (node != nullptr) layer.assignments.push_back({&setting, node, accepts(setting, *node, errors)});
-    }
 }
 
 /// Reports a single value where a mapping is expected. For example, the error for `in_flight: wait` suggests
@@ -137,15 +107,27 @@ void reject_bare_value(const Node& node, const std::string& group, Diagnostics& 
     errors.add(node, "expected a mapping");
 }
 
-std::vector<std::string> groups() {
-    std::vector<std::string> names;
-    for (const auto& setting : policy_settings()) {
-        const auto dot = setting.path.find('.');
-        if (dot == std::string::npos) continue;
-        const auto group = setting.path.substr(0, dot);
-        if (std::ranges::find(names, group) == names.end()) names.push_back(group);
+/// Reads into `layer` the settings in `section`, which is a policy or one of its groups. `prefix` is empty for a
+/// policy, and otherwise the name of the group with a dot, as in "key.".
+void read_settings(PolicyLayer& layer, const Section& section, const std::string& prefix, Diagnostics& errors) {
+    const auto& all = policy_settings();
+    for (const auto* field : section.node().type->fields()) {
+        const Node* node = section.find(field->key);
+        if (node == nullptr) continue;
+        const auto path = prefix + std::string(field->key);
+        const auto setting = std::ranges::find(all, path, &PolicySetting::path);
+        // Record the setting even if its value is invalid, so that later checks do not also report it as missing.
+        if (setting != all.end()) layer.assignments.push_back({&*setting, node, accepts(*setting, *node, errors)});
+        const bool is_group =
+            std::ranges::any_of(all, [&](const auto& each) { return each.path.starts_with(path + "."); });
+        // `fingerprint` is both a setting and a group. It has nested settings only if it is a mapping.
+        if (!is_group || (setting != all.end() && node->kind != Node::Kind::mapping)) continue;
+        if (node->kind == Node::Kind::scalar) {
+            reject_bare_value(*node, path, errors);
+        } else {
+            read_settings(layer, Section(*node, errors), path + ".", errors);
+        }
     }
-    return names;
 }
 
 std::string format_origin(const PolicyLayer& layer, const Node& node) {
@@ -189,18 +171,6 @@ core::Policy merge_layers(const PolicyChain& chain, core::Policy policy) {
 
 }  // namespace
 
-const std::vector<Setting>& policy_settings() {
-    static const auto all = [] {
-        std::vector<Setting> settings;
-        for (auto group : {mode_settings, key_settings, identity_settings, lifecycle_settings, record_settings,
-                           error_settings, delivery_settings}) {
-            for (auto& setting : group()) settings.push_back(std::move(setting));
-        }
-        return settings;
-    }();
-    return all;
-}
-
 const Node& ResolvedPolicy::node_for(const std::string& path, const std::string& fallback) const {
     const auto entry = nodes.find(is_explicit(path) ? path : fallback);
     return entry == nodes.end() ? *block : *entry->second;
@@ -210,24 +180,11 @@ PolicyLayer read_policy_layer(const Node& node, std::string title, Diagnostics& 
     PolicyLayer layer;
     layer.title = std::move(title);
     layer.node = &node;
-    Section section(node, errors);
-    read_preset(layer, section, errors);
+    const Section section(node, errors);
+    layer.preset_node = section.find("preset");
+    if (layer.preset_node != nullptr) read_value(*layer.preset_node, errors, layer.preset);
     layer.base_node = section.find("policy");
-    read_group(layer, section, "", errors);
-    for (const auto& group : groups()) {
-        const Node* inner = section.find(group);
-        // `fingerprint` can be either `off` or a mapping of nested settings. If it is not a mapping, it has already
-        // been validated with the top-level settings.
-        if (inner == nullptr || (group == "fingerprint" && inner->kind != Node::Kind::mapping)) continue;
-        if (inner->kind == Node::Kind::scalar) {
-            reject_bare_value(*inner, group, errors);
-            continue;
-        }
-        Section inner_section(*inner, errors);
-        read_group(layer, inner_section, group, errors);
-        inner_section.finish();
-    }
-    section.finish();
+    read_settings(layer, section, "", errors);
     return layer;
 }
 
@@ -252,14 +209,14 @@ std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const Nam
 
     ResolvedPolicy out;
     out.block = route.node;
-    std::string preset_name = core::preset_names().front();
+    const core::Policy defaults;
+    std::string preset_name = defaults.preset;
     std::map<std::string, std::string> origins{{"preset", "default"}};
     for (const auto* layer : *chain) {
-        if (!layer->preset) continue;
-        preset_name = *layer->preset;
+        if (layer->preset.empty()) continue;
+        preset_name = layer->preset;
         origins["preset"] = format_origin(*layer, *layer->preset_node);
     }
-    const core::Policy defaults;
     const core::Policy base = core::preset(preset_name).value_or(defaults);
     out.policy = base;
 

@@ -19,19 +19,16 @@
 
 namespace oncegate::config {
 
-/// Returns every policy setting, in the order in which `explain` prints them.
-const std::vector<Setting>& policy_settings();
-
 /// The settings of one named policy or one route's `idempotency` block. Holds pointers into the YAML tree.
 struct PolicyLayer {
     struct Assignment {
-        const Setting* setting;
+        const PolicySetting* setting;
         const Node* node;
         bool valid;
     };
     std::string title;           ///< The name of this layer in messages: "policy NAME" or "route NAME".
     const Node* node = nullptr;  ///< The mapping that defines the layer.
-    std::optional<std::string> preset;
+    std::string preset;          ///< Empty unless the layer selects a valid preset.
     const Node* preset_node = nullptr;
     const Node* base_node = nullptr;  ///< The `policy: NAME` value that names the inherited policy, or null.
     std::vector<Assignment> assignments;
@@ -64,5 +61,7 @@ struct ResolvedPolicy {
 /// inheritance is circular. `adjust` applies the defaults that depend on the rest of the route.
 std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const NamedPolicies& named,
                                              const std::function<void(ResolvedPolicy&)>& adjust, Diagnostics& errors);
+
+void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors);
 
 }  // namespace oncegate::config

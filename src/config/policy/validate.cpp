@@ -1,10 +1,11 @@
-#include "config/policy/validate.hpp"
+// The checks that involve several settings of a policy.
 
 #include <fmt/format.h>
 
 #include <algorithm>
 
 #include "config/format.hpp"
+#include "config/policy/layer.hpp"
 #include "config/units.hpp"
 #include "core/credentials/names.hpp"
 #include "core/credentials/selection.hpp"

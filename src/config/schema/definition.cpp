@@ -13,16 +13,21 @@ void assign_field_types(Node& node, const ValueType& type) {
 
 }  // namespace
 
-std::span<const Definition> ValueType::fields() const { return {first_field, field_count}; }
+std::vector<const Definition*> ValueType::fields() const {
+    std::vector<const Definition*> all;
+    while (const auto* field = field_at == nullptr ? nullptr : field_at(all.size())) all.push_back(field);
+    return all;
+}
 
 const Definition* ValueType::find(std::string_view key) const {
-    for (const auto& field : fields()) {
-        if (field.key == key) return &field;
+    for (const auto* field : fields()) {
+        if (field->key == key) return field;
     }
     return nullptr;
 }
 
 std::vector<std::string> ValueType::keyword_list() const {
+    if (get_keywords != nullptr) return get_keywords();
     std::vector<std::string> list;
     for (std::size_t begin = 0; begin < keywords.size(); begin += list.back().size() + 1)
         list.emplace_back(keywords.substr(begin, keywords.find(' ', begin) - begin));

@@ -1,19 +1,19 @@
 #pragma once
-// The table that defines every setting. The loader takes the valid keys, required keys and numeric ranges from it.
-// `oncegate schema` and the type, default and first sentence of each entry in the reference are generated from it.
+// The description of a setting that the parser, the readers and the JSON schema use. See setting.hpp for the tables.
 
 #include <cstddef>
 #include <cstdint>
-#include <span>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include "config/yaml/node.hpp"
+#include "config/yaml/diagnostics.hpp"
 
 namespace oncegate::config {
 
 struct Definition;
+using TextReader = std::optional<std::string> (*)(const Node&, Diagnostics&);
 
 /// The values that a setting accepts. A value is a scalar, a keyword or a mapping with `fields`, and `shape` determines
 /// whether the setting holds one such value or a collection.
@@ -49,15 +49,17 @@ struct ValueType {
     bool selects_store = false;
     /// The name of the type in the reference, in Markdown. `{}` stands for the range, or else for the keywords.
     std::string_view label{};
+    std::string_view example{};  ///< A mapping to suggest if the value is not a mapping.
     /// Space-separated keywords. A colon introduces an argument with an upper-case placeholder, as in `header:NAME`.
     std::string_view keywords{};
+    std::vector<std::string> (*get_keywords)() = nullptr;  ///< Replaces `keywords` if they are defined elsewhere.
     /// The inclusive range of an integer, a duration (in milliseconds) or a size (in bytes).
     std::uint64_t min = 0;
     std::uint64_t max = 0;
-    const Definition* first_field = nullptr;
-    std::size_t field_count = 0;
+    TextReader read_text = nullptr;  ///< Reads and validates a value that is stored as a string.
+    const Definition* (*field_at)(std::size_t index) = nullptr;  ///< Returns null after the last field.
 
-    std::span<const Definition> fields() const;
+    std::vector<const Definition*> fields() const;
     /// Returns the field with this key, or null.
     const Definition* find(std::string_view key) const;
     std::vector<std::string> keyword_list() const;
@@ -66,15 +68,17 @@ struct ValueType {
 /// What applies if a setting is absent.
 struct Default {
     enum class Kind : std::uint8_t {
-        value,      ///< `text` is the default, in YAML.
+        value,      ///< `value` returns the member's initializer, in YAML.
         described,  ///< `text` describes the behavior, as in "any host".
         required,
         inherited,  ///< The setting is required, but a named policy can supply it.
     };
     Kind kind;
     std::string_view text{};
+    std::string (*value)(const Definition&) = nullptr;
 };
 
+/// The part of a row that does not depend on the C++ type of the configuration.
 struct Definition {
     std::string_view key;
     ValueType type;

@@ -96,13 +96,13 @@ json::object setting_schema(const Definition& setting);
 
 json::object mapping_form(const ValueType& type) {
     json::object properties;
-    json::array required;
-    for (const auto& field : type.fields()) {
-        properties[field.key] = setting_schema(field);
-        if (field.if_absent.kind == Default::Kind::required) required.emplace_back(field.key);
+    json::array keys;
+    for (const auto* field : type.fields()) {
+        properties[field->key] = setting_schema(*field);
+        if (field->if_absent.kind == Default::Kind::required) keys.emplace_back(field->key);
     }
     json::object form{{"type", "object"}, {"additionalProperties", false}, {"properties", std::move(properties)}};
-    if (!required.empty()) form["required"] = required;
+    if (!keys.empty()) form["required"] = keys;
     return form;
 }
 
@@ -147,12 +147,19 @@ Forms setting_forms(const ValueType& type) {
     return forms;
 }
 
+/// Returns the default in YAML. A list of one item is written as that item if the setting allows it.
+std::string default_text(const Definition& setting) {
+    const auto yaml = setting.if_absent.value(setting);
+    const bool is_single = setting.type.shape == Shape::single_or_list && yaml.find(',') == std::string::npos;
+    return is_single ? yaml.substr(1, yaml.size() - 2) : yaml;
+}
+
 json::value default_value(const Definition& setting) {
     const auto convert = [&](const Node& node) {
         return setting.type.scalar == Scalar::text ? json::value(node.text) : scalar(node.text);
     };
     Diagnostics errors;
-    const auto node = parse_yaml_data(setting.if_absent.text, errors).value();
+    const auto node = parse_yaml_data(default_text(setting), errors).value();
     if (node.kind != Node::Kind::list) return convert(node);
     json::array items;
     for (const auto& item : node.items) items.push_back(convert(item));
@@ -173,8 +180,9 @@ std::string allowed_values(const ValueType& type) {
     return text;
 }
 
-std::string default_sentence(const Default& if_absent) {
-    if (if_absent.kind == Default::Kind::value) return fmt::format("**Default:** `{}`.", if_absent.text);
+std::string default_sentence(const Definition& setting) {
+    const auto& if_absent = setting.if_absent;
+    if (if_absent.kind == Default::Kind::value) return fmt::format("**Default:** `{}`.", default_text(setting));
     if (if_absent.kind == Default::Kind::described) return fmt::format("**Default:** {}.", if_absent.text);
     return "**Required.**";
 }
@@ -185,7 +193,7 @@ json::object setting_schema(const Definition& setting) {
     auto schema = any_of(setting_forms(setting.type));
     schema["description"] = setting.summary;
     schema["markdownDescription"] =
-        fmt::format("**Type:** {}. {}\n\n{}", type, default_sentence(setting.if_absent), setting.summary);
+        fmt::format("**Type:** {}. {}\n\n{}", type, default_sentence(setting), setting.summary);
     if (setting.if_absent.kind == Default::Kind::value) schema["default"] = default_value(setting);
     return schema;
 }

@@ -11,7 +11,6 @@
 
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
-#include "config/schema/definition.hpp"
 #include "config/units.hpp"
 #include "core/policy/error_template.hpp"
 
@@ -94,6 +93,7 @@ std::optional<double> fraction(const Node& node, Diagnostics& errors) {
 }
 
 std::vector<const Node*> list_items(const Node& node, Diagnostics& errors, std::string_view if_empty) {
+    if (node.kind != Node::Kind::list && node.type->shape == ValueType::Shape::single_or_list) return {&node};
     if (node.kind == Node::Kind::list && node.items.empty() && !if_empty.empty()) errors.add(node, if_empty);
     std::vector<const Node*> items;
     if (node.kind != Node::Kind::list) errors.add(node, "expected a list, such as [a, b]");
@@ -107,31 +107,19 @@ std::vector<const Node*> list_items(const Node& node, Diagnostics& errors, std::
     return items;
 }
 
-std::vector<const Node*> one_or_more(const Node& node, Diagnostics& errors, std::string_view if_empty) {
-    return node.kind == Node::Kind::list ? list_items(node, errors, if_empty) : std::vector{&node};
-}
-
-core::StatusSet status_set(const std::vector<const Node*>& items, Diagnostics& errors) {
-    core::StatusSet set;
-    for (const Node* item : items) {
-        if (!text(*item, errors)) continue;
-        if (const auto added = add_statuses(set, item->text); !added) errors.add(*item, added.error().message);
+std::vector<std::string> text_list(const Node& node, Diagnostics& errors, TextReader read) {
+    const bool may_be_empty = node.type->shape == ValueType::Shape::list;
+    std::vector<std::string> values;
+    for (const Node* item : list_items(node, errors, may_be_empty ? "" : "must not be an empty list")) {
+        if (auto value = read(*item, errors)) values.push_back(std::move(*value));
     }
-    return set;
+    return values;
 }
 
 std::optional<std::string> field_name(const Node& node, Diagnostics& errors) {
     auto input = text(node, errors);
     if (!input || base::is_token(*input)) return input;
     return errors.reject(node, "'{}' is not a valid header name", *input);
-}
-
-std::optional<std::vector<std::string>> field_names(const Node& node, Diagnostics& errors) {
-    std::vector<std::string> names;
-    for (const Node* item : list_items(node, errors)) {
-        if (auto header = field_name(*item, errors)) names.push_back(std::move(*header));
-    }
-    return names;
 }
 
 std::optional<std::string> media_type(const Node& node, Diagnostics& errors) {
@@ -161,7 +149,7 @@ std::optional<std::string> json_pointer(const Node& node, Diagnostics& errors) {
         *input);
 }
 
-std::optional<std::uint64_t> Integer::operator()(const Node& node, Diagnostics& errors) const {
+std::optional<std::uint64_t> read_integer(const Node& node, Diagnostics& errors) {
     const auto input = plain_text(node, errors, "a number");
     if (!input) return std::nullopt;
     if (input->starts_with('-') && parse_integer(input->substr(1))) {
@@ -170,12 +158,24 @@ std::optional<std::uint64_t> Integer::operator()(const Node& node, Diagnostics& 
     return check_range(node, errors, parse_scalar(node, errors, parse_integer), std::identity());
 }
 
-std::optional<milliseconds> Duration::operator()(const Node& node, Diagnostics& errors) const {
-    return check_range(node, errors, parse_scalar(node, errors, parse_duration), format);
+std::optional<milliseconds> read_duration(const Node& node, Diagnostics& errors) {
+    return check_range(node, errors, parse_scalar(node, errors, parse_duration), duration_text);
 }
 
-std::optional<std::uint64_t> Size::operator()(const Node& node, Diagnostics& errors) const {
-    return check_range(node, errors, parse_scalar(node, errors, parse_size), format);
+std::optional<std::uint64_t> read_size(const Node& node, Diagnostics& errors) {
+    return check_range(node, errors, parse_scalar(node, errors, parse_size), size_text);
+}
+
+std::optional<std::size_t> find_keyword(const Node& node, Diagnostics& errors,
+                                        const std::vector<std::string>& keywords) {
+    if (!text(node, errors)) return std::nullopt;
+    if (const auto found = std::ranges::find(keywords, node.text); found != keywords.end())
+        return found - keywords.begin();
+    return errors.reject(node, "unknown value '{}'{}", node.text, name_hint(node.text, keywords));
+}
+
+std::optional<std::size_t> read_keyword(const Node& node, Diagnostics& errors) {
+    return find_keyword(node, errors, node.type->keyword_list());
 }
 
 Result<std::string, Error> read_file(const std::string& path) {

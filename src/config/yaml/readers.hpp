@@ -2,7 +2,6 @@
 // Readers convert YAML nodes to typed values. A reader is a callable that takes (node, errors) and returns the value,
 // or reports an error and returns nullopt.
 
-#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <optional>
@@ -10,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "config/schema/definition.hpp"
 #include "config/units.hpp"
 #include "config/yaml/diagnostics.hpp"
 #include "config/yaml/node.hpp"
@@ -47,19 +47,15 @@ std::optional<bool> flag(const Node& node, Diagnostics& errors);
 /// Reads a number from 0 to 1, such as `0.25`.
 std::optional<double> fraction(const Node& node, Diagnostics& errors);
 
-/// Returns the items of a list. Blank items are reported and skipped. Reports an error if the node is not a list.
-/// If `if_empty` is given, an empty list is reported with that message.
+/// Returns the items of a list. Blank items are reported and skipped. A node that is not a list is an error, unless its
+/// type also allows a single value. If `if_empty` is given, an empty list is reported with that message.
 std::vector<const Node*> list_items(const Node& node, Diagnostics& errors, std::string_view if_empty = {});
 
-/// Like list_items(), but a node that is not a list is treated as a list of one item.
-std::vector<const Node*> one_or_more(const Node& node, Diagnostics& errors, std::string_view if_empty);
-
-/// Reads statuses (`404`), ranges (`500-504`) and classes (`5xx`).
-core::StatusSet status_set(const std::vector<const Node*>& items, Diagnostics& errors);
+/// Reads each item of a list with `read`, and returns the valid ones.
+std::vector<std::string> text_list(const Node& node, Diagnostics& errors, TextReader read);
 
 /// Reads a header name, which must be a token (RFC 9110, section 5.6.2).
 std::optional<std::string> field_name(const Node& node, Diagnostics& errors);
-std::optional<std::vector<std::string>> field_names(const Node& node, Diagnostics& errors);
 
 /// Reads a media type such as `application/json`, with optional parameters.
 std::optional<std::string> media_type(const Node& node, Diagnostics& errors);
@@ -70,40 +66,15 @@ std::optional<std::string> http_url(const Node& node, Diagnostics& errors);
 /// Reads a JSON pointer (RFC 6901). The empty pointer refers to the whole document.
 std::optional<std::string> json_pointer(const Node& node, Diagnostics& errors);
 
-/// Integer, Duration and Size check the value against the range in the type of the node.
-struct Integer {
-    std::optional<std::uint64_t> operator()(const Node& node, Diagnostics& errors) const;
-};
+/// These readers check the value against the range in the type of the node.
+std::optional<std::uint64_t> read_integer(const Node& node, Diagnostics& errors);
+std::optional<milliseconds> read_duration(const Node& node, Diagnostics& errors);
+std::optional<std::uint64_t> read_size(const Node& node, Diagnostics& errors);
 
-struct Duration {
-    std::optional<milliseconds> operator()(const Node& node, Diagnostics& errors) const;
-    static std::string format(milliseconds duration) { return duration_text(duration); }
-};
-
-struct Size {
-    std::optional<std::uint64_t> operator()(const Node& node, Diagnostics& errors) const;
-    static std::string format(std::uint64_t bytes) { return size_text(bytes); }
-};
-
-/// Reads one of a fixed set of keywords and returns the associated value.
-template <class Value>
-struct Choice {
-    std::vector<std::pair<std::string, Value>> values;
-
-    std::optional<Value> operator()(const Node& node, Diagnostics& errors) const {
-        const auto input = text(node, errors);
-        if (!input) return std::nullopt;
-        std::vector<std::string> keywords;
-        for (const auto& [keyword, value] : values) {
-            if (keyword == *input) return value;
-            keywords.push_back(keyword);
-        }
-        return errors.reject(node, "unknown value '{}'{}", *input, name_hint(*input, keywords));
-    }
-
-    std::string format(Value value) const {
-        return std::ranges::find(values, value, &std::pair<std::string, Value>::second)->first;
-    }
-};
+/// Reads one of `keywords` and returns its index.
+std::optional<std::size_t> find_keyword(const Node& node, Diagnostics& errors,
+                                        const std::vector<std::string>& keywords);
+/// Like find_keyword(), with the keywords in the type of the node.
+std::optional<std::size_t> read_keyword(const Node& node, Diagnostics& errors);
 
 }  // namespace oncegate::config

@@ -2,10 +2,7 @@
 // The names of policy enumerators in the configuration file and on the policy page.
 
 #include <array>
-#include <string>
 #include <string_view>
-#include <utility>
-#include <vector>
 
 #include "core/policy/policy.hpp"
 
@@ -33,14 +30,6 @@ constexpr auto enum_names(Delivery) { return std::array{"sync", "async"}; }
 template <class Enum, class = decltype(enum_names(Enum{}))>
 constexpr std::string_view to_string(Enum value) {
     return enum_names(value).at(static_cast<std::size_t>(value));
-}
-
-/// Returns every enumerator with its name.
-template <class Enum>
-std::vector<std::pair<std::string, Enum>> named_values() {
-    std::vector<std::pair<std::string, Enum>> values;
-    for (const char* name : enum_names(Enum{})) values.emplace_back(name, static_cast<Enum>(values.size()));
-    return values;
 }
 
 }  // namespace oncegate::core

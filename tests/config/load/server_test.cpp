@@ -1,6 +1,6 @@
 // Tests the automatic number of worker threads.
 
-#include "config/load/server.hpp"
+#include "config/load/load.hpp"
 
 #include "support/catch.hpp"
 

@@ -1,4 +1,4 @@
-#include "config/yaml/environment.hpp"
+#include "config/yaml/parser.hpp"
 #include "support/catch.hpp"
 
 namespace yaml_environment_test {

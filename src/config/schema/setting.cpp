@@ -1,12 +1,9 @@
-#include "config/yaml/section.hpp"
-
-#include <fmt/format.h>
+#include "config/schema/setting.hpp"
 
 #include <map>
 #include <set>
 
 #include "base/result.hpp"
-#include "config/schema/definition.hpp"
 
 namespace oncegate::config {
 
@@ -40,36 +37,38 @@ std::string indentation_hint(std::string_view key, std::string_view path) {
 
 }  // namespace
 
-Section::Section(const Node& node, Diagnostics& errors, std::string_view example) : node_(node), errors_(errors) {
+Section::Section(const Node& node, Diagnostics& errors) : node_(node), errors_(errors), errors_before_(errors.count()) {
     base::require(node.type != nullptr, "a configuration section has no type");
-    if (node.kind == Node::Kind::mapping) return;
-    const auto* message = node.kind == Node::Kind::blank ? "has no value; expected a mapping" : "expected a mapping";
-    errors.add(node, "{}{}{}", message, example.empty() ? "" : ", such as ", example);
+    if (node.kind != Node::Kind::mapping) {
+        errors.add(node, "{}expected a mapping{}{}", node.kind == Node::Kind::blank ? "has no value; " : "",
+                   node.type->example.empty() ? "" : ", such as ", node.type->example);
+        return;
+    }
+    std::vector<std::string> known;
+    for (const auto* field : node.type->fields()) {
+        known.emplace_back(field->key);
+        const Node* value = node.find(field->key);
+        const bool is_missing = value == nullptr && field->if_absent.kind == Default::Kind::required;
+        const bool is_blank =
+            value != nullptr && value->kind == Node::Kind::blank && field->type.blank == ValueType::Blank::invalid;
+        if (is_missing) errors.add(node, "missing required key '{}'", field->key);
+        if (is_blank) errors.add(*value, "has no value; set a value or remove the key");
+        if (is_missing || is_blank) invalid_keys_.push_back(field->key);
+    }
+    for (const auto& entry : node.entries) {
+        if (entry.value.type == nullptr) report_unknown_key(node, entry, known, errors);
+    }
 }
 
-const Node* Section::find(std::string_view key) {
+const Node* Section::find(std::string_view key) const {
     const Definition* definition = node_.type->find(key);
-    base::require(definition != nullptr, "a setting is missing from config/schema/table.cpp");
+    base::require(definition != nullptr, "a setting is missing from its table");
     const Node* value = node_.find(key);
-    if (value == nullptr) {
-        if (node_.kind == Node::Kind::mapping && definition->if_absent.kind == Default::Kind::required)
-            errors_.add(node_, "missing required key '{}'", key);
-        return nullptr;
-    }
-    const auto blank = definition->type.blank;
-    if (value->kind != Node::Kind::blank || blank == ValueType::Blank::empty) return value;
-    if (blank == ValueType::Blank::invalid) errors_.add(*value, "has no value; set a value or remove the key");
-    return nullptr;
+    const bool is_blank = value != nullptr && value->kind == Node::Kind::blank;
+    return is_blank && definition->type.blank != ValueType::Blank::empty ? nullptr : value;
 }
 
-void Section::finish() {
-    for (const auto& entry : node_.entries) {
-        if (node_.type->find(entry.key) != nullptr) continue;
-        std::vector<std::string> known;
-        for (const auto& field : node_.type->fields()) known.emplace_back(field.key);
-        report_unknown_key(node_, entry, known, errors_);
-    }
-}
+bool Section::has_errors(std::string_view key) const { return std::ranges::count(invalid_keys_, key) > 0; }
 
 void report_unknown_key(const Node& mapping, const Node::Entry& entry, const std::vector<std::string>& known,
                         Diagnostics& errors) {
@@ -78,6 +77,20 @@ void report_unknown_key(const Node& mapping, const Node::Entry& entry, const std
     if (!indentation.empty() && !hint.starts_with("; did you mean")) hint = indentation;
     errors.add(entry.location, "unknown key '{}'{}{}{}", entry.key, mapping.path.empty() ? "" : " in ", mapping.path,
                hint);
+}
+
+void read_value(const Node& node, Diagnostics& errors, bool& target) { target = flag(node, errors).value_or(target); }
+
+void read_value(const Node& node, Diagnostics& errors, milliseconds& target) {
+    target = read_duration(node, errors).value_or(target);
+}
+
+void read_value(const Node& node, Diagnostics& errors, std::string& target) {
+    target = node.type->read_text(node, errors).value_or(target);
+}
+
+void read_value(const Node& node, Diagnostics& errors, std::vector<std::string>& target) {
+    target = text_list(node, errors, node.type->read_text);
 }
 
 }  // namespace oncegate::config
