@@ -282,7 +282,7 @@ class Acquisition {
         const auto deliver = co_await prepare_resend(request_, engine_.store, id_, *record);
         if (!deliver) co_return reject(deliver.error());
         if (!*deliver) co_return Acknowledged();
-        co_return co_await take_over(*record, request_.info.tracing.span);
+        co_return co_await claim_unknown(*record, request_.info.tracing.span);
     }
 
     Task<Step> on(core::Wait, RecordPtr) {
@@ -293,13 +293,13 @@ class Acquisition {
     }
 
     Task<Step> on(core::TakeOver, RecordPtr record) {
-        co_return co_await take_over(*record, request_.info.tracing.span);
+        co_return co_await claim_unknown(*record, request_.info.tracing.span);
     }
 
     Task<Step> on(core::RecordFailure, RecordPtr record) {
         UpstreamResult result{.failure = core::Failure{core::Failure::Cause::broken, http::SendState::maybe_processed}};
         if (is_shadow_) co_return result.error();
-        auto step = co_await take_over(*record, record->trace);
+        auto step = co_await claim_unknown(*record, record->trace);
         auto* attempt = replacing_attempt(step);
         if (attempt == nullptr) co_return std::move(step);
         const auto finished = co_await attempt->finish(request_, result);
@@ -310,7 +310,7 @@ class Acquisition {
     /// that no other request with this key queries the upstream or is forwarded at the same time.
     Task<Step> on(core::Probe, RecordPtr record) {
         if (is_shadow_) co_return reject(ProblemKind::outcome_unknown);
-        auto step = co_await take_over(*record, record->trace);
+        auto step = co_await claim_unknown(*record, record->trace);
         auto* attempt = replacing_attempt(step);
         if (attempt == nullptr) co_return std::move(step);
 
@@ -339,7 +339,7 @@ class Acquisition {
     }
 
     /// Claims the key of the `unknown` record. If another request was first, the next round starts from the beginning.
-    Task<Step> take_over(const core::Record& record, http::SpanContext trace) {
+    Task<Step> claim_unknown(const core::Record& record, http::SpanContext trace) {
         auto step = co_await claim(&record, trace);
         if (std::holds_alternative<DecideAgain>(step)) co_return DecideAgain();
         co_return std::move(step);
@@ -445,7 +445,8 @@ Task<std::variant<Attempt, Reply>> acquire(Engine& engine, const KeyedRequest& k
         if (again != nullptr) record = std::move(again->record);
         // The action on a record that was just found needs this request's role. After any other step, the duplicates
         // are woken before the response is sent, so that a slow client cannot delay them.
-        if (again == nullptr || !is_search || !record) acquisition.leave_single_flight(record);
+        const bool has_found_record = is_search && again != nullptr && record;
+        if (!has_found_record) acquisition.leave_single_flight(record);
         if (auto* reply = std::get_if<Reply>(&step)) co_return std::move(*reply);
         if (auto* attempt = std::get_if<Attempt>(&step)) {
             if (attempt->token().attempt > 1) ++request.metrics().takeovers;

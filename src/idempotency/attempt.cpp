@@ -118,6 +118,7 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
         if (!may_have_winner || policy.mode == core::Mode::shadow) co_return finished;
         co_await find_winner(request);
     } else {
+        // The exchange stopped reading when it found the winner, so nothing remains to be written.
         const bool is_own = winner_->attempt == token_.attempt && winner_->created_ms == token_.created_ms;
         finished.write = is_own ? Write::committed : Write::superseded;
         if (!is_own) log_stale_completion(request.process, request.metrics(), token_.id);

@@ -93,69 +93,80 @@ Task<UpstreamResult> Exchange::send() {
     co_return std::move(result);
 }
 
-/// Reads the body at the upstream's pace. Stops early if the record already holds a response.
+/// Reads the body into memory, unless it turns out to be long or slow.
 Task<std::optional<core::Failure>> Exchange::read_body(Recording& response) {
-    const auto max_buffered = std::min<std::uint64_t>(chunk_bytes, policy_.record.body_limit);
-    const bool is_unbuffered = is_shadow_ || is_event_stream(response.head());
     // A client can follow a redirect as soon as it has the head, so the key must be released before that.
-    std::optional<base::SteadyClock::time_point> buffer_until;
+    std::optional<base::SteadyClock::time_point> deadline;
     if (client_ != nullptr && !response.declared_length() && !repeats_request(request_.head(), response.head()))
-        buffer_until = base::SteadyClock::now() + max_buffering_time;
+        deadline = base::SteadyClock::now() + max_buffering_time;
 
-    std::string first_part;
     auto part = upstream_.read_available();
-    for (bool has_waited = false; part; has_waited = true) {
+    while (part) {
         response.append(part->data);
-        auto wait = codec::Timeout::max();
-        if (buffer_until && !part->last)
-            wait = std::chrono::ceil<codec::Timeout>(*buffer_until - base::SteadyClock::now());
-        const bool is_slow = buffer_until && !part->last && (wait.count() <= 0 || (has_waited && part->data.empty()));
-        const bool is_long = is_unbuffered || response.size() > max_buffered;
-        if (!response.is_streamed() && (is_long || is_slow)) {
-            // The response cannot be replaced once its head is sent, so look for another one now if it can exist.
-            bool has_winner = false;
-            if (!is_shadow_ && (policy_.expose_token || !attempt_.has_valid_lease()))
-                has_winner = co_await attempt_.find_winner(request_);
-            if (has_winner) co_return std::nullopt;
-            first_part = response.start_streaming(attempt_.token().attempt);
-            part->data = first_part;
-            buffer_until.reset();
-            wait = codec::Timeout::max();
-            if (client_ != nullptr)
-                relay_ = std::make_unique<ResponseRelay>(attempt_.engine().executor, *client_, response.head(),
-                                                         response.declared_length(), part->last);
+        if (response.is_streamed() || is_long(response)) break;
+        if (part->last) {
+            response.end(upstream_.stream().trailers());
+            co_return std::nullopt;
         }
-        if (part->last) break;
-        if (response.is_streamed()) co_await pass_on(response, part->data);
-        // Stop reading a body that is neither recorded nor relayed, because it might never end.
-        if (is_long && response.is_discarded() && (client_ == nullptr || client_->client.disconnected())) break;
+        auto wait = codec::Timeout::max();
+        if (deadline) wait = std::chrono::ceil<codec::Timeout>(*deadline - base::SteadyClock::now());
+        if (wait.count() <= 0) break;
         part = co_await upstream_.read(wait);
+        if (part && part->data.empty() && !part->last) break;
     }
     if (!part) co_return part.error();
+    co_return co_await stream_body(response, part->last);
+}
+
+/// Stores the body at the upstream's pace, and queues all but its last part for the client. `is_last` is true if the
+/// whole body has been read. Leaves the response incomplete if the record already holds another one.
+Task<std::optional<core::Failure>> Exchange::stream_body(Recording& response, bool is_last) {
+    auto& engine = attempt_.engine();
+    // The response cannot be replaced once its head is sent, so look for another one now if it can exist.
+    if (!is_shadow_ && (policy_.expose_token || !attempt_.has_valid_lease())) {
+        const bool has_winner = co_await attempt_.find_winner(request_);
+        if (has_winner) co_return std::nullopt;
+    }
+    const auto buffered = response.start_streaming(attempt_.token().attempt);
+    const auto length = response.declared_length();
+    if (client_ != nullptr)
+        relay_ = std::make_unique<ResponseRelay>(engine.executor, *client_, response.head(), length, is_last);
+    const bool may_replay = !is_shadow_ && length.value_or(0) <= policy_.record.body_limit;
+
+    codec::BodyPart part{buffered, is_last};
+    while (!part.last) {
+        co_await response.store_chunks(request_, engine.store, attempt_.token());
+        using WhenFull = ResponseRelay::WhenFull;
+        const auto when_full = may_replay && !response.is_discarded() ? WhenFull::abort : WhenFull::wait;
+        if (relay_) co_await relay_->push(part.data, when_full);
+        // Stop reading a body that is neither recorded nor relayed, because it might never end. A late response has a
+        // time limit instead, and only its end may change the unknown outcome.
+        const bool is_relayed = client_ != nullptr && !client_->client.disconnected();
+        if (!is_late_ && !is_relayed && response.is_discarded() && is_long(response)) break;
+        const auto next = co_await upstream_.read();
+        if (!next) co_return next.error();
+        part = *next;
+        response.append(part.data);
+    }
     response.end(upstream_.stream().trailers());
-    if (relay_) relay_->end(part->data, response.trailers());
-    if (!response.is_streamed()) co_return std::nullopt;
+    if (relay_) relay_->end(part.data, response.trailers());
     co_await upstream_.finish();
-    co_await response.store_chunks(request_, attempt_.engine().store, attempt_.token());
+    co_await response.store_chunks(request_, engine.store, attempt_.token());
     co_return std::nullopt;
 }
 
-/// Stores a part of a streamed body and queues it for the client.
-Task<void> Exchange::pass_on(Recording& response, std::string_view data) {
-    co_await response.store_chunks(request_, attempt_.engine().store, attempt_.token());
-    if (!relay_) co_return;
-    const bool may_replay =
-        !is_shadow_ && !response.is_discarded() && response.declared_length().value_or(0) <= policy_.record.body_limit;
-    const auto when_full = may_replay ? ResponseRelay::WhenFull::abort : ResponseRelay::WhenFull::wait;
-    co_await relay_->push(data, when_full);
+/// Returns true if the response is streamed whatever its speed.
+bool Exchange::is_long(Recording& response) const {
+    return is_shadow_ || response.size() > std::min<std::uint64_t>(chunk_bytes, policy_.record.body_limit) ||
+           is_event_stream(response.head());
 }
 
 Task<void> Exchange::abort() {
-    if (relay_) co_await relay_->abort();
     co_await upstream_.finish();
+    if (relay_) co_await relay_->abort();
 }
 
-/// Continues an attempt that has timed out. See await_late_response().
+/// Continues an attempt that has timed out. See start_late_reader().
 class LateReader {
  public:
     LateReader(const proxy::RouteContext& ended, Attempt attempt, UpstreamResult& result)
@@ -220,8 +231,8 @@ class LateReader {
     std::optional<async::ChildTask> watchdog_;
 };
 
-void await_late_response(const proxy::RouteContext& request, Attempt& attempt, UpstreamResult& result,
-                         const Finished& finished) {
+void start_late_reader(const proxy::RouteContext& request, Attempt&& attempt, UpstreamResult& result,
+                       const Finished& finished) {
     const bool owns_record = finished.write == Finished::Write::applied || finished.write == Finished::Write::deferred;
     if (result.connection && owns_record) {
         auto& tasks = attempt.engine().tasks;

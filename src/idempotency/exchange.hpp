@@ -42,11 +42,12 @@ class Exchange {
     friend class LateReader;
     Exchange(const proxy::RouteContext& request, Attempt& attempt, upstream::PooledConnection connection,
              codec::Timeout idle)
-        : request_(request), attempt_(attempt), upstream_(request, std::move(connection), idle) {}
+        : request_(request), attempt_(attempt), is_late_(true), upstream_(request, std::move(connection), idle) {}
 
     proxy::UpstreamRequest::OnRefused on_refused() const;
     Task<std::optional<core::Failure>> read_body(Recording& response);
-    Task<void> pass_on(Recording& response, std::string_view data);
+    Task<std::optional<core::Failure>> stream_body(Recording& response, bool is_last);
+    bool is_long(Recording& response) const;
     Task<void> abort();
 
     const proxy::RouteContext& request_;
@@ -55,6 +56,7 @@ class Exchange {
     const bool is_shadow_ = policy_.mode == core::Mode::shadow;
     Attempt& attempt_;
     proxy::RequestContext* client_ = nullptr;
+    bool is_late_ = false;
     proxy::UpstreamRequest upstream_{request_};
     proxy::RequestBody body_;
     std::optional<core::Failure> failure_;
@@ -69,7 +71,7 @@ class Exchange {
 /// effect if one of them has taken over the record. The task stops reading after a minute or `timeouts.response`,
 /// whichever is longer. It stops earlier if another request needs the connection's place in the pool, or shortly after
 /// a drain starts.
-void await_late_response(const proxy::RouteContext& request, Attempt& attempt, UpstreamResult& result,
-                         const Finished& finished);
+void start_late_reader(const proxy::RouteContext& request, Attempt&& attempt, UpstreamResult& result,
+                       const Finished& finished);
 
 }  // namespace oncegate::idempotency

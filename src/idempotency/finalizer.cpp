@@ -40,9 +40,10 @@ void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Ro
 
 Task<bool> undo_claim(store::Store& store, const store::MarkUnknown& undo) {
     const store::Release first_attempt{{undo.token.id, undo.token.owner, 1, 0, true}};
-    auto result = co_await store.execute(first_attempt);
-    if (result && *result == store::WriteResult::stale) result = co_await store.execute(undo);
-    co_return result.has_value();
+    const auto released = co_await store.execute(first_attempt);
+    if (released && *released != store::WriteResult::stale) co_return true;
+    const auto marked = co_await store.execute(undo);
+    co_return released.has_value() && marked.has_value();
 }
 
 Task<void> Finalizer::retry_write(PendingWrite pending) {

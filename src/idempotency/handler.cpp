@@ -42,7 +42,7 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
     co_await exchange.connect(keyed.upstream_head(), keyed.body.to_forward());
     auto result = co_await exchange.send();
     const auto finished = co_await attempt.finish(request, result);
-    await_late_response(request, attempt, result, finished);
+    start_late_reader(request, std::move(attempt), result, finished);
 
     if (auto* relay = exchange.relay()) {
         // The client must not receive a complete response that differs from the recorded one.

@@ -96,8 +96,8 @@ void Recording::examine() {
 }
 
 std::string Recording::start_streaming(std::uint32_t attempt) {
+    if (std::exchange(is_streamed_, true)) return {};
     examine();
-    is_streamed_ = true;
     if (core::classify(*policy_, outcome(), attempt) != core::Disposition::complete) is_discarded_ = true;
     return stored_->body;
 }
@@ -124,6 +124,7 @@ Task<void> Recording::store_chunks(const proxy::RouteContext& request, store::St
     }
     if (is_discarded() || pending_) buffer.clear();
     if (is_discarded()) pending_.reset();
+    if (is_complete_) buffer.shrink_to_fit();  // The finalizer may keep the response, and counts only its size.
 }
 
 core::UpstreamResponse Recording::outcome() const {

@@ -107,6 +107,15 @@ class LateOutcomes(TimeoutCase):
         gate.set()
         self.assertEqual(retry_until_known(proxy).body, b"second")
 
+    def test_truncated_late_response_that_would_not_be_stored_leaves_the_outcome_unknown(self):
+        policy = {"record": {"body_limit": "1KiB"}}
+        for status in (201, 429):
+            with self.subTest(status):
+                _, proxy, gate = self.time_out(response_bytes(status, bytes(5000))[:-1], CLOSE, policy=policy)
+                gate.set()
+                self.assert_metric(proxy, 0, "oncegate_connections", side="upstream")
+                self.assert_problem(proxy.post('"k"'), "outcome-unknown")
+
     def test_truncated_late_response_is_not_recorded(self):
         """[R87]"""
         _, proxy, gate = self.time_out(LATE[:-1], CLOSE)

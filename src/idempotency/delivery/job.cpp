@@ -48,6 +48,25 @@ store::Reschedule reschedule(const store::FencingToken& token, std::optional<mil
     return command;
 }
 
+/// Sets the fields of the access log that describe the response, as they would be for a client.
+void describe_result(telemetry::RequestInfo& info, const UpstreamResult& result, const Finished& finished) {
+    info.outcome = telemetry::Outcome::forwarded;
+    auto response = result.response ? result.response->stored() : nullptr;
+    if (finished.winner && finished.write == Finished::Write::committed) {
+        response = finished.winner->response;
+    } else if (result.failure) {
+        const auto problem = result.error().problem;
+        info.outcome = proxy::outcome_of(problem.kind);
+        info.status = core::default_status(problem.kind);
+        info.rejection = problem.detail;
+        if (!response || !result.response->is_streamed()) return;
+    }
+    info.status = response->status;
+    for (const auto* fields : {&response->fields, &response->trailers}) {
+        if (const auto code = fields->find("grpc-status")) info.grpc_status = base::parse_integer<unsigned>(*code);
+    }
+}
+
 /// Ends the attempt of an unsent message. Without `delay`, the message becomes a dead letter.
 Task<void> return_to_queue(QueuedRequest message, std::optional<milliseconds> delay, const char* reason) {
     auto& store = message.attempt.engine().store;
@@ -170,19 +189,8 @@ Task<void> DeliveryJob::deliver(Exchange& exchange) {
     auto result = co_await exchange.send();
     if (previous_sequence_) co_await undo_marks(attempt.classify(request_, result));
     const auto finished = co_await attempt.finish(request_, result);
-
-    info_.outcome = telemetry::Outcome::forwarded;
-    if (finished.winner && finished.write == Finished::Write::committed) {
-        info_.status = finished.winner->response->status;
-    } else if (result.failure) {
-        const auto problem = result.error().problem;
-        info_.outcome = proxy::outcome_of(problem.kind);
-        info_.status = core::default_status(problem.kind);
-        info_.rejection = problem.detail;
-    } else {
-        info_.status = result.response->stored()->status;
-    }
-    await_late_response(request_, attempt, result, finished);
+    describe_result(info_, result, finished);
+    start_late_reader(request_, std::move(attempt), result, finished);
     co_await schedule_next(finished);
 }
 
