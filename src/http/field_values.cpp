@@ -18,8 +18,7 @@ std::optional<std::string> take_parameter_value(std::string_view& rest) {
     for (std::string value; !rest.empty(); rest.remove_prefix(1)) {
         if (base::consume(rest, '"')) return value;
         if (rest.starts_with("\\\"") || rest.starts_with("\\\\")) rest.remove_prefix(1);
-        const auto byte = static_cast<unsigned char>(rest.front());
-        if ((byte < 0x20 && byte != '\t') || byte == 0x7F) break;
+        if (base::is_invalid_in_field(rest.front())) break;
         value.push_back(rest.front());
     }
     return std::nullopt;

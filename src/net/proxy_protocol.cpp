@@ -5,6 +5,7 @@
 #include <array>
 #include <string>
 
+#include "base/cidr.hpp"
 #include "base/text/ascii.hpp"
 
 namespace oncegate::net {
@@ -39,29 +40,10 @@ ProxyHeader incomplete(std::size_t missing) { return {Status::incomplete, missin
 ProxyHeader complete(std::optional<std::string> client) { return {Status::complete, 0, std::move(client)}; }
 ProxyHeader malformed_header() { return {}; }
 
-std::string format_address(const in_addr& address) {
-    std::array<char, INET_ADDRSTRLEN> text{};
-    return inet_ntop(AF_INET, &address, text.data(), text.size());
-}
-
-std::string format_address(const in6_addr& address) {
-    if (IN6_IS_ADDR_V4MAPPED(&address)) {
-        in_addr mapped{};
-        std::copy_n(&address.s6_addr[12], 4, reinterpret_cast<unsigned char*>(&mapped));
-        return format_address(mapped);
-    }
-    std::array<char, INET6_ADDRSTRLEN> text{};
-    return inet_ntop(AF_INET6, &address, text.data(), text.size());
-}
-
-/// Returns the canonical form of an address, or nullopt if inet_pton rejects it (for example, for leading zeros).
-template <class Address>
-std::optional<std::string> canonical_address(int family, std::string_view text) {
-    const std::string terminated(text);
-    Address address{};
-    if (terminated.find('\0') != std::string::npos || inet_pton(family, terminated.c_str(), &address) != 1)
-        return std::nullopt;
-    return format_address(address);
+/// Returns the canonical form of an address, or nullopt if it is invalid or belongs to the other family.
+std::optional<std::string> parse_line_address(std::string_view text, bool is_ipv6) {
+    if (text.find('\0') != std::string_view::npos || base::contains(text, ":") != is_ipv6) return std::nullopt;
+    return base::canonical_address(text);
 }
 
 bool is_canonical_port(std::string_view text) {
@@ -69,24 +51,14 @@ bool is_canonical_port(std::string_view text) {
     return base::parse_integer<std::uint16_t>(text) && !leading_zero;
 }
 
-/// Consumes and returns the text before the next `delimiter`, or all of `rest` if there is no delimiter.
-std::string_view next_token(std::string_view& rest, char delimiter) {
-    const auto pos = rest.find(delimiter);
-    const auto token = rest.substr(0, pos);
-    rest.remove_prefix(pos == std::string_view::npos ? rest.size() : pos + 1);
-    return token;
-}
-
 /// Parses a version 1 line, excluding the "PROXY " prefix and the CRLF.
 ProxyHeader parse_line(std::string_view line) {
-    const auto protocol = next_token(line, ' ');
+    const auto protocol = base::take_until(line, ' ');
     if (protocol == "UNKNOWN") return complete(std::nullopt);
     if (protocol != "TCP4" && protocol != "TCP6") return malformed_header();
-    const auto parse = protocol == "TCP4" ? canonical_address<in_addr> : canonical_address<in6_addr>;
-    const int family = protocol == "TCP4" ? AF_INET : AF_INET6;
-    auto source = parse(family, next_token(line, ' '));
-    const auto destination = parse(family, next_token(line, ' '));
-    const bool ports_valid = is_canonical_port(next_token(line, ' ')) && is_canonical_port(line);
+    auto source = parse_line_address(base::take_until(line, ' '), protocol == "TCP6");
+    const auto destination = parse_line_address(base::take_until(line, ' '), protocol == "TCP6");
+    const bool ports_valid = is_canonical_port(base::take_until(line, ' ')) && is_canonical_port(line);
     if (!source || !destination || !ports_valid) return malformed_header();
     return complete(std::move(source));
 }
@@ -127,11 +99,12 @@ bool is_valid_tlv_list(std::string_view rest) {
     return true;
 }
 
-template <class Address>
-std::string source_address(std::string_view block) {
-    Address address{};
-    std::copy_n(block.begin(), sizeof(address), reinterpret_cast<char*>(&address));
-    return format_address(address);
+/// Returns the canonical form of the binary address at the start of `block`. `family` is AF_INET or AF_INET6.
+std::optional<std::string> source_address(int family, std::string_view block) {
+    in6_addr address{};
+    block.copy(reinterpret_cast<char*>(&address), sizeof address);
+    std::array<char, INET6_ADDRSTRLEN> text{};
+    return base::canonical_address(inet_ntop(family, &address, text.data(), text.size()));
 }
 
 /// Parses the address block that follows the fixed part of a version 2 header.
@@ -142,7 +115,7 @@ ProxyHeader parse_addresses(unsigned family, unsigned transport, std::string_vie
     if (family == 0 || transport == 0) return complete(std::nullopt);
     if (block.size() < sizes[family] || !is_valid_tlv_list(block.substr(sizes[family]))) return malformed_header();
     if (transport != 1 || family == 3) return complete(std::nullopt);
-    return complete(family == 1 ? source_address<in_addr>(block) : source_address<in6_addr>(block));
+    return complete(family == 1 ? source_address(AF_INET, block) : source_address(AF_INET6, block));
 }
 
 ProxyHeader parse_version_2(std::string_view bytes) {

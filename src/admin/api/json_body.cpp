@@ -5,25 +5,11 @@
 
 #include <fmt/format.h>
 #include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
 
 namespace oncegate::admin {
 
 namespace json = boost::json;
-
-namespace {
-
-/// Returns false if the text contains a C0 or C1 control character, which must not reach the log or the database.
-bool is_printable(std::string_view text) {
-    for (std::size_t i = 0; i < text.size(); ++i) {
-        const auto byte = static_cast<unsigned char>(text[i]);
-        if (byte < 0x20 || byte == 0x7F) return false;
-        const bool c1 = byte == 0xC2 && i + 1 < text.size() && static_cast<unsigned char>(text[i + 1]) < 0xA0;
-        if (c1) return false;
-    }
-    return true;
-}
-
-}  // namespace
 
 JsonBody::JsonBody(std::string_view body) {
     boost::system::error_code error;
@@ -55,7 +41,7 @@ std::string JsonBody::text(std::string_view name, std::size_t bytes_max) {
     if (!value->is_string()) return fail("must be a string.");
     const std::string_view result = value->get_string();
     if (result.size() > bytes_max) return fail(fmt::format("is longer than {} bytes.", bytes_max));
-    if (!is_printable(result)) return fail("must not contain control characters.");
+    if (base::has_control_character(result)) return fail("must not contain control characters.");
     return std::string(base::trim_ows(result));
 }
 

@@ -16,6 +16,7 @@
 #include "admin/records/supplied_response.hpp"
 #include "base/clock.hpp"
 #include "base/json/document.hpp"
+#include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 #include "core/record/tokens.hpp"
 
@@ -105,8 +106,7 @@ Task<Response> with_checkpoint(const Request& request, const Record& record, Sta
 }
 
 bool is_checkpoint_name(std::string_view text) {
-    return !text.empty() && text.size() <= name_bytes_max &&
-           std::all_of(text.begin(), text.end(), [](char c) { return c > 0x20 && c < 0x7F; });
+    return !text.empty() && text.size() <= name_bytes_max && std::ranges::all_of(text, base::is_visible);
 }
 
 /// Parses a checkpoint without losing the precision of numbers in its state. Returns nullopt if it is invalid.

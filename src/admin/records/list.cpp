@@ -22,6 +22,7 @@
 #include "base/clock.hpp"
 #include "base/result.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
 #include "config/units.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/record/record.hpp"
@@ -175,7 +176,7 @@ Task<PageResult> read_page(store::Store& store, const ListQuery& query, std::siz
 Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& query, std::size_t size) {
     store::ListDeadLetters command;
     command.limit = size;
-    command.after = read_id(query.cursor);
+    command.after = base::from_hex<core::RecordId>(query.cursor);
     if (!command.after && !query.cursor.empty())
         co_return problem(400, "The cursor is invalid. Use \"next\" from the previous page, or omit it to start over.");
     const auto dead_letters = co_await store.execute(command);

@@ -71,17 +71,6 @@ std::string normalize_key(const core::KeyRule& rule, std::string_view text) {
 
 }  // namespace
 
-std::optional<core::RecordId> read_id(std::string_view hex) {
-    core::RecordId id{};
-    if (hex.size() != 2 * id.size()) return std::nullopt;
-    for (std::size_t i = 0; i < id.size(); ++i) {
-        const int byte = base::hex_byte(hex.substr(2 * i));
-        if (byte < 0) return std::nullopt;
-        id[i] = static_cast<std::uint8_t>(byte);
-    }
-    return id;
-}
-
 const config::Route* find_keyed_route(const config::Config& config, std::string_view name) {
     const config::Route* by_id = nullptr;
     for (const auto& route : config.routes) {
@@ -138,7 +127,7 @@ std::optional<std::string> read_key(const core::KeyRule& rule, const json::value
 }
 
 Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request) {
-    if (const auto id = read_id(request.path_parameter)) co_return *id;
+    if (const auto id = base::from_hex<core::RecordId>(request.path_parameter)) co_return *id;
     const auto prefix = request.services.log_ids.decode(request.path_parameter);
     if (!prefix)
         co_return problem(404, "Specify a record ID (64 hexadecimal digits) or a key_hash (32 hexadecimal digits).");

@@ -17,9 +17,6 @@
 
 namespace oncegate::admin {
 
-/// Parses a record ID. Returns nullopt unless `hex` consists of 64 hexadecimal digits.
-std::optional<core::RecordId> read_id(std::string_view hex);
-
 /// Returns the route with this name or, failing that, this ID. Returns nullptr if no such route has a policy.
 const config::Route* find_keyed_route(const config::Config& config, std::string_view name);
 

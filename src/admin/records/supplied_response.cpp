@@ -22,13 +22,11 @@ namespace {
 /// The maximum total size of the supplied response headers. Some HTTP clients reject responses with more.
 constexpr std::size_t fields_bytes_max = 64U << 10;
 
-bool is_invalid_in_field(unsigned char byte) { return (byte < 0x20 && byte != '\t') || byte == 0x7F; }
-
 /// Adds a header field. Returns false if its name or value is not valid in HTTP.
 bool add_field(http::Fields& fields, std::string_view name, const json::value& value) {
     if (!value.is_string()) return false;
     const std::string_view text = value.get_string();
-    if (!base::is_token(name) || std::ranges::any_of(text, is_invalid_in_field)) return false;
+    if (!base::is_token(name) || std::ranges::any_of(text, base::is_invalid_in_field)) return false;
     fields.add(name, base::trim_ows(text));
     return true;
 }

@@ -16,6 +16,17 @@ constexpr bool is_digit(char c) { return c >= '0' && c <= '9'; }
 
 constexpr bool is_alpha(char c) { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
 
+/// Returns true for a C0 control character or DEL.
+constexpr bool is_control(char c) { return static_cast<unsigned char>(c) < 0x20 || c == 0x7F; }
+
+/// Returns true for a printable ASCII character other than the space (VCHAR in RFC 5234).
+constexpr bool is_visible(char c) { return c > ' ' && c < 0x7F; }
+
+/// Returns true for a byte that must not occur in a field value (RFC 9110, section 5.5).
+constexpr bool is_invalid_in_field(char c) { return is_control(c) && c != '\t'; }
+
+constexpr bool contains(std::string_view text, std::string_view part) { return text.find(part) != text.npos; }
+
 /// Compares two strings of equal length, ignoring case. This loop is kept out of iequals() so that iequals() is small
 /// enough to be inlined.
 [[gnu::noinline]] constexpr bool equal_ignoring_case(std::string_view a, std::string_view b) {

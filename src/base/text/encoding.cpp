@@ -112,6 +112,20 @@ bool is_utf8(std::string_view text) {
     return true;
 }
 
+bool has_control_character(std::string_view text) {
+    for (std::size_t i = 0; i < text.size(); ++i) {
+        const bool is_c1 = text[i] == '\xC2' && i + 1 < text.size() && static_cast<unsigned char>(text[i + 1]) < 0xA0;
+        if (is_control(text[i]) || is_c1) return true;
+    }
+    return false;
+}
+
+std::string shell_quoted(std::string_view text) {
+    std::string out = "'";
+    for (const char c : text) out += c == '\'' ? R"('\'')" : std::string_view(&c, 1);
+    return out + '\'';
+}
+
 std::string html_escape(std::string_view text) {
     std::string out;
     for (const char c : text) {

@@ -1,8 +1,10 @@
 #pragma once
-// Encodings of bytes as text: hexadecimal and base64 (RFC 4648), UTF-8 (RFC 3629), and the escapes of HTML and JSON.
+// Encodings of bytes as text: hexadecimal and base64 (RFC 4648), UTF-8 (RFC 3629), and the escapes of HTML, JSON and
+// the shell.
 
 #include <algorithm>
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -34,6 +36,19 @@ inline std::string to_hex(std::span<const std::uint8_t> bytes, std::size_t max_d
     return out;
 }
 
+/// Decodes `text` into an array of bytes. Returns nullopt unless it consists of exactly two digits for each byte.
+template <class Array>
+std::optional<Array> from_hex(std::string_view text) {
+    Array bytes{};
+    if (text.size() != 2 * bytes.size()) return std::nullopt;
+    for (std::size_t i = 0; i < bytes.size(); ++i) {
+        const int byte = hex_byte(text.substr(2 * i));
+        if (byte < 0) return std::nullopt;
+        bytes[i] = static_cast<std::uint8_t>(byte);
+    }
+    return bytes;
+}
+
 enum class Base64 : bool {
     standard,  ///< Padded. The decoder also accepts missing padding and non-zero pad bits (RFC 9651, section 4.2.7).
     url,       ///< URL-safe and unpadded. The decoder accepts only the canonical form (RFC 7515, section 2).
@@ -47,6 +62,12 @@ std::string encode_base64(std::string_view bytes, Base64 alphabet = Base64::stan
 
 /// Returns true if `text` is valid UTF-8. Overlong forms, surrogates and code points above U+10FFFF are invalid.
 bool is_utf8(std::string_view text);
+
+/// Returns true if `text`, which must be valid UTF-8, contains a C0 or C1 control character or DEL.
+bool has_control_character(std::string_view text);
+
+/// Quotes `text` as one argument for a POSIX shell.
+std::string shell_quoted(std::string_view text);
 
 /// Escapes &, <, > and both quotes, for use in element content or a quoted attribute value (XML 1.0, section 2.4).
 std::string html_escape(std::string_view text);

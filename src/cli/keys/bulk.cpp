@@ -13,6 +13,7 @@
 #include "admin/records/json.hpp"
 #include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
 #include "cli/keys/api.hpp"
 #include "cli/keys/output.hpp"
 
@@ -67,10 +68,7 @@ std::string shell_argument(std::string_view text) {
         return base::is_alpha(c) || base::is_digit(c) ||
                std::string_view("-_.,:/=@+").find(c) != std::string_view::npos;
     };
-    if (std::ranges::all_of(text, is_plain)) return std::string(text);
-    std::string quoted = "'";
-    for (const char c : text) quoted += c == '\'' ? std::string(R"('\'')") : std::string(1, c);
-    return quoted + "'";
+    return std::ranges::all_of(text, is_plain) ? std::string(text) : base::shell_quoted(text);
 }
 
 /// Returns the command that changes the records of a non-empty preview. Its time range is that of these records, so

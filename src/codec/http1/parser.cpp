@@ -24,8 +24,6 @@ http::HttpVersion to_version(int version) {
     return version == 10 ? http::HttpVersion::http10 : http::HttpVersion::http11;
 }
 
-bool is_control(unsigned char c) { return (c < ' ' && c != '\t') || c == 0x7F; }
-
 /// Returns true if the chunk size in `line` is zero. `line` must end with CR LF.
 bool is_last_chunk(std::string_view line) {
     return line.front() == '0' && line.find_first_not_of('0') == line.find_first_of("\r; \t");
@@ -153,7 +151,7 @@ beast::error_code Parser<is_request>::put_fields(std::string_view lines) {
         if (!error) return error;
         const auto line = lines.substr(0, lines.find("\r\n"));
         const auto name = line.substr(0, line.find(':'));
-        if (name == line || std::ranges::any_of(line, is_control)) return error;
+        if (name == line || std::ranges::any_of(line, base::is_invalid_in_field)) return error;
         if (base::iequals(name, "Content-Length") || base::iequals(name, "Transfer-Encoding")) {
             if (!is_bodiless_response()) return error;
         } else if (!base::iequals(name, "Connection") && !base::iequals(name, "Proxy-Connection")) {
@@ -214,7 +212,8 @@ std::optional<std::size_t> Parser<is_request>::parse_chunk_lines(std::string_vie
             if (!complete) chunk_part_ = ChunkPart::trailers;
             overhead_ += line->size() - std::min(line->size(), max_chunk_size_line);
         }
-        if (overhead_ > max_overhead || std::any_of(line->begin(), line->end() - 2, is_control)) return std::nullopt;
+        if (overhead_ > max_overhead || std::any_of(line->begin(), line->end() - 2, base::is_invalid_in_field))
+            return std::nullopt;
     }
     // Treat every Beast error as malformed input, including need_more. The lines are complete, so need_more indicates
     // an unterminated quoted string in a chunk extension, which Beast would continue to parse in later lines.

@@ -43,14 +43,9 @@ base::Digest hash_any_spelling(const http::RequestHead& head) {
     return hash.finish();
 }
 
-bool has_part(const FingerprintRule& rule, FingerprintPart::Kind kind) {
-    return std::any_of(rule.include.begin(), rule.include.end(),
-                       [&](const FingerprintPart& part) { return part.kind == kind; });
-}
-
 bool reads_json(const FingerprintRule& rule) {
-    return has_part(rule, FingerprintPart::Kind::json) ||
-           (has_part(rule, FingerprintPart::Kind::body) && rule.body == BodyComparison::json);
+    return has_kind(rule.include, FingerprintPart::Kind::json) ||
+           (has_kind(rule.include, FingerprintPart::Kind::body) && rule.body == BodyComparison::json);
 }
 
 /// Hashes the individual parts of a request. The body is parsed as JSON at most once.
@@ -117,7 +112,7 @@ class PartHasher {
 
 bool compares_content(const FingerprintRule& rule) {
     if (rule.off) return false;
-    const bool parses_body = has_part(rule, FingerprintPart::Kind::body) && rule.body != BodyComparison::bytes;
+    const bool parses_body = has_kind(rule.include, FingerprintPart::Kind::body) && rule.body != BodyComparison::bytes;
     return parses_body || reads_json(rule);
 }
 

@@ -22,7 +22,7 @@ namespace {
 constexpr std::size_t lenient_values_max = 16;
 constexpr std::size_t form_content_max = 16U << 20;
 
-bool contains(std::string_view text, std::string_view part) { return text.find(part) != std::string_view::npos; }
+using base::contains;
 
 bool is_blank(char c) { return static_cast<unsigned char>(c) <= ' '; }
 

@@ -82,20 +82,10 @@ KeyResult parse_bare(const KeyRule& rule, const KeyLocation& location, std::stri
     return std::string(value);
 }
 
-/// Returns true if `text`, which must be valid UTF-8, contains a C0 or C1 control character or DEL.
-bool has_control_character(std::string_view text) {
-    for (std::size_t i = 0; i < text.size(); ++i) {
-        const auto byte = static_cast<unsigned char>(text[i]);
-        if (byte < 0x20 || byte == 0x7F) return true;
-        if (byte == 0xC2 && static_cast<unsigned char>(text[i + 1]) < 0xA0) return true;
-    }
-    return false;
-}
-
 /// Validates an already decoded key from a JSON member, a parameter or a CloudEvents attribute.
 KeyResult check_text(const KeyRule& rule, const KeyLocation& location, std::string text) {
     if (!base::is_utf8(text)) return malformed(rule, location, "is not valid UTF-8.");
-    if (has_control_character(text)) return malformed(rule, location, "contains a control character.");
+    if (base::has_control_character(text)) return malformed(rule, location, "contains a control character.");
     if (trim_spaces(text).empty()) return malformed(rule, location, "is empty.");
     return text;
 }

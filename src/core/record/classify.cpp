@@ -18,8 +18,6 @@ constexpr auto connect_errors = std::to_array<std::string_view>(
     {"dns_timeout", "dns_error", "destination_not_found", "destination_unavailable", "destination_ip_prohibited",
      "destination_ip_unroutable", "connection_refused", "connection_timeout", "connection_limit_reached"});
 
-bool has_text(std::string_view text, std::string_view part) { return text.find(part) != std::string_view::npos; }
-
 bool states_no_attempt(std::string_view proxy_status) {
     // A list with one member is also an item.
     const auto member = http::sf::parse_item(proxy_status);
@@ -38,12 +36,12 @@ bool states_no_attempt(std::string_view proxy_status) {
 /// Recognizes an error that Envoy generated, unless its text shows that Envoy had no connection to a server.
 bool is_envoy_error(const http::Fields& fields, std::string_view server, std::string_view body) {
     if (body.starts_with("upstream connect error or disconnect/reset before headers")) {
-        const bool never_connected =
-            has_text(body, "connection failure") || has_text(body, "connection timeout") || has_text(body, "overflow");
-        return !never_connected || has_text(body, "retried");
+        const bool never_connected = base::contains(body, "connection failure") ||
+                                     base::contains(body, "connection timeout") || base::contains(body, "overflow");
+        return !never_connected || base::contains(body, "retried");
     }
     // Envoy adds this header to the responses that it relays.
-    return has_text(server, "envoy") && !fields.contains("x-envoy-upstream-service-time") &&
+    return base::contains(server, "envoy") && !fields.contains("x-envoy-upstream-service-time") &&
            body != "no healthy upstream";
 }
 
@@ -52,7 +50,7 @@ bool is_gateway_error(const http::ResponseHead& head, std::string_view body) {
     const auto server = base::to_lower(head.fields.find("Server").value_or(""));
     const bool is_varnish = server.starts_with("varnish") || head.reason == "Backend fetch failed";
     // Apache httpd sends this page if a FastCGI server, such as PHP-FPM, crashes.
-    const bool is_apache = has_text(body, "request due to maintenance downtime or capacity");
+    const bool is_apache = base::contains(body, "request due to maintenance downtime or capacity");
     return is_varnish || is_apache || is_envoy_error(head.fields, server, body);
 }
 
@@ -153,7 +151,7 @@ Evidence find_evidence(const http::ResponseHead& head, std::string_view body,
     if (const auto proxy_status = head.fields.combined("Proxy-Status")) {
         if (head.status >= 502 && head.status <= 504 && states_no_attempt(*proxy_status))
             return Evidence::not_forwarded;
-        if (has_text(*proxy_status, "error=")) return Evidence::gateway_error;
+        if (base::contains(*proxy_status, "error=")) return Evidence::gateway_error;
     }
     if (is_gateway_error(head, body)) return Evidence::gateway_error;
     const bool is_prompt = delay && *delay <= max_refusal_delay;

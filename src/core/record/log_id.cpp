@@ -45,14 +45,9 @@ std::string LogIdCodec::encode_record(const RecordId& id) const {
 }
 
 std::optional<LogIdCodec::IdPrefix> LogIdCodec::decode(std::string_view log_id) const {
-    IdPrefix block{};
-    if (log_id.size() != 2 * block.size()) return std::nullopt;
-    for (std::size_t i = 0; i < block.size(); ++i) {
-        const int byte = base::hex_byte(log_id.substr(2 * i));
-        if (byte < 0) return std::nullopt;
-        block[i] = static_cast<std::uint8_t>(byte);
-    }
-    return aes_block(*current_.load(std::memory_order_acquire), block.data(), /*encrypt=*/false);
+    const auto block = base::from_hex<IdPrefix>(log_id);
+    if (!block) return std::nullopt;
+    return aes_block(*current_.load(std::memory_order_acquire), block->data(), /*encrypt=*/false);
 }
 
 std::string LogIdCodec::hash_fingerprint(const base::Digest& fingerprint) const {

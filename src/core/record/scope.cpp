@@ -118,7 +118,7 @@ std::optional<std::string_view> signer_id(std::string_view scheme, std::string_v
     const auto is_one_of = [](std::string_view name, std::initializer_list<std::string_view> names) {
         return std::ranges::count(names, name) > 0;
     };
-    const auto contains = [](std::string_view text, std::string_view word) { return text.find(word) != text.npos; };
+    using base::contains;
     const auto scheme_name = base::letters_of(scheme);
     bool is_signed = contains(scheme_name, "hmac") || contains(scheme_name, "sign") || contains(scheme_name, "sha") ||
                      is_one_of(scheme_name, {"negotiate", "ntlm"});

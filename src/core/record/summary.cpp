@@ -20,7 +20,6 @@ namespace {
 constexpr char summary_version = 1;
 constexpr std::size_t summary_members = 5;
 
-bool is_control_byte(char c) { return static_cast<unsigned char>(c) < 0x20 || c == 0x7F; }
 bool is_continuation_byte(char c) { return (static_cast<unsigned char>(c) & 0xC0) == 0x80; }
 
 void append_summary_value(std::string& out, std::string_view value, std::size_t limit = summary_value_bytes_max) {
@@ -28,7 +27,7 @@ void append_summary_value(std::string& out, std::string_view value, std::size_t 
     const auto end = out.size() + limit;
     for (const char c : value) {
         const auto byte = static_cast<unsigned char>(c);
-        const bool is_escaped = is_control_byte(c) || (!is_text && byte >= 0x80);
+        const bool is_escaped = base::is_control(c) || (!is_text && byte >= 0x80);
         if (out.size() + (is_escaped ? 3 : 1) > end) {
             // Remove the start of a character that does not fit.
             for (char last = c; is_text && is_continuation_byte(last); out.pop_back()) last = out.back();
@@ -100,7 +99,7 @@ std::optional<RequestSummary> decode_summary(std::string_view bytes) {
     std::vector<std::string> values;
     while (!bytes.empty()) {
         const auto& value = values.emplace_back(bytes.substr(0, bytes.find('\0')));
-        if (std::ranges::any_of(value, is_control_byte)) return std::nullopt;
+        if (std::ranges::any_of(value, base::is_control)) return std::nullopt;
         bytes.remove_prefix(value.size() + 1);
     }
     if (values.size() < summary_members || (values.size() - summary_members) % 2 != 0) return std::nullopt;

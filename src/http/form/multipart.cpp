@@ -47,13 +47,6 @@ std::string decode_name(std::string_view text) {
     return decoded;
 }
 
-bool has_invalid_field_byte(std::string_view text) {
-    return std::any_of(text.begin(), text.end(), [](char c) {
-        const auto byte = static_cast<unsigned char>(c);
-        return (byte < 0x20 && c != '\t') || byte == 0x7F;
-    });
-}
-
 /// Removes the next delimiter line and the text before it from `rest`, and returns that text. `delimiter` is LF, "--"
 /// and the boundary. Sets `closed` if the line is the closing delimiter.
 std::optional<std::string_view> take_mime_part(std::string_view& rest, std::string_view delimiter, bool& closed) {
@@ -212,7 +205,8 @@ bool MultipartReader::take_headers(MultipartPart& part) {
 
 bool MultipartReader::take_header(std::string_view line, MultipartPart& part) const {
     const auto colon = line.find(':');
-    if (colon == std::string_view::npos || !base::is_token(line.substr(0, colon)) || has_invalid_field_byte(line))
+    if (colon == std::string_view::npos || !base::is_token(line.substr(0, colon)) ||
+        std::ranges::any_of(line, base::is_invalid_in_field))
         return false;
     const auto value = base::trim_ows(line.substr(colon + 1));
     auto name = base::to_lower(line.substr(0, colon));

@@ -10,6 +10,7 @@
 #include <charconv>
 
 #include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
 #include "config/coverage.hpp"
 #include "core/key/key.hpp"
 #include "http/field_values.hpp"
@@ -116,18 +117,15 @@ ExampleRequest example_request(const config::Route& route, std::string_view auth
     return request;
 }
 
-/// The reader of the page will run the command, and the Host header that it repeats can contain `'`, `$` and `;`.
-std::string shell_quoted(const std::string& text) {
-    return '\'' + boost::replace_all_copy(text, "'", R"('\'')") + '\'';
-}
-
+/// Quotes every argument, because the command repeats the Host header, which can contain `'`, `$` and `;`.
 std::string curl_command(const config::Route& route, const ExampleRequest& request, std::string_view scheme,
                          std::string_view authority) {
     const auto& head = request.head;
-    auto command = fmt::format("curl -i {}{}", head.method == "POST" ? "" : "-X " + shell_quoted(head.method) + ' ',
-                               shell_quoted(fmt::format("{}://{}{}", scheme, authority, head.target)));
+    auto command =
+        fmt::format("curl -i {}{}", head.method == "POST" ? "" : "-X " + base::shell_quoted(head.method) + ' ',
+                    base::shell_quoted(fmt::format("{}://{}{}", scheme, authority, head.target)));
     const auto add = [&command](std::string_view option, const std::string& value) {
-        command += fmt::format(" \\\n  {} {}", option, shell_quoted(value));
+        command += fmt::format(" \\\n  {} {}", option, base::shell_quoted(value));
     };
     for (const auto field : head.fields) {
         if (field.name == "Host" && field.value == authority) continue;

@@ -12,6 +12,7 @@
 #include <string_view>
 #include <system_error>
 
+#include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 #include "net/tls/openssl.hpp"
 
@@ -62,7 +63,7 @@ Result<Openssl<EVP_PKEY>, Error> read_key(const std::string& path) {
 std::string printable(const ASN1_STRING* text) {
     const std::string_view bytes(reinterpret_cast<const char*>(ASN1_STRING_get0_data(text)),
                                  static_cast<std::size_t>(ASN1_STRING_length(text)));
-    const bool is_visible_ascii = std::all_of(bytes.begin(), bytes.end(), [](char c) { return c > 0x20 && c < 0x7f; });
+    const bool is_visible_ascii = std::ranges::all_of(bytes, base::is_visible);
     return is_visible_ascii ? std::string(bytes) : std::string();
 }
 
