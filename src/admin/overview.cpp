@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <boost/asio/ip/host_name.hpp>
-#include <boost/asio/this_coro.hpp>
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
 #include <cmath>
@@ -174,15 +173,6 @@ json::object overview_json(const Services& services, std::size_t stride) {
 TrafficHistory::TrafficHistory(const Metrics& metrics) : metrics_(metrics) {
     add_sample();
     started_ms_ = samples_.front().unix_ms;
-}
-
-Task<void> TrafficHistory::run() {
-    Timer timer(co_await asio::this_coro::executor);
-    for (;;) {
-        timer.expires_after(interval);
-        co_await timer.async_wait(use_task);
-        add_sample();
-    }
 }
 
 void TrafficHistory::add_sample() {

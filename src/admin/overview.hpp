@@ -34,8 +34,7 @@ class TrafficHistory {
     /// Takes the first sample. `metrics` must outlive the history.
     explicit TrafficHistory(const telemetry::Metrics& metrics);
 
-    /// Calls add_sample() every `interval`. Never returns.
-    Task<void> run();
+    /// Takes a sample. Call it every `interval`.
     void add_sample();
     /// Returns the latest of every `stride`-th sample, oldest first, followed by the current values. The selection
     /// counts from the first sample, so an interval that has ended is the same in every call.

@@ -8,7 +8,7 @@
 #include "cli/commands.hpp"
 #include "cli/serve.hpp"
 #include "config/yaml/diagnostics.hpp"
-#include "server/version.hpp"
+#include "server/server.hpp"
 
 namespace oncegate::cli {
 

@@ -12,7 +12,7 @@
 #include "config/warnings.hpp"
 #include "http/target.hpp"
 #include "proxy/config_snapshot.hpp"
-#include "server/version.hpp"
+#include "server/server.hpp"
 #include "store/backend.hpp"
 
 namespace oncegate::cli {

@@ -36,8 +36,7 @@ int run_server(const ConfigSource& source) {
     std::signal(SIGPIPE, SIG_IGN);  // Writing to a closed connection must return an error, not kill the process.
     try {
         server::Server server(source.load, std::move(*config));
-        server.run();
-        return exit_ok;
+        return server.run() ? exit_ok : exit_runtime_error;
     } catch (const server::UnusableFile& error) {
         std::cerr << source.name << ": " << error.what() << '\n';
         return exit_bad_input;

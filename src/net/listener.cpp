@@ -65,6 +65,12 @@ bool is_transient(const error_code& error) {
            error == asio::error::no_memory;
 }
 
+/// Returns whether accept() failed because the socket no longer listens, for example after `ss --kill`.
+bool is_permanent(const error_code& error) {
+    return error == asio::error::invalid_argument || error == asio::error::bad_descriptor ||
+           error == asio::error::not_socket;
+}
+
 /// Returns the result of a system call, or throws boost::system::system_error if the call failed.
 int check_system_call(int result) {
     if (result < 0) throw boost::system::system_error(errno, boost::system::system_category());
@@ -139,7 +145,7 @@ Task<void> Listener::pause(milliseconds duration) {
 }
 
 Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept, std::function<bool()> is_full) {
-    on_accept_ = &on_accept;
+    on_accept_ = std::move(on_accept);
     while (acceptor_.is_open()) {
         if (is_full && is_full()) {
             co_await pause(capacity_poll_interval);
@@ -147,11 +153,13 @@ Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept,
         }
         auto [error, socket] = co_await acceptor_.async_accept(as_result);
         if (!error) {
-            on_accept(make_socket_stream(std::move(socket)));
+            on_accept_(make_socket_stream(std::move(socket)));
         } else if (is_transient(error)) {
             co_await pause(accept_retry_delay);
         } else if (error == asio::error::operation_aborted) {
             co_return;
+        } else if (is_permanent(error) && acceptor_.is_open()) {
+            throw boost::system::system_error(error, "accept");
         }
         // Other errors affect only the connection that was being accepted.
     }
@@ -159,12 +167,11 @@ Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept,
 
 void Listener::close() {
     error_code error;
-    if (on_accept_ != nullptr && acceptor_.is_open()) acceptor_.non_blocking(true, error);
-    while (on_accept_ != nullptr && !error) {
+    if (on_accept_ && acceptor_.is_open()) acceptor_.non_blocking(true, error);
+    while (on_accept_ && !error) {
         auto socket = acceptor_.accept(error);
-        if (!error) (*on_accept_)(make_socket_stream(std::move(socket)));
+        if (!error) on_accept_(make_socket_stream(std::move(socket)));
     }
-    on_accept_ = nullptr;
     acceptor_.close(error);
     pause_timer_.cancel();
 }

@@ -58,6 +58,7 @@ class Listener {
 
     /// Accepts connections and passes them to `on_accept` until close() is called. Accepting pauses while the process
     /// is out of file descriptors or the optional `is_full` returns true. Clients then wait in the listen backlog.
+    /// Throws boost::system::system_error if the socket stops listening.
     Task<void> run(std::function<void(std::unique_ptr<Stream>)> on_accept, std::function<bool()> is_full = {});
 
     /// Closes the socket. Connections in the listen backlog are first passed to the callback of run(), so that their
@@ -69,7 +70,7 @@ class Listener {
 
     asio::basic_socket_acceptor<asio::generic::stream_protocol, Executor> acceptor_;
     std::uint16_t port_ = 0;
-    std::function<void(std::unique_ptr<Stream>)>* on_accept_ = nullptr;  ///< The callback of the active run() call.
+    std::function<void(std::unique_ptr<Stream>)> on_accept_;  ///< The callback of run(), which close() also uses.
     Timer pause_timer_;
 };
 

@@ -9,10 +9,10 @@
 #include <boost/asio/post.hpp>
 #include <cerrno>
 #include <cstring>
+#include <exception>
 #include <list>
 #include <mutex>
 #include <optional>
-#include <system_error>
 #include <thread>
 #include <unordered_map>
 #include <utility>
@@ -123,11 +123,7 @@ class SystemLookup {
             const std::lock_guard lock(liveness->mutex);
             if (liveness->alive) asio::post(executor, std::move(notify));
         };
-        try {
-            std::thread(std::move(query)).detach();
-        } catch (const std::system_error&) {  // At the limit of threads, only this lookup fails.
-            asio::post(executor_, [callback = std::move(callback)] { callback(asio::error::try_again, {}); });
-        }
+        std::thread(std::move(query)).detach();
     }
 
  private:
@@ -189,18 +185,25 @@ struct Resolver::State {
           ttl(cache_ttl),
           lookup(custom_lookup ? std::move(custom_lookup) : make_system_lookup(io_executor)) {}
 
-    static void query(const std::shared_ptr<State>& self, const std::string& host, Name& name) {
+    /// Starts a lookup. Returns false if that fails, for example at the limit of threads.
+    static bool query(const std::shared_ptr<State>& self, const std::string& host, Name& name) {
         name.pending = true;
-        self->lookup(host, [self, &name](error_code error, const Addresses& addresses) {
-            on_resolved(name, error, unique(addresses));
-        });
+        try {
+            self->lookup(host, [self, &name](error_code error, const Addresses& addresses) {
+                on_resolved(name, error, addresses);
+            });
+            return true;
+        } catch (const std::exception&) {
+            name.pending = false;
+            return false;
+        }
     }
 
-    static void on_resolved(Name& name, error_code error, Addresses addresses) {
+    static void on_resolved(Name& name, error_code error, const Addresses& addresses) {
         name.pending = false;
         if (!error && addresses.empty()) error = asio::error::host_not_found;
         if (!error) {
-            name.addresses = std::move(addresses);
+            name.addresses = unique(addresses);
             name.resolved_at = clock::now();
         }
         for (Waiter* waiter : name.waiters) waiter->set(error);
@@ -230,7 +233,10 @@ Task<ResolveResult> Resolver::resolve(std::string host, milliseconds max_wait) {
     const auto now = clock::now();
     const bool usable = name.usable(now);
     if (usable && now < name.resolved_at + state->ttl) co_return ResolveResult(name.by_preference(now));
-    if (!name.pending) State::query(state, host, name);
+    if (!name.pending && !State::query(state, host, name)) {
+        if (usable) co_return ResolveResult(name.by_preference(now));
+        co_return ResolveResult(error_code(asio::error::try_again));
+    }
     Waiter waiter(state->executor);
     const WaiterGuard guard(name.waiters, waiter);
     const milliseconds timeout = usable ? max_wait / 2 : max_wait;

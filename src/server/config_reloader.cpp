@@ -94,10 +94,11 @@ ConfigReloader::ConfigReloader(Executor executor, ConfigLoader load, config::Con
         throw UnusableFile(result.error().message);
 }
 
-void ConfigReloader::start(std::function<void()> on_change) {
+void ConfigReloader::start(async::Services& services, std::function<void()> on_change) {
     on_change_ = std::move(on_change);
-    tasks_.spawn(watch_files());
-    tasks_.spawn(refresh_remote_keys());
+    on_failure_ = services.on_failure();
+    services.every("file check", file_poll_interval, [this] { reload_changed_files(); });
+    services.every("JWT key refresh", key_check_interval, [this] { refresh_remote_keys(); });
     update_health_checks();
 }
 
@@ -106,7 +107,7 @@ Task<void> ConfigReloader::reload(RouteRegistry& registry) {
     std::optional<config::Config> next;
     try {
         next = load_(errors);
-    } catch (const std::exception& error) {  // An exception would end the caller's loop, which also handles SIGTERM.
+    } catch (const std::exception& error) {
         errors.emplace_back(error.what());
     }
     for (const auto& error : errors) log_.error(error);
@@ -124,7 +125,7 @@ Result<void, Error> ConfigReloader::replace_snapshot(config::Config next, std::s
         auto result = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get(), std::move(gates));
         if (result.has_error()) return result.error();
         snapshot_ = std::move(*result);
-    } catch (const std::exception& error) {  // An exception would also end watch_files().
+    } catch (const std::exception& error) {
         return Error{error.what()};
     }
     stamps_ = std::move(stamps);
@@ -162,36 +163,26 @@ void ConfigReloader::update_health_checks() {
         }
         auto task = std::make_unique<async::TaskSet>(executor_, LogTaskFailure{log_, "health check"});
         auto& check = checks_.emplace_back(Check{options.health, options.tls, std::move(task)});
-        check.task->spawn(upstream::check_health(std::move(options)));
+        check.task->spawn(upstream::check_health(std::move(options), on_failure_));
     }
     for (auto& check : old_checks) {
         if (check.task) tasks_.spawn(stop_check(std::move(check.task)));
     }
 }
 
-Task<void> ConfigReloader::refresh_remote_keys() {
-    Timer timer(executor_);
-    for (;;) {
-        for (std::size_t index = 0; const auto& route : snapshot_->config().routes) {
-            for (const auto& provider : snapshot_->remote_keys(index++))
-                tasks_.spawn(refresh_provider(provider, route.jwt->refresh, metrics_, log_));
-        }
-        timer.expires_after(key_check_interval);
-        co_await timer.async_wait(use_task);
+void ConfigReloader::refresh_remote_keys() {
+    for (std::size_t index = 0; const auto& route : snapshot_->config().routes) {
+        for (const auto& provider : snapshot_->remote_keys(index++))
+            tasks_.spawn(refresh_provider(provider, route.jwt->refresh, metrics_, log_));
     }
 }
 
-Task<void> ConfigReloader::watch_files() {
-    Timer timer(executor_);
-    for (;;) {
-        timer.expires_after(file_poll_interval);
-        co_await timer.async_wait(use_task);
-        // A certificate file and its key file are not replaced atomically. If only one has changed so far, this reload
-        // fails, and the change to the other file triggers another reload.
-        const auto previous = std::exchange(stamps_, read_stamps(snapshot_->config()));
-        if (stamps_ == previous) continue;
-        report(apply(snapshot_->config(), snapshot_->gates()), "certificates and keys reloaded after a file change");
-    }
+void ConfigReloader::reload_changed_files() {
+    // A certificate file and its key file are not replaced atomically. If only one has changed so far, this reload
+    // fails, and the change to the other file triggers another reload.
+    const auto previous = std::exchange(stamps_, read_stamps(snapshot_->config()));
+    if (stamps_ == previous) return;
+    report(apply(snapshot_->config(), snapshot_->gates()), "certificates and keys reloaded after a file change");
 }
 
 }  // namespace oncegate::server

@@ -6,7 +6,7 @@
 #include <map>
 #include <stdexcept>
 
-#include "async/task_set.hpp"
+#include "async/services.hpp"
 #include "proxy/config_snapshot.hpp"
 #include "server/route_registry.hpp"
 
@@ -31,8 +31,9 @@ class ConfigReloader {
     ConfigReloader(Executor executor, ConfigLoader load, config::Config config, telemetry::Metrics& metrics,
                    telemetry::Logger& log);
 
-    /// Starts the health checks and watches certificate and key files. Calls `on_change` whenever snapshot() changes.
-    void start(std::function<void()> on_change);
+    /// Starts the health checks, the refresh of JWT keys, and the check of certificate and key files. Calls `on_change`
+    /// whenever snapshot() changes.
+    void start(async::Services& services, std::function<void()> on_change);
     /// Loads the configuration again. On failure, logs the errors and keeps the active configuration. The caller must
     /// call start() first, and must not run two reloads at once. `registry` must accept the new routes.
     Task<void> reload(RouteRegistry& registry);
@@ -52,15 +53,16 @@ class ConfigReloader {
     void reject(std::string_view detail);
     /// Starts the checks of new or changed upstreams and stops the obsolete ones.
     void update_health_checks();
-    Task<void> watch_files();
-    /// Fetches the JWT keys of identity providers at startup and whenever they are due.
-    Task<void> refresh_remote_keys();
+    void reload_changed_files();
+    /// Starts fetching the JWT keys of the identity providers that are due.
+    void refresh_remote_keys();
 
     Executor executor_;
     ConfigLoader load_;
     telemetry::Metrics& metrics_;
     telemetry::Logger& log_;
     std::function<void()> on_change_;
+    async::Services::OnFailure on_failure_;
     FileStamps stamps_;
     std::shared_ptr<const proxy::ConfigSnapshot> snapshot_;
     async::TaskSet tasks_;

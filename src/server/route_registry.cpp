@@ -4,7 +4,6 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <boost/asio/this_coro.hpp>
 #include <random>
 #include <ranges>
 
@@ -100,18 +99,19 @@ RouteRegistry::RouteRegistry(const Executor& executor, store::Store& store, cons
       lock_(executor, 1),
       routes_(snapshot.config(), snapshot.gates()) {}
 
-Task<void> RouteRegistry::run(std::function<bool()> store_is_up) {
-    Timer timer(co_await asio::this_coro::executor);
+void RouteRegistry::start(async::Services& services, std::function<bool()> store_is_up) {
+    auto step = [this, is_up = std::move(store_is_up)] { return refresh_if(is_up()); };
+    services.every("route registry", renewal_interval, std::move(step),
+                   {.first_delay = status_ ? renewal_interval : comparison_interval});
+}
+
+Task<async::NextStep> RouteRegistry::refresh_if(bool store_is_up) {
+    if (!store_is_up) co_return comparison_interval / 5;
+    co_await refresh();
+    if (status_) co_return renewal_interval;
     // Two instances that withdrew because of each other must not try again at the same time.
-    std::minstd_rand random(std::random_device{}());
-    std::uniform_int_distribution<int> jitter(1, 4);
-    for (Clock::time_point due = Clock::now() + (status_ ? renewal_interval : comparison_interval);;) {
-        timer.expires_at(std::max(due, Clock::now() + comparison_interval / 5));
-        co_await timer.async_wait(use_task);
-        if (!store_is_up()) continue;
-        co_await refresh();
-        due = Clock::now() + (status_ ? renewal_interval : comparison_interval * jitter(random));
-    }
+    std::random_device random;
+    co_return comparison_interval* std::uniform_int_distribution<int>(1, 4)(random);
 }
 
 Task<void> RouteRegistry::refresh() {

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "async/semaphore.hpp"
+#include "async/services.hpp"
 #include "base/clock.hpp"
 #include "config/record_identity.hpp"
 #include "proxy/config_snapshot.hpp"
@@ -32,8 +33,8 @@ class RouteRegistry {
     /// Until status() succeeds, compares the routes and opens those that have no conflict. After that, renews the
     /// registration of this instance and removes settings that are no longer needed.
     Task<void> refresh();
-    /// Calls refresh() periodically while `store_is_up` returns true.
-    Task<void> run(std::function<bool()> store_is_up);
+    /// Starts a service that calls refresh() periodically while `store_is_up` returns true.
+    void start(async::Services& services, std::function<bool()> store_is_up);
     /// Calls `apply` if the routes of `next` have no conflict, and returns its result. Otherwise returns an error for
     /// the operator. While the store is unavailable, only changes that add no identity settings are possible. The
     /// arguments must outlive the task.
@@ -76,6 +77,7 @@ class RouteRegistry {
     };
     enum class Found : std::uint8_t { yes, no, unfinished };
 
+    Task<async::NextStep> refresh_if(bool store_is_up);
     Task<void> admit();
     Task<Result<void, Error>> replace_changed(Routes next, const Apply& apply);
     Task<Result<Verdict, Error>> reserve(const Routes& next, Rows kept, bool partly);

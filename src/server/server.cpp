@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <boost/asio/post.hpp>
 #include <csignal>
 #include <cstdlib>
 #include <optional>
@@ -15,7 +16,6 @@
 #include "config/load/load.hpp"
 #include "server/startup_summary.hpp"
 #include "server/task_failure.hpp"
-#include "server/version.hpp"
 #include "telemetry/trace_context.hpp"
 
 namespace oncegate::server {
@@ -29,6 +29,8 @@ constexpr milliseconds final_export_timeout{2'000};
 /// Wrappers and service managers may forward a signal that the process has already received. A second stop signal
 /// within this time is ignored.
 constexpr milliseconds duplicate_signal_window{1'000};
+/// The pause after an exception in the handling of a signal. Signals that arrive in the meantime are queued.
+constexpr milliseconds signal_retry_delay{100};
 constexpr std::size_t admin_connections_max = 1000;
 
 using Subject = StartupError::Subject;
@@ -56,6 +58,8 @@ std::string random_secret() {
 
 }  // namespace
 
+const char* version() { return ONCEGATE_VERSION; }
+
 Server::Server(ConfigLoader load, config::Config config)
     : metrics_(version()),
       access_log_(config.log),
@@ -66,8 +70,9 @@ Server::Server(ConfigLoader load, config::Config config)
       signals_(main_context_),
       exporter_(main_context_.get_executor(), process_.spans, metrics_, log_,
                 {std::string(version()), process_.pseudonym}),
-      exporting_(main_context_.get_executor(), LogTaskFailure{log_, "span export"}),
-      admin_tasks_(main_context_.get_executor(), LogTaskFailure{log_, "main thread task"}),
+      exporting_(main_context_.get_executor(), failure_handler()),
+      services_(main_context_.get_executor(), failure_handler()),
+      drain_task_(main_context_.get_executor(), ExitOnDrainFailure{log_}),
       admin_connections_(main_context_.get_executor(), LogTaskFailure{log_, "admin connection"}) {
     for (const int number : {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2}) signals_.add(number);
     metrics_.access_lines_dropped = &access_log_.dropped();
@@ -92,7 +97,7 @@ void Server::make_workers() {
     const auto threads = config::worker_threads(config, base::available_cpus());
     for (std::size_t i = 0; i < threads; ++i) {
         const proxy::WorkerIndex index{i, threads};
-        auto& thread = threads_.emplace_back(log_);
+        auto& thread = threads_.emplace_back(log_, failure_handler());
         thread.set_worker(std::make_unique<Worker>(thread.executor(), process_, idempotency_, snapshot,
                                                    store_->make_worker_store(thread.executor(), index), index));
     }
@@ -129,24 +134,41 @@ void Server::bind_unix_socket(const config::Listener& listener) {
     }
 }
 
-void Server::run() {
+bool Server::run() {
     store_->start(threads_.front(), blocking_);
     // The first comparison precedes the workers, so that early requests wait in the listen queue and do not get 503.
-    if (store_->startup_status()) admin_tasks_.spawn(registry_->refresh());
-    while (admin_tasks_.size() > 0) main_context_.run_one();
+    async::TaskSet comparison(main_context_.get_executor(), LogTaskFailure{log_, "route registry"});
+    if (store_->startup_status()) comparison.spawn(registry_->refresh());
+    while (comparison.size() > 0) main_context_.run_one();
     main_context_.restart();
     for (auto& thread : threads_) thread.start();
-    admin_tasks_.spawn(admin_listener_->run([this](std::unique_ptr<net::Stream> stream) {
+    const auto accept = [this](std::unique_ptr<net::Stream> stream) {
         if (admin_connections_.size() < admin_connections_max)
             admin_connections_.spawn(admin_->serve(std::move(stream)));
-    }));
-    admin_tasks_.spawn(handle_signals());
-    admin_tasks_.spawn(history_.run());
-    admin_tasks_.spawn(registry_->run([this] { return store_->status().has_value(); }));
-    reloader_.start([this] { apply_config(); });
-    exporting_.spawn(exporter_.run());
+    };
+    services_.require("admin listener", admin_listener_->run(accept));
+    services_.every("signal handling", signal_retry_delay, [this] { return handle_signal(); });
+    const auto sample = [this] { history_.add_sample(); };
+    constexpr auto sample_interval = admin::TrafficHistory::interval;
+    services_.every("traffic history", sample_interval, sample, {.first_delay = sample_interval});
+    registry_->start(services_, [this] { return store_->status().has_value(); });
+    reloader_.start(services_, [this] { apply_config(); });
+    exporter_.start(exporting_);
     main_context_.run();
     access_log_.flush();
+    return !has_failed_;
+}
+
+async::Services::OnFailure Server::failure_handler() {
+    return [this](const async::ServiceFailure& failure) {
+        LogTaskFailure{log_, failure.name}(failure.error);
+        if (!failure.has_stopped) return;
+        // Exiting at once would turn the requests in progress into unknown outcomes.
+        asio::post(main_context_, [this] {
+            has_failed_ = true;
+            start_drain();
+        });
+    };
 }
 
 std::vector<std::string> Server::reasons_not_ready() const {
@@ -158,27 +180,26 @@ std::vector<std::string> Server::reasons_not_ready() const {
     return reasons;
 }
 
-Task<void> Server::handle_signals() {
-    std::optional<std::chrono::steady_clock::time_point> stop_requested_at;
-    for (;;) {
-        const auto [error, signal] = co_await signals_.async_wait(as_result);
-        if (error) co_return;
-        if (signal == SIGUSR2) continue;  // nginx uses this signal for binary upgrades, which are not supported.
-        if (signal == SIGUSR1 || signal == SIGHUP) {
-            if (!access_log_.reopen()) log_.error("cannot reopen log.file; still writing to the previous file");
-            if (signal == SIGHUP) co_await reloader_.reload(*registry_);
-            continue;
-        }
+Task<async::NextStep> Server::handle_signal() {
+    const int signal = co_await signals_.async_wait(use_task);
+    if (signal == SIGUSR1 || signal == SIGHUP) {
+        if (!access_log_.reopen()) log_.error("cannot reopen log.file; still writing to the previous file");
+        if (signal == SIGHUP) co_await reloader_.reload(*registry_);
+    } else if (signal != SIGUSR2) {  // nginx uses SIGUSR2 for binary upgrades, which are not supported.
         const auto now = base::SteadyClock::now();
-        if (!stop_requested_at) {
-            stop_requested_at = now;
-            admin_tasks_.spawn(drain());
-        } else if (now - *stop_requested_at > duplicate_signal_window) {  // A second signal forces an exit.
+        if (!stop_signal_at_) stop_signal_at_ = now;
+        start_drain();
+        if (now - *stop_signal_at_ > duplicate_signal_window) {  // A second signal forces an exit.
             access_log_.flush();
             log_.flush();
             std::_Exit(EXIT_FAILURE);
         }
     }
+    co_return async::Delay::zero();
+}
+
+void Server::start_drain() {
+    if (drain_task_.size() == 0) drain_task_.spawn(drain());
 }
 
 std::shared_ptr<const config::Config> Server::config() const {

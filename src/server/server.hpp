@@ -13,7 +13,7 @@
 #include "admin/overview.hpp"
 #include "admin/server.hpp"
 #include "async/blocking_thread.hpp"
-#include "async/task.hpp"
+#include "async/services.hpp"
 #include "config/config.hpp"
 #include "server/config_reloader.hpp"
 #include "server/store_supervisor.hpp"
@@ -21,6 +21,9 @@
 #include "telemetry/otlp/exporter.hpp"
 
 namespace oncegate::server {
+
+/// Returns the version of this build, taken from the CMake project.
+const char* version();
 
 /// Thrown if the server cannot start, for example because a port is in use or a required store is unavailable. The
 /// process then exits with code 2.
@@ -40,8 +43,8 @@ class Server final : public admin::Status {
 
     /// Serves requests until SIGTERM, SIGINT or SIGQUIT, and then drains. Another stop signal more than a second later
     /// exits immediately. SIGUSR1 reopens the access log, and SIGHUP also reloads the configuration. The calling thread
-    /// runs the admin listener.
-    void run();
+    /// runs the admin listener. Returns false if the server drained because a listener or another service failed.
+    bool run();
 
     std::vector<std::string> reasons_not_ready() const override;
     std::shared_ptr<const config::Config> config() const override;
@@ -51,7 +54,10 @@ class Server final : public admin::Status {
     void bind_listeners();
     void bind_unix_socket(const config::Listener& listener);
     void apply_config();
-    Task<void> handle_signals();
+    /// Returns a thread-safe handler that logs the failure of a service, and drains if the service has stopped.
+    async::Services::OnFailure failure_handler();
+    Task<async::NextStep> handle_signal();
+    void start_drain();
     Task<void> drain();
 
     idempotency::SharedState idempotency_;
@@ -72,13 +78,16 @@ class Server final : public admin::Status {
     async::BlockingThread drain_thread_{"oncegate-drain"};
     boost::asio::signal_set signals_;
     telemetry::SpanExporter exporter_;
-    async::TaskSet exporting_;
+    async::Services exporting_;
     std::unique_ptr<store::Store> admin_store_;  ///< Runs on `main_context_`.
     std::optional<RouteRegistry> registry_;
     std::unique_ptr<admin::AdminServer> admin_;
     std::unique_ptr<net::Listener> admin_listener_;
-    async::TaskSet admin_tasks_;        ///< The admin accept loop, signal handling, the history and the drain.
+    async::Services services_;
+    async::TaskSet drain_task_;
     async::TaskSet admin_connections_;  ///< Closed last, so that operators can monitor a drain.
+    std::optional<base::SteadyClock::time_point> stop_signal_at_;
+    bool has_failed_ = false;
 };
 
 }  // namespace oncegate::server

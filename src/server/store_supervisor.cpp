@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <boost/asio/this_coro.hpp>
 
 #include "base/clock.hpp"
 #include "store/cache/cached_store.hpp"
@@ -18,15 +17,19 @@ using std::chrono::milliseconds;
 
 constexpr auto store_poll_interval = 1s;
 constexpr auto record_counts_max_age = 2min;
-/// A failed cleanup step may have delayed requests until it timed out, so it is not repeated soon. The delay also keeps
-/// these errors below the rate that triggers the OncegateStoreDown alert.
+/// A failed expiry step may have burdened the database until it timed out, so it is not repeated soon. The delay also
+/// keeps these errors below the rate that triggers the OncegateStoreDown alert.
 constexpr auto reap_retry_delay = 15s;
 
 /// The default number of connections to a distributed database: per process, and at least per worker thread.
 constexpr std::size_t distributed_connections = 16;
 constexpr std::size_t distributed_connections_per_thread_min = 2;
 
-/// Returns how long expired records are retained, so that a retry shortly after the TTL is recognized and counted.
+/// The step of a service that has nothing to do while the store is unavailable.
+Task<async::NextStep> skip_step() { co_return std::nullopt; }
+
+}  // namespace
+
 milliseconds reap_grace(const config::Config& config) {
     auto shortest_ttl = milliseconds::max();
     for (const auto& route : config.routes) {
@@ -35,7 +38,14 @@ milliseconds reap_grace(const config::Config& config) {
     return std::clamp<milliseconds>(shortest_ttl / 10, 10s, 1h);
 }
 
-}  // namespace
+Task<async::NextStep> expire_records(store::Store& store, milliseconds grace, telemetry::Metrics& metrics) {
+    store::Reap reap;
+    reap.grace = grace;
+    const auto reaped = co_await store.execute(reap);
+    if (!reaped) co_return reap_retry_delay;
+    metrics.reaped += reaped->records;
+    co_return reaped->more ? 0s : store_poll_interval;
+}
 
 StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetry::Metrics& metrics,
                                  telemetry::Logger& log, core::LogIdCodec& log_ids)
@@ -46,7 +56,7 @@ StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetr
       reap_grace_(reap_grace(snapshot.config())) {
     keys_.replace(snapshot.encryption_keys());
     database_ = store::open_database({config_.url, config_.schema, config_.timeout});
-    startup_status_ = prepare_schema();
+    startup_status_ = schema_status_ = prepare_schema();
     if (!startup_status_) set_status(startup_status_);
     if (config_.cache.bytes == 0) return;
     cache_ = std::make_unique<store::ResponseCache>(
@@ -89,10 +99,16 @@ std::unique_ptr<store::Store> StoreSupervisor::make_store(const Executor& execut
 }
 
 void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blocking) {
-    auto& store = *thread.worker().store;
-    thread.add_service(monitor(store, blocking));
-    thread.add_service(reap_expired(store));
-    if (cache_) thread.add_service(store::poll_invalidations(store, *cache_));
+    auto& services = thread.services();
+    auto& requests = *thread.worker().store;
+    auto& maintenance = thread.set_maintenance_store(make_store(thread.executor(), {}));
+    services.every("store monitor", store_poll_interval, [&] { return monitor(requests, maintenance, blocking); });
+    services.every("counting", store_poll_interval,
+                   [&] { return status() ? count_records(maintenance) : skip_step(); });
+    services.every("expiry", store_poll_interval, [&] {
+        return requests.reachable() ? expire_records(maintenance, reap_grace_, metrics_) : skip_step();
+    });
+    if (cache_) store::poll_invalidations(services, maintenance, *cache_);
 }
 
 void StoreSupervisor::apply_config(const proxy::ConfigSnapshot& snapshot) {
@@ -114,57 +130,38 @@ void StoreSupervisor::set_status(const Result<void, Error>& status) {
     log_.warning(fmt::format("store: {}", status.error().message));
 }
 
-Task<void> StoreSupervisor::monitor(store::Store& store, async::BlockingThread& blocking) {
+Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& maintenance,
+                                    async::BlockingThread& blocking) {
     const auto prepare = [this] { return prepare_schema(); };
-    auto schema = startup_status_;
-    Timer timer(co_await asio::this_coro::executor);
-    for (;;) {
-        if (!schema || database_->refusal()) schema = co_await blocking.run(prepare);
-        auto current = schema;
-        if (schema) {
-            auto probe = store.execute(store::Probe{});
-            const auto probed = co_await std::move(probe);
-            // A full queue is not a store failure. Leaving the load balancer would overload the other instances.
-            if (!probed && probed.error().kind != store::StoreError::Kind::overloaded)
-                current = Error{probed.error().detail};
-        }
-        // Count before reporting the status, so that an instance exports the counts as soon as it is ready.
-        if (current && Clock::now() >= next_count_at_) co_await count_records(store);
-        if (Clock::now() - counted_at_ > record_counts_max_age) metrics_.set_records(std::nullopt);
-        set_status(current);
-        timer.expires_after(store_poll_interval);
-        co_await timer.async_wait(use_task);
+    if (!schema_status_ || database_->refusal()) schema_status_ = co_await blocking.run(prepare);
+    auto current = schema_status_;
+    if (current) {
+        const store::Probe probe;
+        const auto probed = co_await requests.execute(probe);
+        // A full queue is not a store failure. Leaving the load balancer would overload the other instances.
+        if (!probed && probed.error().kind != store::StoreError::Kind::overloaded)
+            current = Error{probed.error().detail};
     }
+    // The first count precedes the first success, so that an instance exports the counts as soon as it is ready.
+    if (current && !counted_at_) {
+        counted_at_ = Clock::now();
+        co_await count_records(maintenance);
+    }
+    if (counted_at_ && Clock::now() - *counted_at_ > record_counts_max_age) metrics_.set_records(std::nullopt);
+    set_status(current);
 }
 
-/// Updates the exported record counts and schedules the next count, so that counting takes about 1% of the time.
-Task<void> StoreSupervisor::count_records(store::Store& store) {
+/// Updates the exported record counts. Returns a delay with which counting takes about 1% of the time.
+Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
     const auto started = Clock::now();
-    auto count = store.execute(store::CountRecords{});
-    const auto counts = co_await std::move(count);
+    const store::CountRecords count;
+    const auto counts = co_await store.execute(count);
     const auto finished = Clock::now();
-    next_count_at_ = finished + std::clamp<Clock::duration>(100 * (finished - started), 1s, 60s);
-    if (!counts) co_return;
-    metrics_.set_records(*counts);
-    counted_at_ = finished;
-}
-
-Task<void> StoreSupervisor::reap_expired(store::Store& store) {
-    Timer timer(co_await asio::this_coro::executor);
-    bool failed = false;
-    for (;;) {
-        timer.expires_after(failed ? reap_retry_delay : store_poll_interval);
-        co_await timer.async_wait(use_task);
-        failed = false;
-        for (bool more = true; more && store.reachable();) {
-            store::Reap reap;
-            reap.grace = reap_grace_;
-            const auto step = co_await store.execute(reap);
-            failed = step.has_error();
-            more = !failed && step->more;
-            if (!failed) metrics_.reaped += step->records;
-        }
+    if (counts) {
+        metrics_.set_records(*counts);
+        counted_at_ = finished;
     }
+    co_return std::clamp<Clock::duration>(100 * (finished - started), 1s, 60s);
 }
 
 }  // namespace oncegate::server

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <string>
 
 #include "async/blocking_thread.hpp"
@@ -14,6 +15,12 @@
 #include "store/cache/response_cache.hpp"
 
 namespace oncegate::server {
+
+/// Returns how long expired records are retained, so that a retry shortly after the TTL is recognized and counted.
+std::chrono::milliseconds reap_grace(const config::Config& config);
+
+/// Runs one periodic step that removes records that expired at least `grace` ago. The arguments must outlive the task.
+Task<async::NextStep> expire_records(store::Store& store, std::chrono::milliseconds grace, telemetry::Metrics& metrics);
 
 /// Owns the database, monitors its availability and removes expired records. The supervisor must outlive the stores
 /// that it creates and the thread passed to start(). Use it only on the main thread.
@@ -27,7 +34,8 @@ class StoreSupervisor {
     std::unique_ptr<store::Store> make_worker_store(const Executor& executor, proxy::WorkerIndex worker);
     /// Creates a store with one connection.
     std::unique_ptr<store::Store> make_admin_store(const Executor& executor) { return make_store(executor, {}); }
-    /// Adds the background tasks to `thread` before it starts. Retries of the schema setup run on `blocking`.
+    /// Adds the periodic work to `thread` before it starts. Expiry, counting and invalidation polls share a connection
+    /// that has no other use, so they cannot delay requests or probes. Retries of the schema setup run on `blocking`.
     void start(WorkerThread& thread, async::BlockingThread& blocking);
     /// Applies the encryption keys, database credentials and TTLs of a reloaded configuration.
     void apply_config(const proxy::ConfigSnapshot& snapshot);
@@ -40,9 +48,8 @@ class StoreSupervisor {
     std::unique_ptr<store::Store> make_store(const Executor& executor, store::BatcherLimits limits);
     Result<void, Error> prepare_schema();
     void set_status(const Result<void, Error>& status);
-    Task<void> monitor(store::Store& store, async::BlockingThread& blocking);
-    Task<void> count_records(store::Store& store);
-    Task<void> reap_expired(store::Store& store);
+    Task<void> monitor(store::Store& requests, store::Store& maintenance, async::BlockingThread& blocking);
+    Task<async::NextStep> count_records(store::Store& store);
 
     const config::Store config_;
     telemetry::Metrics& metrics_;
@@ -52,8 +59,9 @@ class StoreSupervisor {
     std::unique_ptr<store::Database> database_;
     std::unique_ptr<store::ResponseCache> cache_;  ///< null if the cache is disabled
     std::atomic<std::chrono::milliseconds> reap_grace_;
-    std::chrono::steady_clock::time_point counted_at_, next_count_at_;  ///< used only by monitor()
-    bool has_used_schema_ = false;                                      ///< used only by prepare_schema()
+    std::optional<std::chrono::steady_clock::time_point> counted_at_;  ///< used only by the periodic work
+    Result<void, Error> schema_status_;                                ///< used only by monitor()
+    bool has_used_schema_ = false;                                     ///< used only by prepare_schema()
     Result<void, Error> startup_status_;
     mutable std::mutex status_mutex_;
     Result<void, Error> status_ = Error{"not connected yet"};

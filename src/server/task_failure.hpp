@@ -1,11 +1,12 @@
 #pragma once
-// Logs the exceptions that end background tasks.
+// Handles the exceptions that end background tasks.
 
 #include <fmt/format.h>
 
 #include <boost/asio/error.hpp>
 #include <boost/asio/multiple_exceptions.hpp>
 #include <boost/system/system_error.hpp>
+#include <cstdlib>
 #include <exception>
 #include <string_view>
 
@@ -28,6 +29,17 @@ struct LogTaskFailure {
             if (system != nullptr && system->code() == boost::asio::error::operation_aborted) return;
             log.error(fmt::format("{} aborted by an exception: {}", task, exception.what()));
         }
+    }
+};
+
+/// The exception handler of a drain. It ends the process with exit code 2, because the drain would never finish.
+struct ExitOnDrainFailure {
+    telemetry::Logger& log;
+
+    void operator()(const std::exception_ptr& error) const {
+        LogTaskFailure{log, "drain"}(error);
+        log.flush();
+        std::_Exit(2);
     }
 };
 

@@ -6,9 +6,8 @@
 
 namespace oncegate::server {
 
-WorkerThread::WorkerThread(telemetry::Logger& log)
-    : services_(executor(), LogTaskFailure{log, "worker background task"}),
-      drain_task_(executor(), LogTaskFailure{log, "worker drain"}) {}
+WorkerThread::WorkerThread(telemetry::Logger& log, async::Services::OnFailure on_failure)
+    : services_(executor(), std::move(on_failure)), drain_task_(executor(), ExitOnDrainFailure{log}) {}
 
 void WorkerThread::start() {
     start_services();
@@ -21,12 +20,12 @@ void WorkerThread::start_services() {
     constexpr int max_excess_connections = 64;
     for (std::size_t index = 0; auto& listener : listeners_) {
         auto on_accept = [this, index](std::unique_ptr<net::Stream> stream) { accept(std::move(stream), index); };
-        add_service(
-            listener.run(on_accept, [this] { return worker_->process.excess_connections >= max_excess_connections; }));
+        auto is_full = [this] { return worker_->process.excess_connections >= max_excess_connections; };
+        services_.require("listener", listener.run(on_accept, is_full));
         ++index;
     }
-    add_service(worker_->engine.leases.run());
-    add_service(worker_->deliveries.run());
+    services_.require("lease renewal", worker_->engine.leases.run());
+    worker_->deliveries.start(services_);
 }
 
 void WorkerThread::accept(std::unique_ptr<net::Stream> stream, std::size_t listener) {

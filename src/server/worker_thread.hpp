@@ -5,6 +5,7 @@
 #include <list>
 #include <thread>
 
+#include "async/services.hpp"
 #include "net/listener.hpp"
 #include "server/connection.hpp"
 
@@ -14,7 +15,8 @@ namespace oncegate::server {
 /// thread may call only apply_config(), drain() and join().
 class WorkerThread {
  public:
-    explicit WorkerThread(telemetry::Logger& log);
+    /// `on_failure` is called on the new thread.
+    WorkerThread(telemetry::Logger& log, async::Services::OnFailure on_failure);
     ~WorkerThread() { join(); }
 
     Executor executor() { return context_.get_executor(); }
@@ -26,8 +28,13 @@ class WorkerThread {
     }
     /// Accepts the connections of the next listener from `socket`. Throws boost::system::system_error.
     void listen(const net::UnixSocket& socket) { listeners_.emplace_back(executor(), socket); }
-    /// Adds a long-running background task, which is cancelled at the end of the drain.
-    void add_service(Task<void> loop) { services_.spawn(std::move(loop)); }
+    /// Takes ownership of a second store on this thread's executor, and returns it.
+    store::Store& set_maintenance_store(std::unique_ptr<store::Store> store) {
+        maintenance_store_ = std::move(store);
+        return *maintenance_store_;
+    }
+    /// Returns the background work of this thread, which is cancelled at the end of the drain.
+    async::Services& services() { return services_; }
     void start();
     /// Like start(), but without a thread. The caller must run the executor's event loop.
     void start_services();
@@ -45,9 +52,10 @@ class WorkerThread {
 
     asio::io_context context_{1};
     std::unique_ptr<Worker> worker_;
+    std::unique_ptr<store::Store> maintenance_store_;
     std::list<net::Listener> listeners_;
     ConnectionList connections_;
-    async::TaskSet services_;
+    async::Services services_;
     async::TaskSet drain_task_;
     std::thread thread_;
 };

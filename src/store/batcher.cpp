@@ -220,7 +220,7 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, Connection& connection, 
     } catch (const std::exception& error) {
         results.assign(items.size(), maybe_applied(StoreError::Kind::unreachable, error.what()));
     }
-    if (items.front()->is_batched) report_work(*core, connection, items.size());
+    report_work(*core, connection, items.front()->is_batched ? items.size() : 0);
     deliver_results(*core, items, std::move(results));
 }
 

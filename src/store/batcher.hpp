@@ -22,7 +22,7 @@ class StoreObserver {
     virtual void operation_done(std::string_view operation, std::chrono::nanoseconds total_time) = 0;
     /// Called when an operation or command leaves the queue to run.
     virtual void operation_waited(std::chrono::nanoseconds queue_time) = 0;
-    /// Called after each batch. `work` also includes any backend calls made since the previous batch.
+    /// Called after each batch, and with 0 operations after each command.
     virtual void batch_done(std::size_t operations, const BackendWork& work) = 0;
     virtual void on_error(const StoreError& error) = 0;
 };

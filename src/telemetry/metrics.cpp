@@ -104,7 +104,7 @@ void Metrics::operation_done(std::string_view operation, std::chrono::nanosecond
 }
 
 void Metrics::batch_done(std::size_t operations, const store::BackendWork& work) {
-    batch_size_.observe(static_cast<std::int64_t>(operations));
+    if (operations > 0) batch_size_.observe(static_cast<std::int64_t>(operations));
     statements_ += work.statements;
     round_trips_ += work.round_trips;
 }

@@ -8,7 +8,6 @@
 #include <set>
 #include <utility>
 
-#include "async/task_set.hpp"
 #include "async/with_timeout.hpp"
 #include "base/clock.hpp"
 #include "base/text/ascii.hpp"
@@ -94,75 +93,77 @@ std::vector<std::string> peer_addresses(const net::Resolver::Addresses& resolved
     return addresses;
 }
 
-/// Runs the lookups and checks of one upstream in `tasks`, which must be empty before this object is destroyed.
+/// Runs the lookups and checks of one upstream in `services`, which must be empty before this object is destroyed.
 class Checker {
  public:
-    Checker(const Executor& executor, const HealthCheckOptions& options, async::TaskSet& tasks)
-        : executor_(executor), options_(options), tasks_(tasks) {}
+    Checker(const Executor& executor, const HealthCheckOptions& options, async::Services& services)
+        : executor_(executor), options_(options), services_(services) {}
 
     void start() {
         for (std::size_t index = 0; index < options_.servers.size(); ++index) {
             const auto& server = options_.servers[index];
             if (server.unix_path.empty() && !net::is_ip_literal(server.host) &&
                 !base::iequals(server.host, "localhost"))
-                tasks_.spawn(follow_name(index));
+                follow_name(index);
         }
         check_new_peers();
     }
 
  private:
-    Task<void> follow_name(std::size_t server) {
-        net::Resolver resolver(executor_, std::chrono::milliseconds(0), options_.lookup);
-        Timer timer(executor_);
-        for (;;) {
-            const auto resolved = co_await resolver.resolve(options_.servers[server].host, max_lookup_time);
-            const auto cancellation = co_await asio::this_coro::cancellation_state;
-            if (cancellation.cancelled() != asio::cancellation_type::none) co_return;
-            // Without addresses, each request resolves the name and reports the error.
-            options_.health->set_addresses(server, peer_addresses(resolved ? *resolved : net::Resolver::Addresses()));
-            check_new_peers();
-            timer.expires_after(options_.dns_interval);
-            co_await timer.async_wait(as_result);
-        }
+    void follow_name(std::size_t server) {
+        const auto resolver = std::make_shared<net::Resolver>(executor_, std::chrono::milliseconds(0), options_.lookup);
+        services_.every("name lookup", options_.dns_interval,
+                        [this, resolver, server] { return look_up(*resolver, server); });
+    }
+
+    Task<void> look_up(net::Resolver& resolver, std::size_t server) {
+        const auto resolved = co_await resolver.resolve(options_.servers[server].host, max_lookup_time);
+        const auto cancellation = co_await asio::this_coro::cancellation_state;
+        if (cancellation.cancelled() != asio::cancellation_type::none) co_return;
+        // Without addresses, each request resolves the name and reports the error.
+        options_.health->set_addresses(server, peer_addresses(resolved ? *resolved : net::Resolver::Addresses()));
+        check_new_peers();
     }
 
     void check_new_peers() {
         if (options_.path.empty()) return;
         for (const auto& peer : options_.health->peers()) {
-            if (checked_.insert(peer.get()).second) tasks_.spawn(check_peer(peer));
+            if (checked_.contains(peer.get())) continue;
+            const auto history = std::make_shared<CheckHistory>(options_, *peer);
+            const auto check = [this, peer, history] { return check_peer(*peer, *history); };
+            services_.every("health check", options_.interval, check,
+                            {.first_delay = initial_delay(options_.interval)});
+            checked_.insert(peer.get());
         }
     }
 
-    Task<void> check_peer(std::shared_ptr<Peer> peer) {
-        const std::chrono::milliseconds timeout = std::min(options_.timeout, options_.interval);
-        Timer timer(executor_, initial_delay(options_.interval));
-        CheckHistory history(options_, *peer);
-        for (;;) {
-            co_await timer.async_wait(as_result);
-            if (peer->is_removed()) break;
-            timer.expires_after(options_.interval);
-            const auto result = co_await async::with_timeout(timeout, check_once(connector_, *peer, options_, timeout));
-            const auto cancellation = co_await asio::this_coro::cancellation_state;
-            // A cancelled check must not count as a failure.
-            if (cancellation.cancelled() != asio::cancellation_type::none) break;
-            history.record(result.value_or(Error{"the response timed out"}));
+    Task<async::NextStep> check_peer(Peer& peer, CheckHistory& history) {
+        if (peer.is_removed()) {
+            checked_.erase(&peer);
+            co_return async::no_more_steps;
         }
-        checked_.erase(peer.get());
+        const auto next_check = base::SteadyClock::now() + options_.interval;
+        const std::chrono::milliseconds timeout = std::min(options_.timeout, options_.interval);
+        const auto result = co_await async::with_timeout(timeout, check_once(connector_, peer, options_, timeout));
+        const auto cancellation = co_await asio::this_coro::cancellation_state;
+        // A cancelled check must not count as a failure.
+        if (cancellation.cancelled() == asio::cancellation_type::none)
+            history.record(result.value_or(Error{"the response timed out"}));
+        co_return next_check - base::SteadyClock::now();
     }
 
     Executor executor_;
     const HealthCheckOptions& options_;
-    async::TaskSet& tasks_;
+    async::Services& services_;
     Connector connector_{executor_, {options_.tls, options_.tls_server_name, options_.lookup}};
     std::set<const Peer*> checked_;
 };
 
 }  // namespace
 
-Task<void> check_health(HealthCheckOptions options) {
+Task<void> check_health(HealthCheckOptions options, async::Services::OnFailure on_failure) {
     const auto executor = co_await asio::this_coro::executor;
-    std::exception_ptr check_error;
-    async::TaskSet checks(executor, [&](const std::exception_ptr& error) { check_error = error; });
+    async::Services checks(executor, std::move(on_failure));
     Checker checker(executor, options, checks);
     checker.start();
     // The checks reference local variables, so they must finish before this coroutine does.
@@ -177,7 +178,6 @@ Task<void> check_health(HealthCheckOptions options) {
     checks.cancel_all();
     co_await checks.wait_empty();
     if (cancelled) std::rethrow_exception(cancelled);
-    if (check_error) std::rethrow_exception(check_error);
 }
 
 }  // namespace oncegate::upstream

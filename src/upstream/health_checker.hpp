@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "async/task.hpp"
+#include "async/services.hpp"
 #include "base/endpoint.hpp"
 #include "net/resolver.hpp"
 #include "net/tls/client_context.hpp"
@@ -30,7 +30,8 @@ struct HealthCheckOptions {
 };
 
 /// Checks each name and peer independently until the task is cancelled, then waits for pending checks to stop. A check
-/// succeeds if `GET path` returns a well-formed 2xx or 3xx response.
-Task<void> check_health(HealthCheckOptions options);
+/// succeeds if `GET path` returns a well-formed 2xx or 3xx response. `on_failure` receives the exceptions of the
+/// checks.
+Task<void> check_health(HealthCheckOptions options, async::Services::OnFailure on_failure);
 
 }  // namespace oncegate::upstream

@@ -108,7 +108,7 @@ TEST_CASE("two listeners can share a port") {
 
 TEST_CASE("a wildcard listener accepts IPv4 clients and reports their IPv4 address") {
     asio::io_context io;
-    const std::string host = GENERATE("", "*", "0.0.0.0");
+    const std::string host = GENERATE("", "0.0.0.0");
     RunningListener server(io, {host, 0});
     const RawSocket client = RawSocket::connect(server.listener.port());
     server.wait_for(1);

@@ -60,6 +60,26 @@ TEST_CASE("a DNS result is cached until its TTL expires") {
     CHECK(text(run(io, uncached.resolve("app", 10s))) == "127.0.0.2");
 }
 
+TEST_CASE("a lookup that cannot be started fails like any other lookup and is tried again") {
+    asio::io_context io;
+    FakeDns dns(io, {"127.0.0.1"});
+    bool can_start = false;
+    Resolver resolver(io.get_executor(), 0ms, [&](const std::string& host, Resolver::Callback callback) {
+        if (!can_start) throw std::bad_alloc();
+        dns.lookup()(host, std::move(callback));
+    });
+    const auto resolve = [&] { return text(run(io, resolver.resolve("app", 5s))); };
+    CHECK(resolve() == "failed");
+    can_start = true;
+    CHECK(resolve() == "127.0.0.1");
+
+    can_start = false;
+    dns.set_addresses({"127.0.0.2"});
+    CHECK(resolve() == "127.0.0.1");
+    can_start = true;
+    CHECK(resolve() == "127.0.0.2");
+}
+
 TEST_CASE("concurrent requests for a name share one lookup") {
     asio::io_context io;
     FakeDns dns(io, {"127.0.0.1"});

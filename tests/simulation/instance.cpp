@@ -49,7 +49,10 @@ struct Instance::Process final : admin::Status {
     proxy::ProcessContext context{metrics, access_log, log, log_ids, "oncegate-simulation"};
     std::shared_ptr<const proxy::ConfigSnapshot> snapshot;
     server::StoreSupervisor supervisor{*snapshot, metrics, log, log_ids};
-    server::WorkerThread thread{log};
+    server::WorkerThread thread{log, [this](const async::ServiceFailure& failure) {
+                                    server::LogTaskFailure{log, failure.name}(failure.error);
+                                    fail_run(all_keys, std::string(failure.name) + " threw an exception");
+                                }};
     Executor executor = thread.executor();
     std::unique_ptr<store::Store> admin_store = supervisor.make_admin_store(executor);
     admin::AdminServer admin_server{{*this, metrics, *admin_store, log, log_ids, context.recent, history}};

@@ -55,7 +55,9 @@ class Checker {
     }
     ~Checker() { stop(); }
 
-    void start() { tasks_.spawn(upstream::check_health(options)); }
+    void start() {
+        tasks_.spawn(upstream::check_health(options, [](const auto& failure) { FAIL_CHECK(failure.name); }));
+    }
     void stop() {
         tasks_.cancel_all();
         test::run(io_, tasks_.wait_empty());

@@ -78,21 +78,20 @@ class DeliveryScheduler::BacklogEntry {
 
 void DeliveryScheduler::apply_config(std::shared_ptr<proxy::WorkerConfig> config) {
     config_ = std::move(config);
-    timer_.cancel();
+    wakeup_.notify();
 }
 
-Task<void> DeliveryScheduler::run(milliseconds interval) {
+void DeliveryScheduler::start(async::Services& services, milliseconds interval) {
+    const auto step = [this] { return poll(); };
+    services.every("delivery poll", interval, step, {.wakeup = &wakeup_});
+}
+
+Task<void> DeliveryScheduler::poll() {
     // Polling continues after a route is removed, so that its remaining requests are dead-lettered.
-    for (bool polling = false;;) {
-        polling = polling || std::ranges::any_of(config_->config().routes, stores_requests);
-        // An instance whose routes are refused or unchecked could dead-letter the requests of a renamed route.
-        const bool is_open = std::ranges::all_of(*config_->snapshot().gates(), &proxy::RouteGate::is_open);
-        poll_again_ = false;
-        if (polling && is_open) co_await dequeue_due();
-        if (poll_again_) continue;
-        timer_.expires_at(polling ? base::SteadyClock::now() + interval : Timer::time_point::max());
-        co_await timer_.async_wait(as_result);
-    }
+    is_polling_ = is_polling_ || std::ranges::any_of(config_->config().routes, stores_requests);
+    // An instance whose routes are refused or unchecked could dead-letter the requests of a renamed route.
+    const bool is_open = std::ranges::all_of(*config_->snapshot().gates(), &proxy::RouteGate::is_open);
+    if (is_polling_ && is_open) co_await dequeue_due();
 }
 
 Task<void> DeliveryScheduler::dequeue_due() {
@@ -138,8 +137,7 @@ Task<void> DeliveryScheduler::run_job(const proxy::WorkerConfig& config, std::si
     if (request->entity.empty()) co_return;
     const bool is_due = co_await wake_next(engine_.store, *request);
     if (!is_due) co_return;
-    poll_again_ = true;
-    timer_.cancel();
+    wakeup_.notify();
 }
 
 /// Processes a dequeued request. After a store error, the request is due again when its visibility timeout expires.

@@ -5,6 +5,7 @@
 #include <map>
 
 #include "async/semaphore.hpp"
+#include "async/services.hpp"
 #include "idempotency/delivery/message.hpp"
 
 namespace oncegate::idempotency {
@@ -17,9 +18,9 @@ class DeliveryScheduler final : public DeliveryQueue {
         : engine_(engine), process_(process), tasks_(tasks), config_(std::move(config)) {}
 
     void enqueue(QueuedRequest&& message) override { tasks_.spawn(deliver_new(std::move(message))); }
-    /// Polls the store for requests that are due for delivery, until the task is cancelled. Polling does not start
-    /// until the configuration has a route that stores requests (`completer` or `delivery: async`).
-    Task<void> run(std::chrono::milliseconds interval = std::chrono::seconds(1));
+    /// Starts a service that polls the store for requests that are due for delivery. Polling does not start until the
+    /// configuration has a route that stores requests (`completer` or `delivery: async`).
+    void start(async::Services& services, std::chrono::milliseconds interval = std::chrono::seconds(1));
     void apply_config(std::shared_ptr<proxy::WorkerConfig> config);
 
  private:
@@ -33,6 +34,7 @@ class DeliveryScheduler final : public DeliveryQueue {
     class BacklogEntry;
 
     Backlog& backlog(const config::Route& route) { return backlogs_[config_->config().upstreams[route.upstream].name]; }
+    Task<void> poll();
     Task<void> dequeue_due();
     Task<void> deliver_new(QueuedRequest message);
     Task<void> run_job(const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message);
@@ -47,12 +49,12 @@ class DeliveryScheduler final : public DeliveryQueue {
     async::TaskSet& tasks_;
     std::shared_ptr<proxy::WorkerConfig> config_;
     async::KeyedSemaphore queues_{engine_.executor, engine_.draining};
-    Timer timer_{engine_.executor};
+    async::Wakeup wakeup_{engine_.executor};  ///< Starts the next poll early.
     std::map<std::string, Backlog> backlogs_;
     /// The due time at which the next scan of the queue starts. Requests that were due earlier have been skipped
     /// because their upstream's backlog is full.
     std::int64_t scan_from_ms_ = 0;
-    bool poll_again_ = false;  ///< A request was made due after the current poll started.
+    bool is_polling_ = false;
 };
 
 }  // namespace oncegate::idempotency

@@ -1,6 +1,5 @@
 #include "store/cache/cached_store.hpp"
 
-#include <boost/asio/this_coro.hpp>
 #include <utility>
 
 namespace oncegate::store {
@@ -36,6 +35,14 @@ Task<CallResult> invalidate_after(ResponseCache& cache, RecordId id, Task<CallRe
     co_return result;
 }
 
+Task<async::NextStep> poll_once(Store& store, ResponseCache& cache) {
+    const auto started = Clock::now();
+    const PollInvalidations poll;
+    const auto result = co_await store.execute(poll);
+    if (result.has_value()) cache.apply_invalidations(*result, started, Clock::now());
+    co_return started + cache.poll_interval() - Clock::now();
+}
+
 /// Caches the finished records that are read from the inner store. Delete is the only operation that changes a finished
 /// record; any new operation that does so must also invalidate the cache.
 class CachedStore final : public Store {
@@ -66,17 +73,8 @@ std::unique_ptr<Store> make_cached_store(std::unique_ptr<Store> store, ResponseC
     return std::make_unique<CachedStore>(std::move(store), cache);
 }
 
-Task<void> poll_invalidations(Store& store, ResponseCache& cache) {
-    Timer timer(co_await asio::this_coro::executor);
-    for (;;) {
-        const auto started = Clock::now();
-        auto poll = store.execute(PollInvalidations{});
-        const auto result = co_await std::move(poll);
-        if (result.has_value()) cache.apply_invalidations(*result, started, Clock::now());
-        timer.expires_at(started + cache.poll_interval());
-        const auto [error] = co_await timer.async_wait(as_result);
-        if (error) co_return;
-    }
+void poll_invalidations(async::Services& services, Store& store, ResponseCache& cache) {
+    services.every("invalidation poll", cache.poll_interval(), [&store, &cache] { return poll_once(store, cache); });
 }
 
 }  // namespace oncegate::store

@@ -4,7 +4,7 @@
 
 #include <memory>
 
-#include "async/task.hpp"
+#include "async/services.hpp"
 #include "store/cache/response_cache.hpp"
 #include "store/store.hpp"
 
@@ -13,8 +13,8 @@ namespace oncegate::store {
 /// Wraps `store` with `cache`. All io_contexts share the cache, and it must outlive their stores.
 std::unique_ptr<Store> make_cached_store(std::unique_ptr<Store> store, ResponseCache& cache);
 
-/// Polls `store` for invalidations and applies them to `cache` until cancelled. Run one such task per process; without
-/// it the cache returns no records. Both arguments must outlive the task.
-Task<void> poll_invalidations(Store& store, ResponseCache& cache);
+/// Starts a service that polls `store` for invalidations and applies them to `cache`. Run one per process; without it
+/// the cache returns no records. `store` and `cache` must outlive the service.
+void poll_invalidations(async::Services& services, Store& store, ResponseCache& cache);
 
 }  // namespace oncegate::store

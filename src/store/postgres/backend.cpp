@@ -4,11 +4,11 @@
 #include <optional>
 #include <random>
 #include <utility>
+#include <vector>
 
 #include "base/clock.hpp"
 #include "store/postgres/batch.hpp"
 #include "store/postgres/client/connection.hpp"
-#include "store/postgres/client/stalled_connections.hpp"
 #include "store/postgres/commands.hpp"
 #include "store/postgres/parameters.hpp"
 
@@ -34,6 +34,31 @@ RecordId random_id() {
     std::ranges::generate(id, [&] { return static_cast<std::uint8_t>(random()); });
     return id;
 }
+
+/// Limits the number of server sessions that are stuck in a timed-out query. Closing a connection does not end a
+/// session that waits for a lock or a standby, so the backend tracks them and stops connecting if there are too many.
+class StalledConnections {
+ public:
+    /// Takes ownership of a connection whose query timed out.
+    void add(PgConnection connection) {
+        // Keep the connection only if the server is still running its query. Otherwise it is closed here, which also
+        // prevents the remainder of a partly sent query from reaching the server late.
+        if (connection.is_query_pending()) connections_.push_back(std::move(connection));
+    }
+
+    /// Returns whether the limit is reached. First closes the connections that have received a reply or were
+    /// disconnected. TCP keepalive detects dead servers.
+    bool full() {
+        std::erase_if(connections_, [](PgConnection& connection) { return !connection.is_query_pending(); });
+        return connections_.size() >= sessions_max;
+    }
+
+ private:
+    /// This is more than one, because a new session can still serve other records if a single row is locked.
+    static constexpr std::size_t sessions_max = 4;
+
+    std::vector<PgConnection> connections_;
+};
 
 class PgBackend final : public Backend, private QueryRunner {
  public:

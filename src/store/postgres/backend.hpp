@@ -10,7 +10,7 @@
 
 #include "store/backend.hpp"
 #include "store/postgres/client/conninfo.hpp"
-#include "store/postgres/maintenance.hpp"
+#include "store/postgres/commands.hpp"
 
 namespace oncegate::store {
 

@@ -3,15 +3,23 @@
 // round trip and consumes their replies until every operation has a result. Most batches need one round. Claims for
 // existing keys, writes that affect no rows and failed transactions need more.
 
+#include <cstdint>
 #include <span>
 #include <vector>
 
 #include "store/backend.hpp"
-#include "store/postgres/claim_strategy.hpp"
 #include "store/postgres/client/connection.hpp"
 #include "store/postgres/rows.hpp"
 
 namespace oncegate::store {
+
+/// Whether the claims of a batch start with an insert or a lookup. The result is the same, because a failed insert is
+/// followed by a lookup and an empty lookup by an insert. The cheaper order depends on how many keys exist.
+enum class ClaimStrategy : std::uint8_t { insert_first, lookup_first };
+
+/// Returns the strategy for the next batch, given the results of the last one. In a retry storm, for example after an
+/// outage, nearly all keys exist and starting with the lookup halves the work.
+ClaimStrategy next_strategy(const std::vector<CallResult>& results, ClaimStrategy previous);
 
 enum class Grouping : std::uint8_t {
     combined,  ///< operations share statements and commits

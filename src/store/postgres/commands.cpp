@@ -9,7 +9,6 @@
 #include <utility>
 #include <vector>
 
-#include "store/postgres/listing.hpp"
 #include "store/postgres/rows.hpp"
 
 namespace oncegate::store {

@@ -1,4 +1,4 @@
-#include "store/postgres/listing.hpp"
+// The PostgreSQL implementation of ListRecords.
 
 #include <fmt/format.h>
 
@@ -11,6 +11,7 @@
 
 #include "base/clock.hpp"
 #include "base/text/ascii.hpp"
+#include "store/postgres/commands.hpp"
 #include "store/postgres/rows.hpp"
 
 namespace oncegate::store {

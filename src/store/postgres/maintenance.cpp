@@ -1,4 +1,4 @@
-#include "store/postgres/maintenance.hpp"
+// The PostgreSQL implementation of Reap and CountRecords.
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "store/postgres/commands.hpp"
 #include "store/postgres/rows.hpp"
 
 namespace oncegate::store {

@@ -47,58 +47,58 @@ SpanExporter::SpanExporter(Executor executor, SpanBuffer& spans, Metrics& metric
 
 void SpanExporter::send_to(const std::optional<config::Tracing>& collector) {
     collector_ = collector;
-    wake_.cancel();
+    wake_.notify();
 }
 
-Task<void> SpanExporter::pause(milliseconds time) {
-    wake_.expires_after(time);
-    co_await wake_.async_wait(as_result);
-}
-
-Task<void> SpanExporter::run() {
+void SpanExporter::start(async::Services& services) {
     stopped_ = false;
-    while (!stopping_) {
-        if (collector_) {
-            auto collector = *collector_;
-            co_await serve(std::move(collector));
-        } else {
-            co_await pause(std::chrono::hours(1));
-        }
+    const auto step = [this] { return export_spans(); };
+    services.every("span export", export_interval, step, {.wakeup = &wake_});
+}
+
+Task<async::NextStep> SpanExporter::export_spans() {
+    if (pool_) {
+        const bool is_last = !is_current(pool_collector_);
+        auto batch = spans_.take();
+        if (batch.spans > 0) co_await deliver(*pool_, pool_collector_, std::move(batch));
+        if (!is_last) co_return is_current(pool_collector_) ? export_interval : milliseconds(0);
+        pool_.reset();
     }
-    stopped_ = true;
-    ended_.cancel();
+    if (stopping_) {
+        stopped_ = true;
+        ended_.cancel();
+        co_return async::no_more_steps;
+    }
+    if (!collector_) co_return std::chrono::hours(1);
+    co_return open_pool() ? export_interval : export_backoff_max;
 }
 
 Task<void> SpanExporter::finish(milliseconds timeout) {
     stopping_ = true;
-    wake_.cancel();
+    wake_.notify();
     if (stopped_) co_return;
     ended_.expires_after(timeout);
     co_await ended_.async_wait(as_result);
     if (!stopped_) log_.warning("tracing: timed out exporting the remaining spans at shutdown");
 }
 
-Task<void> SpanExporter::serve(config::Tracing collector) {
+bool SpanExporter::open_pool() {
     last_error_.clear();
     upstream::PoolOptions options;
-    options.servers.push_back(collector.server);
+    options.servers.push_back(collector_->server);
     options.connect = export_connect_timeout;
     options.max_connections = 1;
-    if (collector.server.scheme == base::Endpoint::Scheme::https) {
+    if (collector_->server.scheme == base::Endpoint::Scheme::https) {
         auto tls = net::TlsClient::load({});
         if (tls.has_error()) {
             log_status(tls.error().message);
-            co_return co_await pause(export_backoff_max);
+            return false;
         }
         options.tls = std::move(*tls);
     }
-    upstream::Pool pool(wake_.get_executor(), std::move(options));
-    for (bool last = false; !last;) {
-        if (is_current(collector)) co_await pause(export_interval);
-        last = !is_current(collector);
-        auto batch = spans_.take();
-        if (batch.spans > 0) co_await deliver(pool, collector, std::move(batch));
-    }
+    pool_collector_ = *collector_;
+    pool_.emplace(ended_.get_executor(), std::move(options));
+    return true;
 }
 
 Task<void> SpanExporter::deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch) {
@@ -109,7 +109,7 @@ Task<void> SpanExporter::deliver(upstream::Pool& pool, const config::Tracing& co
         result = co_await send(pool, collector, body);
         const auto wait = std::max<milliseconds>(with_jitter(backoff), retry_after_);
         if (result != SendResult::retry || !is_current(collector) || base::SteadyClock::now() + wait > deadline) break;
-        co_await pause(wait);
+        co_await wake_.wait(wait);
     }
     (result == SendResult::accepted ? metrics_.spans_sent : metrics_.spans_dropped) += batch.spans;
 }

@@ -12,7 +12,7 @@
 #include <string_view>
 #include <utility>
 
-#include "async/task.hpp"
+#include "async/services.hpp"
 #include "config/config.hpp"
 #include "telemetry/logger.hpp"
 #include "telemetry/metrics.hpp"
@@ -64,22 +64,22 @@ class SpanExporter {
     /// Sets the collector, or disables export if it is nullopt. Buffered spans still go to the previous collector.
     void send_to(const std::optional<config::Tracing>& collector);
 
-    /// Runs the export loop until finish() is called.
-    Task<void> run();
+    /// Starts a service that exports spans until finish() is called.
+    void start(async::Services& services);
 
-    /// Makes a final attempt to send the buffered spans and stops the export loop. Waits for at most `timeout`.
+    /// Makes a final attempt to send the buffered spans and stops the service. Waits for at most `timeout`.
     Task<void> finish(std::chrono::milliseconds timeout);
 
  private:
     enum class SendResult : std::uint8_t { accepted, rejected, retry };
 
-    /// Exports to `collector` until the configuration changes or finish() is called.
-    Task<void> serve(config::Tracing collector);
+    Task<async::NextStep> export_spans();
+    /// Creates the pool for the configured collector. Logs an error and returns false on failure.
+    bool open_pool();
     Task<void> deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch);
     Task<SendResult> send(upstream::Pool& pool, const config::Tracing& collector, const std::string& body);
     /// Logs the result of an export if it differs from the previous result. An empty `error` means success.
     void log_status(const std::string& error);
-    Task<void> pause(std::chrono::milliseconds time);
     bool is_current(const config::Tracing& collector) const { return !stopping_ && collector_ == collector; }
 
     SpanBuffer& spans_;
@@ -87,7 +87,9 @@ class SpanExporter {
     Logger& log_;
     Resource source_;
     std::optional<config::Tracing> collector_;
-    Timer wake_;
+    config::Tracing pool_collector_;  ///< The collector to which `pool_` connects.
+    std::optional<upstream::Pool> pool_;
+    async::Wakeup wake_;
     Timer ended_;
     std::string last_error_;              ///< The current collector's last error, or empty after a success.
     std::chrono::seconds retry_after_{};  ///< The Retry-After value of the last response.

@@ -30,6 +30,10 @@ class Replica {
         : cache({1U << 20, max_age}), client(database) {
         client.store = store::make_cached_store(std::move(client.store), cache);
     }
+    ~Replica() {
+        services.cancel_all();
+        run(client.io, services.wait_empty());
+    }
 
     /// Runs one iteration of poll_invalidations().
     void poll() {
@@ -40,6 +44,7 @@ class Replica {
 
     ResponseCache cache;
     Client client;
+    async::Services services{client.io.get_executor(), [](const async::ServiceFailure&) {}};
 };
 
 void complete(Client& client, const store::RecordId& id, const std::string& body) {
@@ -156,7 +161,7 @@ TEST_CASE("the cache stops serving records when the store is unreachable for max
     Replica replica(database, max_age);
     complete(replica.client, make_id(1), "done");
     auto& io = replica.client.io;
-    asio::co_spawn(io, store::poll_invalidations(*replica.client.store, replica.cache), [](std::exception_ptr) {});
+    store::poll_invalidations(replica.services, *replica.client.store, replica.cache);
     // The cache serves no records until the first poll succeeds.
     while (replica.client.store->peek(make_id(1)) == nullptr) require_record(replica.client.lookup(make_id(1)));
 
@@ -265,7 +270,7 @@ TEST_CASE("no replica serves a record that was deleted more than max_age ago") {
         Replica replica(sut->database(), max_age);
         auto& io = replica.client.io;
         auto& store = *replica.client.store;
-        asio::co_spawn(io, store::poll_invalidations(store, replica.cache), [](std::exception_ptr) {});
+        store::poll_invalidations(replica.services, store, replica.cache);
         bool finished = false;
         asio::co_spawn(io, read_random_keys(store, history, seed, stop, max_age),
                        [&](std::exception_ptr) { finished = true; });

@@ -80,14 +80,15 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust, Wra
     }
     worker_ = std::make_unique<server::Worker>(executor, *process_, idempotency_, snapshot_, std::move(store),
                                                proxy::WorkerIndex{});
-    services_ = std::make_unique<async::TaskSet>(executor, [](std::exception_ptr) {});
+    services_ = std::make_unique<async::Services>(executor, [](const async::ServiceFailure&) {});
     listener_ = std::make_unique<net::Listener>(executor, base::BindAddress{"127.0.0.1", 0});
     port_ = listener_->port();
-    services_->spawn(listener_->run(
-        [this](std::unique_ptr<net::Stream> stream) { worker_->tasks.spawn(serve(std::move(stream))); }));
-    services_->spawn(worker_->engine.leases.run());
-    services_->spawn(worker_->deliveries.run(std::chrono::milliseconds(5)));
-    if (cache_) services_->spawn(store::poll_invalidations(*worker_->store, *cache_));
+    services_->require("listener", listener_->run([this](std::unique_ptr<net::Stream> stream) {
+        worker_->tasks.spawn(serve(std::move(stream)));
+    }));
+    services_->require("lease renewal", worker_->engine.leases.run());
+    worker_->deliveries.start(*services_, std::chrono::milliseconds(5));
+    if (cache_) store::poll_invalidations(*services_, *worker_->store, *cache_);
     thread_ = std::thread([this] { io_.run(); });
 }
 

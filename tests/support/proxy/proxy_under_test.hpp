@@ -14,6 +14,7 @@
 #include "config/config.hpp"
 #include "net/listener.hpp"
 #include "server/connection.hpp"
+#include "server/worker.hpp"
 #include "store/cache/response_cache.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/store/memory_backend.hpp"
@@ -71,7 +72,7 @@ class ProxyUnderTest {
     boost::asio::io_context io_{1};
     std::unique_ptr<server::Worker> worker_;
     std::unique_ptr<net::Listener> listener_;
-    std::unique_ptr<async::TaskSet> services_;
+    std::unique_ptr<async::Services> services_;
     std::uint16_t port_ = 0;
     std::thread thread_;
 };

@@ -2,10 +2,8 @@
 
 import os
 import struct
-import subprocess
 
-from .proxy import SANITIZER_OPTIONS
-from .waiting import DEFAULT_TIMEOUT
+from .proxy import preload
 
 # This preloaded library offsets the wall clock and leaves the monotonic clock unchanged. It makes direct system calls
 # because sanitizers read the clock before other libraries are initialized.
@@ -53,15 +51,9 @@ class OffsetClock:
     """Controls the wall clock of the processes that are started with the variables in `environment`."""
 
     def __init__(self, directory, name):
-        library = os.path.join(directory, "offset_clock.so")
-        if not os.path.exists(library):
-            subprocess.run(["gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", library], input=SOURCE.encode(),
-                           check=True, timeout=DEFAULT_TIMEOUT, capture_output=True)
         self._path = os.path.join(directory, name + ".clock")
         self.set_offset(0)
-        # By default, ASan aborts if another library is loaded before its runtime.
-        options = "verify_asan_link_order=0:" + SANITIZER_OPTIONS["ASAN_OPTIONS"]
-        self.environment = {"LD_PRELOAD": library, "CLOCK_OFFSET_FILE": self._path, "ASAN_OPTIONS": options}
+        self.environment = {**preload(directory, "offset_clock", SOURCE), "CLOCK_OFFSET_FILE": self._path}
 
     def set_offset(self, seconds):
         """Sets the offset from the real time. Offsets do not accumulate."""

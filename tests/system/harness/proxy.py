@@ -47,6 +47,16 @@ def run_command(*arguments, env=None, seconds=DEFAULT_TIMEOUT):
                           env={**os.environ, **(env or {})}, stdin=subprocess.DEVNULL, check=False)
 
 
+def preload(directory, name, source):
+    """Compiles the C code `source` as a shared library, and returns the environment variables that preload it."""
+    library = os.path.join(directory, name + ".so")
+    if not os.path.exists(library):
+        subprocess.run(["gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", library], input=source.encode(),
+                       check=True, timeout=DEFAULT_TIMEOUT, capture_output=True)
+    # By default, ASan aborts if another library is loaded before its runtime.
+    return {"LD_PRELOAD": library, "ASAN_OPTIONS": "verify_asan_link_order=0:" + SANITIZER_OPTIONS["ASAN_OPTIONS"]}
+
+
 class Oncegate(HttpEndpoint):
     """An `oncegate serve` process. `config` is a dict, which is written as JSON because JSON is valid YAML."""
 
