@@ -36,6 +36,10 @@ Results commit(Instance& instance, const store::Batch& batch, bool is_uncertain)
         const auto& call = batch[index];
         if (const auto* error = std::get_if<store::StoreError>(&results[index]))
             fail_run(all_keys, fmt::format("SQLite failed in {}: {}", store::call_name(call), error->detail));
+        if (const auto* reaped = std::get_if<store::Reaped>(&results[index]); reaped && reaped->records > 0) {
+            note(all_keys, "{} -> store: removes {} expired records", instance.name, reaped->records);
+            reach(Reached::removal);
+        }
         const auto* id = std::visit([](const auto& alternative) { return changed_record(alternative); }, call);
         if (id == nullptr) continue;
         if (is_uncertain) reach(Reached::uncertain_commit);

@@ -44,6 +44,13 @@ WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16
     return result;
 }
 
+// clang-format off
+WRAP("_ZN8oncegate4core19may_have_checkpointERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEENS0_11DispositionE",
+     bool, checkpoint, const Policy& policy, const UpstreamOutcome& outcome, Disposition disposition) {
+    // clang-format on
+    return active_fault != "checkpoint-ignored" && real_checkpoint(policy, outcome, disposition);
+}
+
 WRAP("_ZN8oncegate4core14classify_probeERKNS0_7AskRuleESt8optionalIiENSt6chrono8durationIlSt5ratioILl1ELl1000EEEE",
      ProbeResult, classify_probe, const AskRule& rule, std::optional<int> status, milliseconds age) {
     return real_classify_probe(rule, status, active_fault == "probe-ignores-age" ? rule.not_done_after : age);
@@ -102,6 +109,11 @@ WRAP("_ZN8oncegate5store14transition_forERKNS0_7ReleaseEPKNS0_12StoredRecordE", 
 WRAP("_ZN8oncegate5store14transition_forERKNS0_5RenewEPKNS0_12StoredRecordE", Transition, renew, const Renew& operation,
      const StoredRecord* row) {
     return active_fault == "lease-not-renewed" ? Transition::repeat : real_renew(operation, row);
+}
+
+WRAP("_ZN8oncegate5store14decide_removalERKNS0_12StoredRecordEl", Removal, decide_removal, const StoredRecord& row,
+     std::int64_t now_ms) {
+    return active_fault == "tombstone-removed" ? Removal::remove : real_decide_removal(row, now_ms);
 }
 
 WRAP("_ZN8oncegate5store13ResponseCacheC1ERKNS1_6BoundsE", void, construct, ResponseCache* cache,

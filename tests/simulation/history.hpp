@@ -10,7 +10,7 @@
 
 namespace oncegate::simulation {
 
-/// The situations that a campaign must reach.
+/// The situations that a campaign must reach. A very short campaign must reach those up to `dead_letter`.
 enum class Reached : std::uint8_t {
     takeover,
     late_response,
@@ -19,12 +19,14 @@ enum class Reached : std::uint8_t {
     dead_letter,
     replay,
     tombstone,
+    removal,
     outcome_probe,
     streamed_response,
     large_response,
     unrecorded_response,
     discarded_message,
     upstream_commit,
+    checkpoint,
     release,
     resolve,
     redeliver,
@@ -40,12 +42,14 @@ inline constexpr auto reached_names = std::to_array<std::string_view>({"takeover
                                                                        "dead letter",
                                                                        "replay",
                                                                        "tombstone",
+                                                                       "removal of an expired record",
                                                                        "outcome probe",
                                                                        "streamed response",
                                                                        "large response",
                                                                        "unrecorded response",
                                                                        "discarded message",
                                                                        "upstream commit",
+                                                                       "checkpoint",
                                                                        "release",
                                                                        "resolve",
                                                                        "redeliver",

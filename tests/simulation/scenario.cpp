@@ -54,7 +54,7 @@ std::string policy_settings(const Scenario& scenario) {
 Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unknown_outcome(selected)) {
     mixes_policies = kind == Kind::hold && chance(30);
     ttl = one_of<Time>({2s, 5s, 1h, 1h});
-    tombstone = one_of<Time>({0s, 4s});
+    tombstone = one_of<Time>({0s, 0s, 4s, 1h});
     rejects_expired_keys = tombstone > 0s && chance(60);
     response_timeout = one_of<Time>({300ms, 800ms, 3s});
     not_done_after = one_of<Time>({500ms, 1500ms});
@@ -65,7 +65,7 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
     instances = random_between(2, 3);
     keys = random_between(3, 8);
     retry_delay = one_of<Time>({100ms, 250ms, 1500ms});
-    fault_period = one_of<Time>({6s, 10s, 16s});
+    fault_period = one_of<Time>({5s, 8s, 18s});
 
     interruption_rate = one_of({0, 0, 2, 8});
     store_error_rate = one_of({0, 0, 3, 15});

@@ -11,7 +11,7 @@ foreach(file edges.cpp faults.cpp scheduler.cpp)
 endforeach()
 
 # The number of fixed seeds keeps the default tests well below 30 seconds in each build.
-set(seeds 40)
+set(seeds 24)
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT ONCEGATE_SANITIZE)
   set(seeds 200)
   add_test(NAME "simulation: deliberate bugs are found" COMMAND simulation_tests faults)

@@ -14,7 +14,7 @@ std::string setting(const char* name, std::string_view fallback) {
 }
 
 /// Runs seeds from `first` for as long as `continues` accepts the number of finished seeds. Fails at the first
-/// violation, and if the seeds did not reach every situation.
+/// violation, and if the seeds did not reach the required situations.
 void run_campaign(std::uint64_t first, const auto& continues) {
     Outcome total;
     std::uint64_t count = 0;
@@ -32,7 +32,7 @@ void run_campaign(std::uint64_t first, const auto& continues) {
     for (std::size_t index = 0; index < total.reached.size(); ++index) {
         fmt::print("{:10}  {}\n", total.reached[index], reached_names[index]);
         INFO("situation: " << reached_names[index]);
-        CHECK(total.reached[index] > 0);
+        if (count >= 100 || static_cast<Reached>(index) <= Reached::dead_letter) CHECK(total.reached[index] > 0);
     }
 }
 

@@ -134,6 +134,7 @@ void Upstream::answer_probe(Link& link, int key) {
 
 void Upstream::handle(Link& link, Attempt& attempt, const std::string& token) {
     attempt.is_open = true;
+    if (!token.empty() && upstream_fault() && chance(30)) return fail_after_checkpoint(link, attempt, token);
     const bool commits = !token.empty() && chance(50);
     if (commits)
         after(random_between(0ms, chance(20) ? 1s : 10ms), [&attempt, token] { commit_response(attempt, token); });
@@ -166,6 +167,20 @@ void Upstream::fail(Link& link, Attempt& attempt) {
         note(attempt.key, "upstream: closes the connection of {}", attempt.request_id);
         attempt.is_open = false;
         chance(50) ? link.reset() : link.close();
+    });
+}
+
+/// Does part of the work and then returns a status that would otherwise release the key.
+void Upstream::fail_after_checkpoint(Link& link, Attempt& attempt, const std::string& token) {
+    after(1ms, [this, &link, &attempt, path = fmt::format("PUT /v1/attempts/{}/checkpoint", token)] {
+        call_admin_api(path, R"({"name":"charged","state":{}})", [this, &link, &attempt](const Message* result) {
+            const bool is_saved = result != nullptr && result->status() == 200;
+            if (is_saved) {
+                reach(Reached::checkpoint);
+                execute(attempt, 0s);
+            }
+            transmit(link, world().checker.add_response(attempt.key, &attempt, is_saved ? 429 : 502), {});
+        });
     });
 }
 

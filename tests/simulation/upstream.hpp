@@ -30,6 +30,7 @@ class Upstream {
     void answer_probe(Link& link, int key);
     void handle(Link& link, Attempt& attempt, const std::string& token);
     void fail(Link& link, Attempt& attempt);
+    void fail_after_checkpoint(Link& link, Attempt& attempt, const std::string& token);
     void execute(Attempt& attempt, Time delay);
 
     std::deque<Connection> connections_;
