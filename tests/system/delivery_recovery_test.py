@@ -203,6 +203,22 @@ class TwoInstances(OnPostgres, DeliveryCase):
         self.assertEqual(upstream.hits(), 2)
 
 
+class EntityLock(OnPostgres, DeliveryCase):
+    def test_waiting_message_that_holds_the_lock_does_not_block_its_entity(self):
+        """A superseded attempt can acquire the lock for a message that waits behind another one on this instance."""
+        gate = Gate()
+        upstream, proxy = self.setup_pair(policy={**RETRY, **ORDER, "lease": "1s"}, server={"threads": 1})
+        upstream.respond_once(gate, response_bytes(200))
+        for version in (1, 2, 3):
+            self.send(proxy, version)
+            upstream.wait_for(1)
+        self.sql("UPDATE entity_locks SET holder = (SELECT id FROM records ORDER BY created_ms DESC LIMIT 1)")
+        gate.set()
+        self.assert_deliveries(proxy, "delivered", 2)
+        self.assert_deliveries(proxy, "superseded")
+        self.assertEqual(versions(upstream), [1, 3])
+
+
 class QueuedRows(OnPostgres, DeliveryCase):
     """Changes the row of a message that waits for its second attempt, and makes it due."""
 

@@ -114,11 +114,15 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
     std::optional<EntityLock> lock = EntityLock::busy;
     if (is_retry) lock = co_await try_lock_entity();
     if (lock != EntityLock::busy) co_return co_await send_in_order(queues, lock);
-    // Messages for the same entity queue locally, so that only one of them polls the store for the lock.
-    const auto permit = co_await queues.acquire("order " + message_.request->entity, 1);
-    lock.reset();
-    if (permit) lock = co_await lock_entity();
-    co_await send_in_order(queues, lock);
+    // Messages for the same entity queue locally, so that only one of them polls the store for the lock. That message
+    // moves to the end of the queue if the lock stays busy, because a message behind it may be the holder: the lock
+    // belongs to a record, and a superseded attempt on another instance can still acquire it.
+    for (;;) {
+        const auto permit = co_await queues.acquire("order " + message_.request->entity, 1);
+        lock.reset();
+        if (permit) lock = co_await lock_entity();
+        if (lock != EntityLock::busy) co_return co_await send_in_order(queues, lock);
+    }
 }
 
 Task<void> DeliveryJob::send_in_order(async::KeyedSemaphore& queues, std::optional<EntityLock> lock) {
@@ -154,12 +158,13 @@ Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity() {
     co_return *lock;
 }
 
-/// Repeats try_lock_entity() while another message holds the lock. Also returns nullopt during shutdown.
+/// Repeats try_lock_entity() while another message holds the lock, for one lease. Returns nullopt during shutdown.
 Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
     Timer timer(engine_.executor);
+    const auto deadline = base::SteadyClock::now() + policy_.lease;
     for (auto delay = lock_backoff_min; !engine_.draining.is_set(); delay = std::min(delay * 2, lock_backoff_max)) {
         const auto lock = co_await try_lock_entity();
-        if (lock != EntityLock::busy) co_return lock;
+        if (lock != EntityLock::busy || base::SteadyClock::now() >= deadline) co_return lock;
         timer.expires_after(delay);
         co_await engine_.draining.wait(timer);
     }
