@@ -21,8 +21,7 @@ std::vector<CallResult> SqliteSession::apply(const Batch& batch, std::int64_t no
         connection_.run("ROLLBACK");
         return std::vector<CallResult>(batch.size(), error);
     };
-    if (const int code = connection_.run("BEGIN IMMEDIATE"); code != SQLITE_OK)
-        return fail_all(connection_.error(code));
+    if (const auto started = connection_.execute(SqliteSql::begin_write); !started) return fail_all(started.error());
     std::vector<CallResult> results;
     for (const auto& operation : batch) {
         const auto* error = std::get_if<StoreError>(&results.emplace_back(execute(operation, now_ms)));
@@ -39,9 +38,9 @@ bool SqliteSession::aborts_transaction(const StoreError& error) const {
 }
 
 StoreResult<void> SqliteSession::commit() {
-    const int code = connection_.run("COMMIT");
-    if (code == SQLITE_OK) return {};
-    auto error = connection_.error(code);
+    const auto committed = connection_.execute(SqliteSql::commit);
+    if (committed) return {};
+    auto error = committed.error();
     // The commit may have reached the disk even though the WAL write or fsync failed.
     if (error.kind != StoreError::Kind::timeout) error.certainty = StoreError::Certainty::uncertain;
     if (connection_.in_transaction()) connection_.run("ROLLBACK");

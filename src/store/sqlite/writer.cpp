@@ -149,16 +149,12 @@ StoreResult<void> Writer::ensure_open() {
     if (!opened) return opened.error();
     auto session = SqliteSession::open(std::move(*opened));
     if (!session) return session.error();
-    auto data_version = (*session)->connection().prepare("PRAGMA data_version");
-    if (!data_version) return data_version.error();
     session_ = std::move(*session);
-    data_version_.emplace(std::move(*data_version));
     return {};
 }
 
 /// Closes the connection. Closing the last connection checkpoints the WAL, even if the WAL file has been unlinked.
 void Writer::close() {
-    data_version_.reset();
     checked_data_version_.reset();
     session_.reset();
     wal_identity_.reset();
@@ -172,8 +168,7 @@ Result<void, Error> Writer::check_identity() const {
 
 /// Checks the schema again if another connection has committed since the last check.
 StoreResult<void> Writer::check_schema() {
-    const auto version =
-        connection().query_one(*data_version_, [](const SqliteStatement& row) { return row.integer(0); });
+    const auto version = connection().query_one(SqliteSql::read_data_version, read_integer);
     if (!version) return version.error();
     if (*version == checked_data_version_) return {};
     const auto found = read_schema(connection());
@@ -206,19 +201,18 @@ StoreResult<void> Writer::run_transaction(Group& group) {
     return can_read && serve_reads(group, result.error()) != Served::none ? StoreResult<void>() : result;
 }
 
-/// Starts a write transaction. BEGIN IMMEDIATE takes the write lock up front, because a later lock upgrade could fail.
-/// If another process holds the lock, a group that needs no writes, such as replays, is served without waiting.
+/// Starts a write transaction. If another process holds the lock, a group that needs no writes, such as replays, is
+/// served without waiting.
 StoreResult<void> Writer::begin_writing(Group& group) {
-    connection().set_busy_timeout(milliseconds(0));
-    int code = connection().run("BEGIN IMMEDIATE");
-    connection().set_busy_timeout(timeout_);
-    if (code == SQLITE_OK) return {};
-    auto error = connection().error(code);
-    if (connection().error_class() != ErrorClass::busy || serve_reads(group, error) == Served::all) return error;
-    connection().set_busy_timeout(lock_timeout(group));
-    code = connection().run("BEGIN IMMEDIATE");
-    connection().set_busy_timeout(timeout_);
-    return code == SQLITE_OK ? StoreResult<void>() : connection().error(code);
+    const auto begin = [this](milliseconds busy_timeout) {
+        connection().set_busy_timeout(busy_timeout);
+        const auto result = connection().execute(SqliteSql::begin_write);
+        connection().set_busy_timeout(timeout_);
+        return result ? StoreResult<void>() : result.error();
+    };
+    auto started = begin(milliseconds(0));
+    if (started || connection().error_class() != ErrorClass::busy) return started;
+    return serve_reads(group, started.error()) == Served::all ? started : begin(lock_timeout(group));
 }
 
 /// Returns how long the group can wait for the write lock and still finish before its oldest job times out.

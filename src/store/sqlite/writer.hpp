@@ -108,9 +108,8 @@ class Writer {
     const milliseconds timeout_;
     const std::function<std::int64_t()> now_;
 
-    // Only the writer thread uses these members. Prepared statements must be destroyed before the connection.
+    // Only the writer thread uses these members.
     std::unique_ptr<SqliteSession> session_;
-    std::optional<SqliteStatement> data_version_;
     std::optional<std::int64_t> checked_data_version_;
     std::optional<FileIdentity> wal_identity_;  ///< the WAL file that this connection writes to
 

@@ -11,6 +11,11 @@ namespace oncegate::store {
 
 /// Names a statement. Each value is the name of a file, whose comment describes the parameters.
 enum class SqliteSql : std::uint8_t {
+    // session/
+    begin_write,
+    commit,
+    read_data_version,
+
     // records/
     lookup,
     get_response,
