@@ -107,13 +107,14 @@ TEST_CASE("a lookup accepts quoted, unquoted and compound keys", "[R67]") {
 }
 
 TEST_CASE("a record ID must have 64 hexadecimal digits") {
+    const auto read_id = [](std::string_view text) { return base::from_hex<core::RecordId>(text); };
     const std::string hex(64, 'a');
-    REQUIRE(admin::read_id(hex));
-    CHECK(base::to_hex(*admin::read_id(hex)) == hex);
-    CHECK(admin::read_id(std::string(64, 'A')) == admin::read_id(hex));
+    REQUIRE(read_id(hex));
+    CHECK(base::to_hex(*read_id(hex)) == hex);
+    CHECK(read_id(std::string(64, 'A')) == read_id(hex));
     for (const auto& invalid : {std::string(63, 'a'), std::string(65, 'a'), std::string(63, 'a') + "g",
                                 "-1" + std::string(62, 'a'), std::string(), " " + std::string(63, 'a')}) {
-        CHECK_FALSE(admin::read_id(invalid));
+        CHECK_FALSE(read_id(invalid));
     }
 }
 
