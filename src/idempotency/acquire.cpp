@@ -98,7 +98,7 @@ class Acquisition {
         if (!input) return ready(input.error());
         const bool may_be_redirected = !input->fingerprint_matches && !is_async() &&
                                        core::differs_in_target(record->fingerprint, comparable_fingerprint());
-        return may_be_redirected ? allow_for_redirects(record, *input) : decide(record, *input);
+        return may_be_redirected ? decide_with_redirects(record, *input) : decide(record, *input);
     }
 
     /// Stops coordinating with other requests in this process that have the same key. If this request is the leader and
@@ -178,7 +178,7 @@ class Acquisition {
         operation.take_over_unknown = policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async();
         auto result = co_await timed(request_, store::Claim::name,
                                      claim_key(engine_.store, &engine_.finalizer, std::move(operation), previous));
-        // The registry may have cleared the mark before the record was created.
+        // Mark the route as used again, because the registry may have reset that flag before the record was created.
         const bool is_open = request_.gate().enter();
         if (!result && previous != nullptr) co_return reject(ProblemKind::store_unavailable);
         if (!result) co_return reply_to_store_error(request_, result.error());
@@ -197,8 +197,8 @@ class Acquisition {
         co_return proxy::closed_route_rejection();
     }
 
-    /// Replaces the claim if the caller has reached `max_in_flight_per_scope`, because a retry may not need the
-    /// upstream. Writes nothing to the store.
+    /// Reads the record instead of claiming the key when the caller has reached `max_in_flight_per_scope`, so that
+    /// retries still receive replays.
     Task<Step> lookup_at_scope_limit() {
         auto found = co_await lookup(request_, engine_.store, id_);
         if (!found) co_return reject(ProblemKind::store_unavailable);
@@ -240,7 +240,7 @@ class Acquisition {
 
     /// Decides with a revised `input` if this request and the record are steps of the same series of redirects. The
     /// revision never lets the request be forwarded.
-    Task<Step> allow_for_redirects(RecordPtr record, core::DecisionInput input) {
+    Task<Step> decide_with_redirects(RecordPtr record, core::DecisionInput input) {
         auto redirect = co_await find_redirect(request_, engine_.store, id_, comparable_fingerprint().digest);
         if (redirect && *redirect) {
             leave_single_flight(record);  // Duplicates must not receive the redirect as the record of the key.
@@ -437,15 +437,15 @@ Task<std::variant<Attempt, Reply>> acquire(Engine& engine, const KeyedRequest& k
     RecordPtr record;
     for (int round = 0; round < max_rounds; ++round) {
         if (!record) record = engine.store.peek(keyed.identity.id);
-        const bool is_search = !record;
-        auto next = is_search ? acquisition.claim_or_follow() : acquisition.act_on(record);
+        const bool needs_record = !record;
+        auto next = needs_record ? acquisition.claim_or_follow() : acquisition.act_on(record);
         auto step = co_await std::move(next);
 
         auto* again = std::get_if<DecideAgain>(&step);
         if (again != nullptr) record = std::move(again->record);
-        // The action on a record that was just found needs this request's role. After any other step, the duplicates
-        // are woken before the response is sent, so that a slow client cannot delay them.
-        const bool has_found_record = is_search && again != nullptr && record;
+        // Keep the single-flight role only to act on a record that was just read. Otherwise wake the duplicates now,
+        // so that a slow client cannot delay them.
+        const bool has_found_record = needs_record && again != nullptr && record;
         if (!has_found_record) acquisition.leave_single_flight(record);
         if (auto* reply = std::get_if<Reply>(&step)) co_return std::move(*reply);
         if (auto* attempt = std::get_if<Attempt>(&step)) {

@@ -168,7 +168,7 @@ Task<Write> Attempt::end(const proxy::RouteContext& request, FinalWrite write, s
     const auto* complete = std::get_if<store::Complete>(&write);
     const bool is_applied = *written == store::WriteResult::applied;
     const bool is_shared = is_applied && complete != nullptr && leader_.has_followers();
-    give_up(is_shared ? completed_record(request.route, *complete) : nullptr);
+    release_local_state(is_shared ? completed_record(request.route, *complete) : nullptr);
     if (is_applied) co_return Write::applied;
     if (*written == store::WriteResult::committed) co_return Write::committed;
     if (complete != nullptr) log_stale_completion(request.process, request.metrics(), token_.id);
@@ -181,11 +181,11 @@ Task<bool> Attempt::find_winner(const proxy::RouteContext& request) {
     // If the key was released and claimed again, the new record may belong to a different request or caller.
     if ((*found)->created_ms != token_.created_ms && (*found)->fingerprint != fingerprint_) co_return false;
     winner_ = std::make_shared<const core::Record>(std::move(**found));
-    give_up(winner_);
+    release_local_state(winner_);
     co_return true;
 }
 
-void Attempt::give_up(const RecordPtr& for_followers) {
+void Attempt::release_local_state(const RecordPtr& for_followers) {
     permit_.reset();
     lease_.drop();
     leader_.finish(for_followers);

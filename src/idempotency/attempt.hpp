@@ -36,7 +36,7 @@ struct Finished {
     /// The record, if the upstream, an operator or another attempt completed it first. Retries receive its response, so
     /// the client must too. Null in shadow mode, and if the record cannot be read.
     RecordPtr winner;
-    /// True if retries receive another response than the one that the upstream sent to this attempt.
+    /// True if retries receive a different response from the one that this attempt received.
     bool is_replaced = false;
     /// Describes the upstream's status or failure for operators. Empty if the response was recorded normally.
     std::string reason;
@@ -56,8 +56,8 @@ class Attempt {
     const store::FencingToken& token() const { return token_; }
     const core::Fingerprint& fingerprint() const { return fingerprint_; }
 
-    /// Makes a lease that has expired even briefly invalid for good. Ordered delivery needs this, because the lock on
-    /// the message's entity is valid only while the lease is.
+    /// After this call, a lease that has expired once stays invalid, even if it is renewed. Ordered delivery needs
+    /// this, because the lock on the message's entity is valid only while the lease is.
     void require_continuous_lease() { needs_continuous_lease_ = true; }
     /// Returns true if no other attempt can own the key. The caller must not suspend between this check and the write
     /// that sends the request.
@@ -82,7 +82,7 @@ class Attempt {
 
  private:
     FinalWrite final_write(const Finished& finished, const UpstreamResult& result) const;
-    void give_up(const RecordPtr& for_followers);
+    void release_local_state(const RecordPtr& for_followers);
     RecordPtr completed_record(const config::Route& route, const store::Complete& write) const;
 
     Engine& engine_;

@@ -103,7 +103,7 @@ Task<std::optional<core::Failure>> Exchange::read_body(Recording& response) {
     auto part = upstream_.read_available();
     while (part) {
         response.append(part->data);
-        if (response.is_streamed() || is_long(response)) break;
+        if (response.is_streamed() || must_stream(response)) break;
         if (part->last) {
             response.end(upstream_.stream().trailers());
             co_return std::nullopt;
@@ -122,7 +122,7 @@ Task<std::optional<core::Failure>> Exchange::read_body(Recording& response) {
 /// whole body has been read. Leaves the response incomplete if the record already holds another one.
 Task<std::optional<core::Failure>> Exchange::stream_body(Recording& response, bool is_last) {
     auto& engine = attempt_.engine();
-    // The response cannot be replaced once its head is sent, so look for another one now if it can exist.
+    // The response cannot be replaced after its head is sent, so first check whether the record is already completed.
     if (!is_shadow_ && (policy_.expose_token || !attempt_.has_valid_lease())) {
         const bool has_winner = co_await attempt_.find_winner(request_);
         if (has_winner) co_return std::nullopt;
@@ -142,21 +142,21 @@ Task<std::optional<core::Failure>> Exchange::stream_body(Recording& response, bo
         // Stop reading a body that is neither recorded nor relayed, because it might never end. A late response has a
         // time limit instead, and only its end may change the unknown outcome.
         const bool is_relayed = client_ != nullptr && !client_->client.disconnected();
-        if (!is_late_ && !is_relayed && response.is_discarded() && is_long(response)) break;
+        if (!is_late_ && !is_relayed && response.is_discarded() && must_stream(response)) break;
         const auto next = co_await upstream_.read();
         if (!next) co_return next.error();
         part = *next;
         response.append(part.data);
     }
     response.end(upstream_.stream().trailers());
-    if (relay_) relay_->end(part.data, response.trailers());
+    if (relay_) relay_->set_last_part(part.data, response.trailers());
     co_await upstream_.finish();
     co_await response.store_chunks(request_, engine.store, attempt_.token());
     co_return std::nullopt;
 }
 
-/// Returns true if the response is streamed whatever its speed.
-bool Exchange::is_long(Recording& response) const {
+/// Returns true if the response must be streamed regardless of how quickly it arrives.
+bool Exchange::must_stream(Recording& response) const {
     return is_shadow_ || response.size() > std::min<std::uint64_t>(chunk_bytes, policy_.record.body_limit) ||
            is_event_stream(response.head());
 }

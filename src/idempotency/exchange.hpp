@@ -47,7 +47,7 @@ class Exchange {
     proxy::UpstreamRequest::OnRefused on_refused() const;
     Task<std::optional<core::Failure>> read_body(Recording& response);
     Task<std::optional<core::Failure>> stream_body(Recording& response, bool is_last);
-    bool is_long(Recording& response) const;
+    bool must_stream(Recording& response) const;
     Task<void> abort();
 
     const proxy::RouteContext& request_;

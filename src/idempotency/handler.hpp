@@ -1,6 +1,6 @@
 #pragma once
 // Handles a keyed request in five steps: identify, acquire, send, finish and respond. A request that does not get the
-// claim skips the third and the fourth.
+// claim skips send and finish.
 
 #include "idempotency/engine.hpp"
 #include "proxy/buffered_body.hpp"

@@ -76,7 +76,7 @@ void Recording::append(std::string_view data) {
 
 void Recording::end(const http::Fields& trailers) {
     is_complete_ = true;
-    if (!is_streamed_) examine();
+    if (!is_streamed_) update_evidence();
     if (!is_grpc_) return;
     trailers_ = http::forwarded_trailers(trailers, received_.fields);
     stored_->trailers = stored_fields(*policy_, trailers_);
@@ -90,14 +90,14 @@ void Recording::end(const http::Fields& trailers) {
 }
 
 /// Takes the beginning of the body into account, which can identify the error page of a gateway.
-void Recording::examine() {
+void Recording::update_evidence() {
     constexpr std::size_t max_examined_bytes = 1024;
     outcome_.evidence = core::find_evidence(received_, buffered().substr(0, max_examined_bytes), delay_);
 }
 
 std::string Recording::start_streaming(std::uint32_t attempt) {
     if (std::exchange(is_streamed_, true)) return {};
-    examine();
+    update_evidence();
     if (core::classify(*policy_, outcome(), attempt) != core::Disposition::complete) is_discarded_ = true;
     return stored_->body;
 }

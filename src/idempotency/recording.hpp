@@ -48,7 +48,7 @@ class PendingBody {
 class Recording {
  public:
     /// `length` is the declared length of the body. `delay` is the time from the end of the request to `received`, or
-    /// nullopt if it proves nothing.
+    /// nullopt if that time is unknown.
     Recording(const proxy::RouteContext& request, http::ResponseHead received, codec::BodyLength length,
               std::optional<std::chrono::nanoseconds> delay);
 
@@ -83,7 +83,7 @@ class Recording {
 
  private:
     std::string_view buffered() const { return stored_->body; }
-    void examine();
+    void update_evidence();
 
     const core::Policy* policy_;
     http::ResponseHead received_;

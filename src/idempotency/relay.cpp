@@ -67,7 +67,7 @@ bool ResponseRelay::try_push(std::string_view data) {
     return !segment.data.append(data);
 }
 
-void ResponseRelay::end(std::string_view last_part, http::Fields trailers) {
+void ResponseRelay::set_last_part(std::string_view last_part, http::Fields trailers) {
     last_part_ = last_part;
     request_.client.set_trailers(std::move(trailers));
 }

@@ -29,7 +29,7 @@ class ResponseRelay {
     /// Queues a copy of `data`. Does nothing if the client has disconnected.
     Task<void> push(std::string_view data, WhenFull when_full);
     /// Keeps the last part of the body and the trailers for finish().
-    void end(std::string_view last_part, http::Fields trailers);
+    void set_last_part(std::string_view last_part, http::Fields trailers);
     /// Aborts the response because the upstream failed. A gRPC call ends with the status for `kind` instead.
     void fail(core::ProblemKind kind);
     /// Waits until the queued data has been sent or the client's stream has failed, and then ends the response.

@@ -3,8 +3,8 @@
 //
 //     {"body_idle", member<&Timeouts::body_idle>(), duration(1ms, 24h), "The maximum time between two reads."},
 //
-// The row reads the member, prints it for `oncegate explain`, and supplies the type, default and summary for
-// `oncegate schema`. After a change to a row, run tests/deploy/reference.py to update the reference.
+// The row reads the member, and supplies the type, default and summary for `oncegate schema`. A policy row also prints
+// the member for `oncegate explain`. After a change to a row, run tests/deploy/reference.py to update the reference.
 
 #include <algorithm>
 #include <array>
