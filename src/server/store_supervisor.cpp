@@ -38,15 +38,6 @@ milliseconds reap_grace(const config::Config& config) {
     return std::clamp<milliseconds>(shortest_ttl / 10, 10s, 1h);
 }
 
-Task<async::NextStep> expire_records(store::Store& store, milliseconds grace, telemetry::Metrics& metrics) {
-    store::Reap reap;
-    reap.grace = grace;
-    const auto reaped = co_await store.execute(reap);
-    if (!reaped) co_return reap_retry_delay;
-    metrics.reaped += reaped->records;
-    co_return reaped->more ? 0s : store_poll_interval;
-}
-
 StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetry::Metrics& metrics,
                                  telemetry::Logger& log, core::LogIdCodec& log_ids)
     : config_(snapshot.config().store),
@@ -105,9 +96,8 @@ void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blockin
     services.every("store monitor", store_poll_interval, [&] { return monitor(requests, maintenance, blocking); });
     services.every("counting", store_poll_interval,
                    [&] { return status() ? count_records(maintenance) : skip_step(); });
-    services.every("expiry", store_poll_interval, [&] {
-        return requests.reachable() ? expire_records(maintenance, reap_grace_, metrics_) : skip_step();
-    });
+    services.every("expiry", store_poll_interval,
+                   [&] { return requests.reachable() ? expire_records(maintenance) : skip_step(); });
     if (cache_) store::poll_invalidations(services, maintenance, *cache_);
 }
 
@@ -160,8 +150,23 @@ Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
     if (counts) {
         metrics_.set_records(*counts);
         counted_at_ = finished;
+    } else if (!has_count_failed_) {
+        log_.warning(fmt::format("store: cannot count records: {}", counts.error().detail));
     }
+    has_count_failed_ = !counts;
     co_return std::clamp<Clock::duration>(100 * (finished - started), 1s, 60s);
+}
+
+Task<async::NextStep> StoreSupervisor::expire_records(store::Store& store) {
+    store::Reap reap;
+    reap.grace = reap_grace_;
+    const auto reaped = co_await store.execute(reap);
+    if (!reaped) {
+        log_.warning(fmt::format("store: cannot delete expired records: {}", reaped.error().detail));
+        co_return reap_retry_delay;
+    }
+    metrics_.reaped += reaped->records;
+    co_return reaped->more ? 0s : store_poll_interval;
 }
 
 }  // namespace oncegate::server

@@ -19,9 +19,6 @@ namespace oncegate::server {
 /// Returns how long expired records are retained, so that a retry shortly after the TTL is recognized and counted.
 std::chrono::milliseconds reap_grace(const config::Config& config);
 
-/// Runs one periodic step that removes records that expired at least `grace` ago. The arguments must outlive the task.
-Task<async::NextStep> expire_records(store::Store& store, std::chrono::milliseconds grace, telemetry::Metrics& metrics);
-
 /// Owns the database, monitors its availability and removes expired records. The supervisor must outlive the stores
 /// that it creates and the thread passed to start(). Use it only on the main thread.
 class StoreSupervisor {
@@ -50,6 +47,7 @@ class StoreSupervisor {
     void set_status(const Result<void, Error>& status);
     Task<void> monitor(store::Store& requests, store::Store& maintenance, async::BlockingThread& blocking);
     Task<async::NextStep> count_records(store::Store& store);
+    Task<async::NextStep> expire_records(store::Store& store);
 
     const config::Store config_;
     telemetry::Metrics& metrics_;
@@ -60,6 +58,7 @@ class StoreSupervisor {
     std::unique_ptr<store::ResponseCache> cache_;  ///< null if the cache is disabled
     std::atomic<std::chrono::milliseconds> reap_grace_;
     std::optional<std::chrono::steady_clock::time_point> counted_at_;  ///< used only by the periodic work
+    bool has_count_failed_ = false;                                    ///< used only by count_records()
     Result<void, Error> schema_status_;                                ///< used only by monitor()
     bool has_used_schema_ = false;                                     ///< used only by prepare_schema()
     Result<void, Error> startup_status_;
