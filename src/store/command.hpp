@@ -137,9 +137,11 @@ struct LockEntity {
     std::string sequence;
     RecordId id{};  ///< the in-flight record that requests the lock
     milliseconds retention{86'400'000};
+    std::vector<RecordId> waiting{};  ///< records that cannot proceed before `id` does
     enum class Status : std::uint8_t {
         acquired,
         busy,        ///< another record holds the lock
+        deadlock,    ///< a record in `waiting` holds the lock
         superseded,  ///< the lock is free, and a newer message may have been delivered
     };
     using Output = Status;

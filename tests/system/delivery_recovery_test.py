@@ -13,6 +13,7 @@ from harness.waiting import wait_until
 RETRY = {"delivery": "async", "unknown_outcome": "retry"}
 HOLD = {"delivery": "async", "unknown_outcome": "hold"}
 ORDER = {"order": {"entity": "json:/id", "sequence": "json:/version"}}
+HELD_FOR_ONE_LEASE = "SELECT now_ms() - max(created_ms) > 1400 FROM records"
 
 
 def versions(upstream):
@@ -217,6 +218,21 @@ class EntityLock(OnPostgres, DeliveryCase):
         self.assert_deliveries(proxy, "delivered", 2)
         self.assert_deliveries(proxy, "superseded")
         self.assertEqual(versions(upstream), [1, 3])
+
+    def test_waiting_messages_keep_their_order_while_another_instance_holds_the_lock(self):
+        gate = Gate()
+        upstream = self.upstream()
+        config = self.config(upstream, {**RETRY, **ORDER, "lease": "1s"}, server={"threads": 1})
+        holder, other = self.proxy(config), self.proxy(config)
+        upstream.respond_once(gate, response_bytes(200))
+        self.send(holder, 1)
+        upstream.wait_for(1)
+        self.send(other, 2)
+        self.send(other, 3)
+        wait_until(lambda: self.sql(HELD_FOR_ONE_LEASE) == "t", "the second message has waited for more than one lease")
+        gate.set()
+        self.assert_deliveries(other, "delivered", 2)
+        self.assertEqual(versions(upstream), [1, 2, 3])
 
 
 class QueuedRows(OnPostgres, DeliveryCase):

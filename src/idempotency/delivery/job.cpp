@@ -96,7 +96,7 @@ DeliveryJob::DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConf
     info_.bytes_in = message_.request->body.size();
 }
 
-Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
+Task<void> DeliveryJob::run(JobQueues& queues) {
     const bool is_retry = token_.attempt > 1;
     bool allowed = true;
     if (is_retry) allowed = co_await may_send_again(engine_.store, policy_, token_.id);
@@ -112,20 +112,22 @@ Task<void> DeliveryJob::run(async::KeyedSemaphore& queues) {
     // A retry may still hold the lock from its previous attempt. It would cause a deadlock if it queued behind a
     // message that waits for this lock.
     std::optional<EntityLock> lock = EntityLock::busy;
-    if (is_retry) lock = co_await try_lock_entity();
+    if (is_retry) lock = co_await try_lock_entity(std::vector<core::RecordId>());
     if (lock != EntityLock::busy) co_return co_await send_in_order(queues, lock);
-    // Messages for the same entity queue locally, so that only one of them polls the store for the lock. That message
-    // moves to the end of the queue if the lock stays busy, because a message behind it may be the holder: the lock
-    // belongs to a record, and a superseded attempt on another instance can still acquire it.
+    // Messages for the same entity queue locally, so that only one of them polls the store for the lock. A message
+    // behind it may be the holder, because the lock belongs to a record and a superseded attempt can still acquire it.
+    // Only in that case does the first message move to the end, because the messages that pass it supersede it.
     for (;;) {
-        const auto permit = co_await queues.acquire("order " + message_.request->entity, 1);
+        const auto entry = queues.waiting.emplace(entity(), token_.id);
+        const auto permit = co_await queues.permits.acquire("order " + message_.request->entity, 1);
+        queues.waiting.erase(entry);
         lock.reset();
-        if (permit) lock = co_await lock_entity();
-        if (lock != EntityLock::busy) co_return co_await send_in_order(queues, lock);
+        if (permit) lock = co_await lock_entity(queues);
+        if (lock != EntityLock::deadlock) co_return co_await send_in_order(queues, lock);
     }
 }
 
-Task<void> DeliveryJob::send_in_order(async::KeyedSemaphore& queues, std::optional<EntityLock> lock) {
+Task<void> DeliveryJob::send_in_order(JobQueues& queues, std::optional<EntityLock> lock) {
     if (!lock) co_return co_await requeue(std::move(message_));
     if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
     // Only the result under the lock is reliable, because mark_sending() can mark a message for one attempt.
@@ -150,31 +152,36 @@ Task<void> DeliveryJob::wait_in_queue() {
 core::RecordId DeliveryJob::entity() const { return entity_of(*message_.request); }
 
 /// Requests the store's lock on the message's entity (its `order.entity` value). Returns nullopt on a store error.
-Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity() {
+Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity(std::vector<core::RecordId> waiting) {
     const auto sort_key = core::arrival_sort_key(message_.request->sequence, token_.created_ms);
-    const store::LockEntity command{entity(), sort_key, token_.id, policy_.ttl};
+    const store::LockEntity command{entity(), sort_key, token_.id, policy_.ttl, std::move(waiting)};
     const auto lock = co_await call_store(request_, engine_.store, command);
     if (!lock) co_return std::nullopt;
     co_return *lock;
 }
 
-/// Repeats try_lock_entity() while another message holds the lock, for one lease. Returns nullopt during shutdown.
-Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
+/// Repeats try_lock_entity() while another message holds the lock. Also returns nullopt during shutdown.
+Task<std::optional<EntityLock>> DeliveryJob::lock_entity(const JobQueues& queues) {
     Timer timer(engine_.executor);
-    const auto deadline = base::SteadyClock::now() + policy_.lease;
     for (auto delay = lock_backoff_min; !engine_.draining.is_set(); delay = std::min(delay * 2, lock_backoff_max)) {
-        const auto lock = co_await try_lock_entity();
-        if (lock != EntityLock::busy || base::SteadyClock::now() >= deadline) co_return lock;
+        std::vector<core::RecordId> waiting;
+        // A deadlock is rare, so the list is sent only after the lock has been busy for some time.
+        if (delay == lock_backoff_max) {
+            for (auto [entry, end] = queues.waiting.equal_range(entity()); entry != end; ++entry)
+                waiting.push_back(entry->second);
+        }
+        const auto lock = co_await try_lock_entity(std::move(waiting));
+        if (lock != EntityLock::busy) co_return lock;
         timer.expires_after(delay);
         co_await engine_.draining.wait(timer);
     }
     co_return std::nullopt;
 }
 
-Task<void> DeliveryJob::send(async::KeyedSemaphore& queues) {
+Task<void> DeliveryJob::send(JobQueues& queues) {
     const auto limit =
         std::min(max_concurrent_deliveries, request_.worker_config.pool(request_.route.upstream).capacity() / 2);
-    const auto permit = co_await queues.acquire("upstream " + request_.upstream().name, limit);
+    const auto permit = co_await queues.permits.acquire("upstream " + request_.upstream().name, limit);
     if (!permit) co_return co_await requeue(std::move(message_));
     if (token_.attempt > 1) ++request_.metrics().takeovers;
     Exchange exchange(request_, message_.attempt);

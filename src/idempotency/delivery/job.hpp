@@ -1,6 +1,9 @@
 #pragma once
 // One background attempt to deliver a stored request.
 
+#include <map>
+#include <vector>
+
 #include "async/semaphore.hpp"
 #include "base/clock.hpp"
 #include "idempotency/delivery/message.hpp"
@@ -8,6 +11,14 @@
 #include "store/record_codec.hpp"
 
 namespace oncegate::idempotency {
+
+/// The state that the delivery jobs of one worker share.
+struct JobQueues {
+    /// Limits concurrent deliveries per upstream, and runs one job at a time for each `order.entity` value.
+    async::KeyedSemaphore permits;
+    /// The IDs of the records whose jobs wait for such a permit, by entity.
+    std::multimap<core::RecordId, core::RecordId> waiting{};
+};
 
 /// Sends a stored request to the upstream. The caller must already have claimed its idempotency key. Depending on the
 /// result, the job records the response, schedules a retry, or gives up and marks the request as a dead letter.
@@ -17,18 +28,17 @@ class DeliveryJob {
     DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route,
                 QueuedRequest message);
 
-    /// Runs the delivery attempt. The semaphores in `queues` limit concurrent deliveries per upstream, and ensure that
-    /// messages with the same `order.entity` value are sent one at a time.
-    Task<void> run(async::KeyedSemaphore& queues);
+    /// Runs the delivery attempt. `queues` must outlive the task.
+    Task<void> run(JobQueues& queues);
 
  private:
     core::RecordId entity() const;
     Task<store::StoreResult<store::FindEarlierRequest::Output>> find_earlier();
     Task<void> wait_in_queue();
-    Task<std::optional<store::LockEntity::Status>> try_lock_entity();
-    Task<std::optional<store::LockEntity::Status>> lock_entity();
-    Task<void> send_in_order(async::KeyedSemaphore& queues, std::optional<store::LockEntity::Status> lock);
-    Task<void> send(async::KeyedSemaphore& queues);
+    Task<std::optional<store::LockEntity::Status>> try_lock_entity(std::vector<core::RecordId> waiting);
+    Task<std::optional<store::LockEntity::Status>> lock_entity(const JobQueues& queues);
+    Task<void> send_in_order(JobQueues& queues, std::optional<store::LockEntity::Status> lock);
+    Task<void> send(JobQueues& queues);
     Task<void> deliver(Exchange& exchange);
     Task<bool> mark_sending();
     Task<void> undo_marks(core::Disposition disposition);

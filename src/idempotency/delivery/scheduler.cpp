@@ -5,7 +5,6 @@
 #include "base/clock.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "core/record/tokens.hpp"
-#include "idempotency/delivery/job.hpp"
 
 namespace oncegate::idempotency {
 

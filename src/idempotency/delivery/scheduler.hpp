@@ -4,9 +4,8 @@
 
 #include <map>
 
-#include "async/semaphore.hpp"
 #include "async/services.hpp"
-#include "idempotency/delivery/message.hpp"
+#include "idempotency/delivery/job.hpp"
 
 namespace oncegate::idempotency {
 
@@ -48,7 +47,7 @@ class DeliveryScheduler final : public DeliveryQueue {
     proxy::ProcessContext& process_;
     async::TaskSet& tasks_;
     std::shared_ptr<proxy::WorkerConfig> config_;
-    async::KeyedSemaphore queues_{engine_.executor, engine_.draining};
+    JobQueues queues_{{engine_.executor, engine_.draining}};
     async::Wakeup wakeup_{engine_.executor};  ///< Starts the next poll early.
     std::map<std::string, Backlog> backlogs_;
     /// The due time at which the next scan of the queue starts. Requests that were due earlier have been skipped

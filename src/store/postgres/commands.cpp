@@ -115,7 +115,9 @@ class PgCommand {
             if (holder != masked_id(command.id)) {
                 const auto running = co_await database_.query(Sql::is_holder_running, holder);
                 if (!running) co_return running.error();
-                if (row_count(*running) > 0) co_return LockEntity::Status::busy;
+                const bool is_waiting = std::ranges::count(command.waiting, holder, masked_id) > 0;
+                if (row_count(*running) > 0)
+                    co_return is_waiting ? LockEntity::Status::deadlock : LockEntity::Status::busy;
             }
             if (sequence > command.sequence) co_return LockEntity::Status::superseded;
         }

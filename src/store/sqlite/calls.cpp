@@ -264,7 +264,9 @@ class SqliteCall {
     CallResult run(const LockEntity& call) {
         const auto lock = find_lock(call.entity);
         if (!lock) return lock.error();
-        if (lock->is_held && lock->holder != call.id) return LockEntity::Status::busy;
+        const bool is_waiting = std::ranges::count(call.waiting, lock->holder) > 0;
+        if (lock->is_held && lock->holder != call.id)
+            return is_waiting ? LockEntity::Status::deadlock : LockEntity::Status::busy;
         if (lock->sequence > call.sequence) return LockEntity::Status::superseded;
         const auto written = db_.execute(SqliteSql::put_entity_lock, call.entity, Blob{lock->sequence}, call.id,
                                          now_ms_ + call.retention.count());
