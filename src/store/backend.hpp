@@ -36,7 +36,14 @@ class Backend {
     /// Applies the batch durably and returns one result per call, in the same order. Never throws. If the
     /// connection fails, each call gets a StoreError and the next batch reconnects. An error in a single call,
     /// such as a constraint violation or an oversized row, does not affect the others.
-    virtual Task<std::vector<CallResult>> apply(Batch batch) = 0;
+    ///
+    /// `batch` must outlive the task. The backend may move from it, unless it returns an error of the kind `locked`.
+    virtual Task<std::vector<CallResult>> apply(Batch& batch) = 0;
+
+    /// Returns false if the next batch would have to connect first.
+    virtual bool is_connected() const { return true; }
+    /// Tries to connect without running a call. Never throws.
+    virtual Task<void> connect() { co_return; }
 
     virtual BackendWork work() const { return {}; }
 

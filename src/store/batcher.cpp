@@ -213,7 +213,7 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, Connection& connection, 
     if (has_work(*core)) wake_backend(core);
     std::vector<CallResult> results;
     try {
-        results = co_await connection.backend->apply(std::move(batch));
+        results = co_await connection.backend->apply(batch);
         if (results.size() != items.size())
             throw std::logic_error(
                 "the store backend did not return exactly one result for each operation in the batch");

@@ -72,6 +72,9 @@ struct StoreError {
         /// The database responds, but this release cannot use it, for example because it has another format. This is
         /// not an outage, and the request must not be forwarded.
         incompatible,
+        /// Another transaction holds a lock that the call needs. The store is available and the key may be in use, so
+        /// the request must not be forwarded.
+        locked,
     };
     enum class Certainty : std::uint8_t { not_applied, uncertain };
     Kind kind = Kind::unreachable;

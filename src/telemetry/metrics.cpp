@@ -13,7 +13,8 @@ namespace oncegate::telemetry {
 constexpr std::array delivery_names{"delivered", "rescheduled", "superseded", "undelivered"};
 constexpr std::array failure_names{"connect", "reset", "timeout", "malformed"};
 constexpr std::array handshake_names{"tls", "proxy_header"};
-constexpr std::array store_error_names{"unreachable", "timeout", "overloaded", "refused", "unreadable", "incompatible"};
+constexpr std::array store_error_names{"unreachable", "timeout",      "overloaded", "refused",
+                                       "unreadable",  "incompatible", "locked"};
 
 std::string_view name_of(Metrics::Delivery result) { return delivery_names[static_cast<std::size_t>(result)]; }
 std::string_view name_of(store::StoreError::Kind kind) { return store_error_names[static_cast<std::size_t>(kind)]; }

@@ -134,7 +134,7 @@ class Metrics final : public store::StoreObserver {
     DurationHistogram queue_time_;
     Histogram<1, 2, 4, 8, 16, 32, 64, 128> batch_size_;
     Counter statements_, round_trips_;
-    ByLabel<store::StoreError::Kind::incompatible> store_errors_;
+    ByLabel<store::StoreError::Kind::locked> store_errors_;
     mutable std::mutex mutex_;  ///< guards the next four members
     std::map<std::string, Route> routes_;
     std::map<std::string, Upstream> upstreams_;

@@ -97,7 +97,7 @@ class SimulatedBackend final : public store::Backend {
  public:
     SimulatedBackend(Instance& instance, Executor executor) : instance_(instance), executor_(std::move(executor)) {}
 
-    Task<Results> apply(store::Batch batch) override {
+    Task<Results> apply(store::Batch& batch) override {
         const auto reply = submit(std::move(batch));
         co_return co_await reply->get();
     }

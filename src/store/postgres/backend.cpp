@@ -64,7 +64,7 @@ class PgBackend final : public Backend, private QueryRunner {
  public:
     explicit PgBackend(std::shared_ptr<PgSetup> setup) : setup_(std::move(setup)) {}
 
-    Task<std::vector<CallResult>> apply(Batch batch) override {
+    Task<std::vector<CallResult>> apply(Batch& batch) override {
         const bool is_command = batch.size() == 1 && !is_batched(batch.front());
         return is_command ? apply_command(std::move(batch.front())) : apply_operations(std::move(batch));
     }

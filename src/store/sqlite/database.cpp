@@ -19,7 +19,7 @@ class SqliteBackend final : public Backend {
           event_(std::make_shared<EventFd>()),
           event_reader_(executor, event_->duplicate()) {}
 
-    Task<std::vector<CallResult>> apply(Batch batch) override {
+    Task<std::vector<CallResult>> apply(Batch& batch) override {
         auto job = std::make_shared<WriterJob>();
         job->batch = std::move(batch);
         co_await submit(job);

@@ -34,7 +34,7 @@ class MemoryBackend final : public store::Backend {
  public:
     MemoryBackend(MemoryDatabase& database, Executor executor) : database_(database), executor_(std::move(executor)) {}
 
-    Task<std::vector<CallResult>> apply(store::Batch batch) override {
+    Task<std::vector<CallResult>> apply(store::Batch& batch) override {
         co_await wait_while_paused();
         co_return database_.apply(batch);
     }
