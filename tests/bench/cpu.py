@@ -37,3 +37,10 @@ def cpu_seconds(root):
 def children_cpu_seconds():
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return usage.ru_utime + usage.ru_stime
+
+
+def machine_ticks():
+    """Returns the idle and the total CPU ticks of the machine. Time spent waiting for the disk counts as idle."""
+    with open("/proc/stat", encoding="ascii") as stat:
+        ticks = [int(field) for field in stat.readline().split()[1:9]]
+    return ticks[3] + ticks[4], sum(ticks)

@@ -9,27 +9,36 @@ from harness.proxy import Oncegate
 INITIAL_SECONDS = 1  # record_keys() doubles this duration until all keys are recorded.
 
 
-def configuration(upstream, store, threads=1, ttl="1h", handoff="reuse", protocol=None, listeners=()):
-    """Returns a configuration with a keyed route (POST /pay) and a pass-through route."""
-    app = {"servers": [f"http://127.0.0.1:{upstream.port}"],
-           **({"protocol": protocol} if protocol else {"handoff": handoff})}
+def configuration(upstream, store, threads=1, ttl="1h", handoff="reuse", protocol=None, listeners=(), lease="60s",
+                  slow_upstream=None):
+    """Returns a configuration with a keyed route (POST /pay) and a pass-through route.
+
+    With `slow_upstream`, a second keyed route (POST /slow) leads to that server."""
+    upstreams = {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"],
+                         **({"protocol": protocol} if protocol else {"handoff": handoff})}}
+    keyed_routes = {"pay": "app"}
+    if slow_upstream:
+        upstreams["slow"] = {"servers": [f"http://127.0.0.1:{slow_upstream.port}"]}
+        keyed_routes["slow"] = "slow"
     return {"server": {"threads": threads, "listeners": list(listeners)}, "store": store, "log": {"file": os.devnull},
-            "upstreams": {"app": app},
-            "routes": [{"name": "pay", "match": {"methods": ["POST"], "path": "/pay"}, "upstream": "app",
-                        "idempotency": {"scope": ["route"], "ttl": ttl}},
+            "upstreams": upstreams,
+            "routes": [*({"name": name, "match": {"methods": ["POST"], "path": f"/{name}"}, "upstream": target,
+                          "idempotency": {"scope": ["route"], "ttl": ttl, "lease": lease}}
+                         for name, target in keyed_routes.items()),
                        {"name": "plain", "match": {"path": "/**"}, "upstream": "app"}]}
 
 
 class Proxy:
     """Oncegate with the benchmark configuration. Like Nginx, it has `pid`, `port` and `stop`."""
 
-    def __init__(self, directory, upstream, name, store, threads=1, ttl="1h", handoff="reuse", protocol=None, tls=None):
+    def __init__(self, directory, upstream, name, store, threads=1, ttl="1h", handoff="reuse", protocol=None, tls=None,
+                 **settings):
         """`protocol` is the upstream's protocol. `tls` holds the paths of a certificate and its key for `port`."""
         tls_port = tls and free_port()
         listeners = []
         if tls:
             listeners.append({"bind": f"127.0.0.1:{tls_port}", "tls": {"certificate": tls[0], "private_key": tls[1]}})
-        config = configuration(upstream, store, threads, ttl, handoff, protocol, listeners)
+        config = configuration(upstream, store, threads, ttl, handoff, protocol, listeners, **settings)
         self._proxy = Oncegate(directory, config, name).start()
         self.port, self.stop, self.metric = tls_port or self._proxy.port, self._proxy.stop, self._proxy.metric
 

@@ -1,5 +1,7 @@
 """Prints the benchmark results and targets as Markdown tables."""
 
+import dataclasses
+import math
 import os
 import platform
 import statistics
@@ -63,3 +65,32 @@ def print_targets(targets):
     print("\n| measurement | baseline | target | result | | default handoff |\n|---|---|---:|---:|---|---:|")
     for target in targets:
         print(target.row())
+
+
+@dataclasses.dataclass
+class Figure:
+    """A measurement with an optional requirement and goal. The value NaN means that it was not measured."""
+
+    name: str
+    value: float
+    at_least: float = -math.inf
+    at_most: float = math.inf
+    goal: float | None = None
+
+    def requirement(self):
+        parts = (("at least", self.at_least), ("at most", self.at_most), ("goal", self.goal))
+        return "; ".join(f"{word} {bound:g}" for word, bound in parts if bound is not None and math.isfinite(bound))
+
+    def result(self):
+        if math.isnan(self.value):
+            return ""
+        text = f"{self.value:,.0f}" if self.value >= 100 or self.value == int(self.value) else f"{self.value:.2f}"
+        return text if self.at_least <= self.value <= self.at_most else f"{text} (missed)"
+
+
+def print_figures(title, names, columns):
+    """Prints a table with one column for each of `names`. Each of `columns` lists the same figures."""
+    print(f"\n| {title} | required | {' | '.join(names)} |\n|---|---|" + "---:|" * len(names))
+    for row in zip(*columns):
+        print(f"| {row[0].name} | {row[0].requirement()} | {' | '.join(figure.result() for figure in row)} |",
+              flush=True)

@@ -86,3 +86,5 @@ oncegate_python_test("system: peers" system peers/run.py oncegate)
 # Runs each benchmark for one second to check that it still works. Performance is not checked.
 oncegate_python_test("bench: smoke run" system bench/run.py
     --binary $<TARGET_FILE:oncegate> --seconds 1 --rounds 1 --connections 8)
+oncegate_python_test("bench: shared database smoke run" system bench/shared_database.py
+    $<TARGET_FILE:oncegate> --smoke FULL)

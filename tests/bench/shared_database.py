@@ -1,0 +1,283 @@
+#!/usr/bin/env python3
+"""Measures Oncegate on a PostgreSQL server that is backed up, locked or far away. See tests/bench/README.md."""
+
+import argparse
+import contextlib
+import itertools
+import math
+import os
+import statistics
+import sys
+import tempfile
+import threading
+import time
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
+sys.path.append(os.path.join(os.path.dirname(HERE), "peers"))
+
+import redis_peer  # noqa: E402
+from cases import Load, Recorded, wrk  # noqa: E402
+from cluster import Cluster, pgbench  # noqa: E402
+from cpu import cpu_seconds, machine_ticks  # noqa: E402
+from delay import Delay  # noqa: E402
+from harness.client import Connection, keyed  # noqa: E402
+from harness.http import request_bytes, response_bytes  # noqa: E402
+from harness.open_transaction import old_snapshot, open_transaction  # noqa: E402
+from harness.postgres import psql  # noqa: E402
+from harness.upstream import Gate, RecordingUpstream  # noqa: E402
+from nginx import Nginx  # noqa: E402
+from open_loop import open_loop  # noqa: E402
+from proxies import Proxy  # noqa: E402
+from report import Figure, print_figures  # noqa: E402
+
+CLIENTS = 32
+TTL_SECONDS = 10
+RETENTION_SECONDS = TTL_SECONDS + 10  # A record is removed after its TTL and the shortest grace period.
+WINDOW_SECONDS = 10
+ROUND_TRIP_MS = 2.4
+LOCK_RECORDS = "SELECT count(*) FROM (SELECT FROM oncegate.records WHERE route = 'slow' FOR UPDATE) AS locked"
+
+
+class Servers(contextlib.ExitStack):
+    """A PostgreSQL server and an upstream. They stop with the `with` block, as does everything passed to keep()."""
+
+    def __enter__(self):
+        self.directory = self.enter_context(tempfile.TemporaryDirectory(prefix="oncegate-bench-"))
+        self.upstream = self.keep(Nginx(self.directory, "upstream"))
+        self.cluster = Cluster(self.directory)
+        self.callback(self.cluster.remove)
+        self._numbers = itertools.count()
+        return self
+
+    def keep(self, server):
+        self.callback(server.stop)
+        return server
+
+    def proxy(self, binary, url, handoff="auto", **settings):
+        os.environ["ONCEGATE_BIN"] = os.path.abspath(binary)
+        return self.keep(Proxy(self.directory, self.upstream, f"proxy-{next(self._numbers)}", {"url": url},
+                               handoff=handoff, **settings))
+
+
+def median(runs, name):
+    """Returns the median of one entry of the dicts `runs`, or NaN if the run was too short to have any."""
+    return statistics.median(run[name] for run in runs) if runs else math.nan
+
+
+def progress(title, values):
+    print(f"{title}: " + ", ".join(f"{name} {value:.{0 if value >= 100 else 2}f}" for name, value in values.items()),
+          file=sys.stderr, flush=True)
+
+
+# --- Expiry
+
+
+def load_while_records_expire(binary, minutes, holds_snapshot):
+    """Returns the windows before expiry starts and those after it. A window is a dict of measurements."""
+    with Servers() as servers:
+        url = servers.cluster.new_database()
+        proxy = servers.proxy(binary, url, ttl=f"{TTL_SECONDS}s", lease="5s")
+        if holds_snapshot and not servers.enter_context(old_snapshot(url)):
+            raise SystemExit("cannot take a snapshot")
+
+        def counters():
+            return {"time": time.monotonic(), "proxy": cpu_seconds(proxy.pid),
+                    "store": cpu_seconds(servers.cluster.pid), "wal": servers.cluster.wal_bytes(),
+                    "size": int(psql(url, "SELECT pg_database_size(current_database())")),
+                    "created": proxy.metric("oncegate_requests_total", route="pay", outcome="forwarded"),
+                    "removed": proxy.metric("oncegate_reaped_total"), "store errors": proxy.store_errors()}
+
+        samples, windows = [counters()], []
+        seconds = min(WINDOW_SECONDS, math.ceil(minutes * 60))
+        for index in range(math.ceil(minutes * 60 / seconds)):
+            load = wrk(proxy.port, CLIENTS, seconds, ["first", f"w{index}"])
+            samples.append(counters())
+            windows.append(summarize_window(load, samples))
+            progress(f"{binary}, {(index + 1) * seconds} s", windows[-1])
+    first_expiring = RETENTION_SECONDS // seconds
+    return windows[:first_expiring], windows[first_expiring:]
+
+
+def summarize_window(load, samples):
+    """Combines the result of wrk with the counters. The last two `samples` are from before and after the window."""
+    first, previous, last = samples[0], samples[-2], samples[-1]
+    change = {name: last[name] - previous[name] for name in last}
+    keys, stored = max(1, change["created"]), max(1, last["created"] - last["removed"])
+    return {"rate": (load["requests"] - load["refused"]) / load["seconds"], "p50": load["p50_us"] / 1000,
+            "p99": load["p99_us"] / 1000, "errors": load["failed"] + load["refused"] + change["store errors"],
+            "backlog s": max(0, last["time"] - RETENTION_SECONDS - creation_time(samples, last["removed"])),
+            "MB": last["size"] / 1e6, "bytes/key": (last["size"] - first["size"]) / stored,
+            "WAL/key": change["wal"] / keys, "proxy us": change["proxy"] * 1e6 / keys,
+            "database us": change["store"] * 1e6 / keys}
+
+
+def creation_time(samples, number):
+    """Estimates when the record `number` was created. A query for the oldest record would disturb the measurement."""
+    for earlier, later in itertools.pairwise(samples):
+        if later["created"] > number:
+            fraction = (number - earlier["created"]) / (later["created"] - earlier["created"])
+            return earlier["time"] + fraction * (later["time"] - earlier["time"])
+    return samples[-1]["time"]
+
+
+def snapshot(options):
+    for binary in options.binaries:
+        before, after = load_while_records_expire(binary, options.minutes or 10, holds_snapshot=True)
+        initial, worst = median(before, "rate"), min(before + after, key=lambda window: window["rate"])
+        yield [Figure("requests/s before expiry", initial), Figure("requests/s in the worst 10 s", worst["rate"]),
+               Figure("worst rate / initial rate", worst["rate"] / initial, at_least=0.6),
+               Figure("median in the worst 10 s, ms", worst["p50"]),
+               Figure("expiry backlog at the end, s", median(after[-1:], "backlog s")),
+               Figure("errors", sum(window["errors"] for window in before + after), at_most=0)]
+
+
+def expiry(options):
+    for binary in options.binaries:
+        before, after = load_while_records_expire(binary, options.minutes or 6, holds_snapshot=False)
+        third = len(before + after) // 3
+        steady = after[-2 * third:]
+        sizes = [median(part[-1:], "MB") for part in (after[:-2 * third], after[:-third], after)]
+        yield [Figure("p99 before expiry, ms", median(before, "p99")),
+               Figure("p99 during expiry, ms", median(after, "p99")),
+               Figure("p99 during expiry in the worst 10 s, ms", max((w["p99"] for w in after), default=math.nan)),
+               Figure("p99 during / before", median(after, "p99") / median(before, "p99"), at_most=2),
+               Figure("expiry backlog in the last third, s", median(after[-third:], "backlog s"), at_most=5),
+               *(Figure(f"database size after {part}/3 of the run, MB", size) for part, size in enumerate(sizes, 1)),
+               Figure("size after 3/3 / size after 2/3", sizes[2] / sizes[1], at_most=1.1),
+               Figure("errors", sum(window["errors"] for window in before + after), at_most=0),
+               Figure("requests/s before expiry", median(before, "rate")),
+               Figure("steady state: requests/s", statistics.fmean([w["rate"] for w in steady] or [math.nan])),
+               Figure("steady state: proxy CPU per key, us", mean_per_key(steady, "proxy us")),
+               Figure("steady state: database CPU per key, us", mean_per_key(steady, "database us")),
+               Figure("steady state: WAL per key, bytes", mean_per_key(steady, "WAL/key")),
+               Figure("steady state: size per stored key, with free space, bytes", median(steady, "bytes/key")),
+               Figure("size per stored key before expiry, bytes", median(before[-1:], "bytes/key"))]
+
+
+def mean_per_key(windows, name):
+    """Returns the mean over all keys. A median would omit vacuum and checkpoints, which affect only some windows."""
+    return statistics.fmean([w[name] for w in windows], [w["rate"] for w in windows]) if windows else math.nan
+
+
+# --- Row locks
+
+
+def load_beside_locked_records(binary, records, seconds):
+    """Locks `records` in-flight records. Their renewals start after a quarter of the run, and their responses arrive
+    after half of it. Returns the result of open_loop() for other keys."""
+    with Servers() as servers:
+        url, gate = servers.cluster.new_database(), Gate()
+        slow = servers.keep(RecordingUpstream(gate, response_bytes(200, b"{}")))
+        proxy = servers.proxy(binary, url, lease=f"{max(1000, 750 * seconds)}ms", slow_upstream=slow)
+        for number in range(records):
+            client = servers.enter_context(Connection(proxy.port))
+            client.send(request_bytes("POST", "/slow", keyed(f'"locked-{number}"'), b"{}"))
+        slow.wait_for(records)
+        if servers.enter_context(open_transaction(url, LOCK_RECORDS)) != str(records):
+            raise SystemExit(f"cannot lock {records} records")
+        threading.Timer(seconds / 2, gate.set).start()
+        return open_loop(proxy.port, 200, seconds, "other")
+
+
+def locks(options):
+    for binary in options.binaries:
+        figures = []
+        for records in (1, 50):
+            run = load_beside_locked_records(binary, records, options.seconds or 12)
+            progress(f"{binary}, {records} locked", run)
+            figures += [Figure(f"{records} locked: errors in {run['requests']} requests", run["errors"], at_most=0),
+                        Figure(f"{records} locked: p99, ms", run["p99"], at_most=100)]
+        yield figures
+
+
+# --- Distance
+
+
+def distance(options):
+    with Servers() as servers:
+        server = servers.cluster.server
+
+        def database_behind(relay):
+            return servers.cluster.new_database().replace(f":{server.port}/", f":{relay.port}/")
+
+        def round_trip_ms(relay):
+            url = f"postgresql://postgres@127.0.0.1:{relay.port}/postgres"
+            return pgbench(url, servers.directory, "SELECT 1", 1, "-t", 100)["p50"]
+
+        # The relay and the server need time of their own, which is part of the round trip.
+        overhead_ms = round_trip_ms(servers.keep(Delay(server.port, ROUND_TRIP_MS / 1000))) - ROUND_TRIP_MS
+        delay = servers.keep(Delay(server.port, max(0, ROUND_TRIP_MS - overhead_ms) / 1000))
+        cases = [(binary, servers.proxy(binary, database_behind(delay)), servers.proxy(binary, database_behind(server)),
+                  []) for binary in options.binaries]
+        for index, (binary, far_proxy, near_proxy, runs) in itertools.product(range(options.rounds), cases):
+            round_trip = round_trip_ms(delay)
+            far, near = (open_loop(proxy.port, 500, options.seconds or 5, f"r{index}")
+                         for proxy in (far_proxy, near_proxy))
+            runs.append({"round trip": round_trip, "p50": far["p50"], "p99": far["p99"], "local p50": near["p50"],
+                         "round trips": far["p50"] / round_trip, "added": (far["p50"] - near["p50"]) / round_trip,
+                         "errors": far["errors"] + near["errors"]})
+            progress(f"{binary}, round {index + 1}", runs[-1])
+    for *_, runs in cases:
+        yield [Figure("round trip, ms", median(runs, "round trip")), Figure("median, ms", median(runs, "p50")),
+               Figure("p99, ms", median(runs, "p99")),
+               Figure("median in round trips", median(runs, "round trips"), at_most=3, goal=2.4),
+               Figure("median without the delay, ms", median(runs, "local p50")),
+               Figure("round trips that the delay adds", median(runs, "added")),
+               Figure("errors", sum(run["errors"] for run in runs), at_most=0)]
+
+
+# --- Throughput
+
+
+def throughput(options):
+    with Servers() as servers:
+        cluster, load = servers.cluster, (["first", "r{}"], CLIENTS, servers.upstream)
+        cases = [Recorded(binary, servers.proxy(binary, cluster.new_database(), "reuse"), *load, cluster)
+                 for binary in options.binaries]
+        redis = servers.keep(redis_peer.Redis(servers.directory).start())
+        nginx = servers.keep(redis_peer.NginxLua(servers.directory, servers.upstream.port, redis.port))
+        peer = Load("nginx + Lua + Redis", nginx, *load, redis)
+        for index, case in itertools.product(range(options.rounds), [*cases, peer]):
+            idle_before, total_before = machine_ticks()
+            case.run(options.seconds or 5, index)
+            idle, total = machine_ticks()
+            case.runs[-1]["idle"] = 100 * (idle - idle_before) / (total - total_before)
+            progress(f"{case.name}, round {index + 1}", case.runs[-1])
+
+    def ratio(case, baseline):
+        return statistics.median(run["rate"] / other["rate"] for run, other in zip(case.runs, baseline.runs))
+
+    for case in cases:
+        yield [Figure("requests/s", case.median("rate")),
+               Figure("rate / first binary", math.nan if case is cases[0] else ratio(case, cases[0]), at_least=1.25),
+               Figure(f"requests/s of {peer.name}", peer.median("rate")),
+               Figure(f"rate / {peer.name}", ratio(case, peer), goal=2),
+               Figure("idle CPU, %", case.median("idle")), Figure("p99, ms", case.median("p99")),
+               Figure("proxy CPU per key, us", case.median("proxy")),
+               Figure("database CPU per key, us", case.median("store"))]
+
+
+# A condition yields one list of figures for each binary.
+CONDITIONS = {condition.__name__: condition for condition in (snapshot, expiry, locks, distance, throughput)}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binaries", nargs="+", help="paths to oncegate; the first is the baseline for throughput")
+    parser.add_argument("--only", nargs="+", choices=CONDITIONS, default=list(CONDITIONS), help="conditions to run")
+    parser.add_argument("--minutes", type=float, help="duration of snapshot (default: 10) and expiry (default: 6)")
+    parser.add_argument("--seconds", type=int, help="duration of each other run (default: 12 for locks, otherwise 5)")
+    parser.add_argument("--rounds", type=int, default=5, help="number of runs for distance and throughput")
+    parser.add_argument("--smoke", action="store_true", help="run each condition for one second, to test this script")
+    options = parser.parse_args()
+    if options.smoke:
+        options.minutes, options.seconds, options.rounds = 1 / 60, 1, 1
+    if "throughput" in options.only and not redis_peer.is_installed():
+        parser.error(f"the throughput condition requires the packages {redis_peer.PACKAGES}")
+    for name in options.only:
+        print_figures(name, options.binaries, list(CONDITIONS[name](options)))
+
+
+if __name__ == "__main__":
+    main()
