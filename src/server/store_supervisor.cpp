@@ -21,9 +21,11 @@ constexpr auto record_counts_max_age = 2min;
 /// keeps these errors below the rate that triggers the OncegateStoreDown alert.
 constexpr auto reap_retry_delay = 15s;
 
-/// The default number of connections to a distributed database: per process, and at least per worker thread.
+/// The default maximum of connections per process, to one server and to a distributed database.
+constexpr std::size_t default_connections = 8;
 constexpr std::size_t distributed_connections = 16;
-constexpr std::size_t distributed_connections_per_thread_min = 2;
+/// By default, each worker thread has a connection for commands and retries besides the one for new operations.
+constexpr std::size_t connections_per_thread_min = 2;
 
 /// The step of a service that has nothing to do while the store is unavailable.
 Task<async::NextStep> skip_step() { co_return std::nullopt; }
@@ -73,10 +75,9 @@ std::unique_ptr<store::Store> StoreSupervisor::make_worker_store(const Executor&
     store::BatcherLimits limits;
     if (config_.connections > 0) {
         limits.connections = limits.distributed_connections = share(config_.connections);
-    } else {
-        limits.connections = database_->connections_per_thread();
-        limits.distributed_connections =
-            std::max(share(distributed_connections), distributed_connections_per_thread_min);
+    } else if (database_->has_concurrent_writers()) {
+        limits.connections = std::max(share(default_connections), connections_per_thread_min);
+        limits.distributed_connections = std::max(share(distributed_connections), connections_per_thread_min);
     }
     return make_store(executor, limits);
 }

@@ -44,6 +44,8 @@ class Backend {
     virtual bool is_connected() const { return true; }
     /// Tries to connect without running a call. Never throws.
     virtual Task<void> connect() { co_return; }
+    /// Closes the connection. No batch may be running.
+    virtual void disconnect() {}
 
     virtual BackendWork work() const { return {}; }
 
@@ -64,8 +66,8 @@ class Database {
     /// Existing connections stay open. Has no effect on databases without passwords.
     virtual void set_url(const std::string& /*url*/) {}
 
-    /// Returns the default number of backends per io_context.
-    virtual std::size_t connections_per_thread() const = 0;
+    /// Returns whether several backends can write at the same time.
+    virtual bool has_concurrent_writers() const { return false; }
 
     /// Applies any missing migrations. Blocks, so it is used only at startup and by the migrate command. Several
     /// processes may call it concurrently. A database in another format is left unchanged and refused.

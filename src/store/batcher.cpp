@@ -4,6 +4,7 @@
 #include <boost/asio/co_spawn.hpp>
 #include <deque>
 #include <exception>
+#include <map>
 #include <optional>
 #include <stdexcept>
 #include <utility>
@@ -21,6 +22,18 @@ using Clock = base::SteadyClock;
 /// interrupted, so the last one may exceed the time.
 constexpr milliseconds command_time_min{5};
 
+/// The next batch does not wait for the running ones for longer than this, multiplied by their operations. A database
+/// that is merely busy responds sooner, and more batches would only cost it more CPU time. One that is distant, or
+/// waits for a lock or a standby, gets several batches at once.
+std::chrono::microseconds wait_per_running_operation{std::getenv("OG_C") ? std::atoi(std::getenv("OG_C")) : 150};
+
+/// The pool grows slowly, so that a brief stall of the database does not make all instances open all connections.
+constexpr milliseconds connect_interval{500};
+constexpr std::chrono::seconds idle_connection_timeout{30};
+
+/// The delay before a locked call is retried equals the age of the call, up to this limit.
+constexpr milliseconds retry_delay_max{250};
+
 /// A submitted call. The queue and the waiting coroutine share ownership, because either may be destroyed first.
 struct Pending {
     Pending(const Executor& executor, Call&& submitted)
@@ -35,6 +48,8 @@ struct Pending {
     RecordId id;  ///< set only if the call is batched
     std::size_t bytes;
     Clock::time_point queued_at;
+    bool is_running = false;
+    bool met_lock = false;  ///< another transaction has blocked this call, or an earlier one for the same record
     std::optional<CallResult> result;
     Timer finished;  ///< cancelled when `result` is set
 };
@@ -45,6 +60,8 @@ using Items = std::vector<std::shared_ptr<Pending>>;
 struct Connection {
     std::unique_ptr<Backend> backend;
     BackendWork reported{};  ///< the counters last reported to the observer
+    bool is_busy = false;
+    Clock::time_point idle_since{};
 };
 
 /// The batcher's queue and backends. Each worker coroutine (run_worker) shares ownership of this state, so a batch in
@@ -55,29 +72,40 @@ struct Core {
           database(store_database),
           limits(batcher_limits),
           observer(&metrics),
-          next_expiry(executor) {
-        while (connections.size() < limits.connections) add_connection();
+          next_expiry(executor),
+          next_wake(executor) {
+        add_connection();
     }
 
-    void add_connection() { idle.push_back(&connections.emplace_back(Connection{database.connect(executor)})); }
+    Connection& add_connection() { return connections.emplace_back(Connection{database.connect(executor)}); }
     bool is_distributed() const { return connections.front().backend->is_distributed(); }
+    std::size_t connections_max() const {
+        return is_distributed() ? std::max(limits.connections, limits.distributed_connections) : limits.connections;
+    }
 
     Executor executor;
     Database& database;
     std::deque<Connection> connections;  ///< a deque keeps references valid when it grows
-    std::vector<Connection*> idle;       ///< used as a stack, so that a light load opens few connections
+    Clock::time_point next_connect_at{};
     BatcherLimits limits;
     StoreObserver* observer;  ///< null after the batcher is destroyed
-    /// The queued calls of each kind, oldest first. The queue limits apply to both together.
+    /// The queued calls of each kind, oldest first. The queue limits apply to these and `retries` together.
     Queue operations, commands;
+    std::multimap<Clock::time_point, std::shared_ptr<Pending>> retries;  ///< locked calls, by the time of their retry
     /// Queued and running calls, oldest first. Finished calls are removed when they reach the front.
     Queue outstanding;
     std::size_t queued_bytes = 0;
-    RecordIdSet busy;              ///< IDs in the running batches
+    RecordIdSet busy;                    ///< IDs in the running batches and in `retries`
+    std::size_t running_operations = 0;  ///< in batches other than retries
+    Clock::time_point last_batch_at{};
+    std::size_t running_background = 0;  ///< the connections that are running a command or a retry
+    bool is_retry_running = false;
     bool worker_starting = false;  ///< a worker is scheduled but has not read the queue yet
     bool reachable = false;
     Timer next_expiry;  ///< fires when the oldest outstanding call times out
     bool timer_armed = false;
+    Timer next_wake;  ///< fires when queued work may start
+    std::optional<Clock::time_point> wake_at;
 };
 
 /// Returns whether the error means that the whole store is unavailable.
@@ -106,24 +134,26 @@ void pop_finished(Core& core) {
     if (core.outstanding.empty()) core.next_expiry.cancel();
 }
 
+StoreError timeout_error(const Pending& item) {
+    const auto make_error = item.is_running ? maybe_applied : not_applied;
+    if (item.met_lock) return make_error(StoreError::Kind::locked, "store.timeout expired while waiting for a lock");
+    return make_error(StoreError::Kind::timeout, item.is_running
+                                                     ? "store.timeout expired while the operation was running"
+                                                     : "store.timeout expired while the operation was queued");
+}
+
 /// Fails the calls that have timed out. Relies on all queues being ordered by enqueue time.
 void expire(Core& core) {
     const auto now = Clock::now();
-    const auto is_timed_out = [&](const Pending& item) {
-        return now - item.queued_at >= core.limits.operation_timeout;
-    };
-    for (auto* queue : {&core.operations, &core.commands}) {
-        for (; !queue->empty() && is_timed_out(*queue->front()); queue->pop_front()) {
-            core.queued_bytes -= queue->front()->bytes;
-            finish(core, *queue->front(),
-                   not_applied(StoreError::Kind::timeout, "store.timeout expired while the operation was queued"));
-        }
-    }
     for (const auto& item : core.outstanding) {
-        if (!is_timed_out(*item)) break;
-        if (!item->result && item->is_batched) core.reachable = false;
-        finish(core, *item,
-               maybe_applied(StoreError::Kind::timeout, "store.timeout expired while the operation was running"));
+        if (now - item->queued_at < core.limits.operation_timeout) break;
+        if (item->result) continue;
+        if (item->is_running && item->is_batched && !item->met_lock) core.reachable = false;
+        finish(core, *item, timeout_error(*item));
+    }
+    for (auto* queue : {&core.operations, &core.commands}) {
+        for (; !queue->empty() && queue->front()->result; queue->pop_front())
+            core.queued_bytes -= queue->front()->bytes;
     }
     pop_finished(core);
 }
@@ -143,39 +173,132 @@ void arm_timeout(const std::shared_ptr<Core>& core) {
     });
 }
 
-void deliver_results(Core& core, const Items& items, std::vector<CallResult> results) {
+/// Schedules the retry of a call that another transaction has blocked. Returns false if too little time is left.
+bool retry_later(Core& core, const std::shared_ptr<Pending>& item, Call& call) {
+    item->met_lock = true;
+    if (item->is_batched) {
+        for (const auto& queued : core.operations) queued->met_lock = queued->met_lock || queued->id == item->id;
+    }
+    const auto now = Clock::now();
+    const auto retry_at = now + std::min<Clock::duration>(now - item->queued_at, retry_delay_max);
+    if (core.observer == nullptr || retry_at >= item->queued_at + core.limits.operation_timeout) return false;
+    item->call = std::move(call);
+    core.queued_bytes += item->bytes;
+    core.retries.emplace(retry_at, item);
+    return true;
+}
+
+void deliver_results(Core& core, const Items& items, Batch& batch, std::vector<CallResult> results) {
     const bool is_batched = items.front()->is_batched;
     if (is_batched || !std::holds_alternative<StoreError>(results.front())) core.reachable = true;
     for (std::size_t index = 0; index < items.size(); ++index) {
-        if (is_batched) core.busy.erase(items[index]->id);
+        const auto& item = items[index];
+        item->is_running = false;
         const auto* error = std::get_if<StoreError>(&results[index]);
+        if (error != nullptr && error->kind == StoreError::Kind::locked && retry_later(core, item, batch[index]))
+            continue;
+        if (is_batched) core.busy.erase(item->id);
         if (is_batched && error != nullptr && is_connection_error(*error)) core.reachable = false;
-        finish(core, *items[index], std::move(results[index]));
+        finish(core, *item, std::move(results[index]));
     }
     pop_finished(core);
 }
 
-bool has_work(const Core& core) {
-    if (!core.commands.empty()) return true;
-    for (const auto& item : core.operations)
-        if (!core.busy.contains(item->id)) return true;
-    return false;
+constexpr auto never = Clock::time_point::max();
+
+/// Returns the time from which the next batch of operations may start.
+Clock::time_point next_batch_at(const Core& core) {
+    const auto is_runnable = [&](const auto& item) { return !core.busy.contains(item->id); };
+    if (std::ranges::none_of(core.operations, is_runnable)) return never;
+    const auto running = core.is_distributed() ? 0 : static_cast<int>(core.running_operations);
+    return core.last_batch_at + running * wait_per_running_operation;
 }
 
+Clock::time_point next_retry_at(const Core& core) {
+    return core.retries.empty() || core.is_retry_running ? never : core.retries.begin()->first;
+}
+
+/// Returns the time from which the next command or retry may start. One connection is reserved for operations.
+Clock::time_point next_background_at(const Core& core) {
+    if (core.running_background >= std::max<std::size_t>(core.connections_max() - 1, 1)) return never;
+    return std::min(next_retry_at(core), core.commands.empty() ? never : core.commands.front()->queued_at);
+}
+
+Clock::time_point next_work_at(const Core& core) { return std::min(next_batch_at(core), next_background_at(core)); }
+
+/// The state of the pool, as far as it matters for starting more work.
+struct PoolState {
+    Connection* idle = nullptr;    ///< the first idle open connection, so that a light load uses few connections
+    Connection* closed = nullptr;  ///< the first idle backend that has to connect
+    bool has_open = false;
+    bool is_connecting = false;
+};
+
+PoolState pool_state(Core& core) {
+    PoolState pool;
+    for (auto& connection : core.connections) {
+        const bool is_open = connection.backend->is_connected();
+        auto*& first = is_open ? pool.idle : pool.closed;
+        if (!connection.is_busy && first == nullptr) first = &connection;
+        pool.has_open = pool.has_open || is_open;
+        pool.is_connecting = pool.is_connecting || (connection.is_busy && !is_open);
+    }
+    return pool;
+}
+
+void wake_backend(const std::shared_ptr<Core>& core);
 Task<void> run_worker(std::shared_ptr<Core> core, Connection& connection);
 
-/// Starts a worker coroutine on an idle backend. Calls queued in the same event loop iteration share one worker.
+/// Returns a connection to the pool, and closes those that are no longer needed. If this one was lost, the idle ones
+/// are closed too, because each could lead to the same failed server and make another batch time out.
+void release(const std::shared_ptr<Core>& core, Connection& connection, bool was_lost) {
+    connection.is_busy = false;
+    connection.idle_since = Clock::now();
+    for (auto& other : core->connections) {
+        const bool is_unused = connection.idle_since - other.idle_since > idle_connection_timeout;
+        if (!other.is_busy && (is_unused || was_lost)) other.backend->disconnect();
+    }
+    wake_backend(core);
+}
+
+/// Opens an additional connection. No call waits for it, so a server that refuses more connections causes no error.
+Task<void> open_connection(std::shared_ptr<Core> core, Connection& connection) {
+    co_await connection.backend->connect();
+    const bool is_urgent = core->is_distributed() && connection.backend->is_connected();
+    core->next_connect_at = Clock::now() + (is_urgent ? milliseconds(0) : connect_interval);
+    release(core, connection, false);
+}
+
+void wake_at(const std::shared_ptr<Core>& core, Clock::time_point time) {
+    if (time >= core->wake_at.value_or(never)) return;
+    core->wake_at = time;
+    core->next_wake.expires_at(time);
+    core->next_wake.async_wait([weak = std::weak_ptr(core)](const boost::system::error_code& cancelled) {
+        const auto locked = weak.lock();
+        if (cancelled || !locked) return;
+        locked->wake_at.reset();
+        wake_backend(locked);
+    });
+}
+
+/// Starts a worker coroutine if work can start, now or later. Calls queued in the same event loop iteration share one.
 void wake_backend(const std::shared_ptr<Core>& core) {
     if (core->worker_starting) return;
-    if (core->idle.empty()) {
-        if (core->connections.size() >= core->limits.distributed_connections || !core->is_distributed()) return;
-        core->add_connection();
-    }
-    auto& connection = *core->idle.back();
-    core->idle.pop_back();
-    core->worker_starting = true;
-    // The completion handler keeps `core` alive until the worker ends. The worker handles its own exceptions.
-    asio::co_spawn(core->executor, run_worker(core, connection), [core](const std::exception_ptr&) {});
+    const auto pool = pool_state(*core);
+    const bool can_grow = pool.closed != nullptr || core->connections.size() < core->connections_max();
+    if (pool.idle == nullptr && (pool.is_connecting || !can_grow)) return;
+    auto start_at = next_work_at(*core);
+    if (pool.idle == nullptr && pool.has_open) start_at = std::max(start_at, core->next_connect_at);
+    if (start_at > Clock::now()) return wake_at(core, start_at);
+
+    auto* connection = pool.idle != nullptr ? pool.idle : pool.closed;
+    if (connection == nullptr) connection = &core->add_connection();
+    connection->is_busy = true;
+    const bool runs_calls = !pool.has_open || connection->backend->is_connected();
+    core->worker_starting = runs_calls;
+    // The completion handler keeps `core` alive until the task ends. The task handles its own exceptions.
+    asio::co_spawn(core->executor, runs_calls ? run_worker(core, *connection) : open_connection(core, *connection),
+                   [core](const std::exception_ptr&) {});
 }
 
 void report_work(Core& core, Connection& connection, std::size_t operations) {
@@ -194,6 +317,26 @@ Items take_operations(Core& core) {
     return items;
 }
 
+/// Removes the retries that are due: one command, or as many operations as fit into a batch.
+Items take_retries(Core& core, Clock::time_point now) {
+    Items items;
+    std::size_t bytes = 0;
+    for (auto next = core.retries.begin(); next != core.retries.end() && next->first <= now;) {
+        const auto item = next->second;
+        bytes += item->bytes;
+        const bool fits = items.size() < core.limits.batch_operations && bytes <= core.limits.batch_bytes;
+        if (!items.empty() && !(fits && item->is_batched && items.front()->is_batched)) break;
+        next = core.retries.erase(next);
+        if (!item->result) {
+            items.push_back(item);
+            continue;
+        }
+        core.queued_bytes -= item->bytes;
+        if (item->is_batched) core.busy.erase(item->id);
+    }
+    return items;
+}
+
 Items take_command(Core& core) {
     Items items{std::move(core.commands.front())};
     core.commands.pop_front();
@@ -206,11 +349,12 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, Connection& connection, 
     Batch batch;
     batch.reserve(items.size());
     for (const auto& item : items) {
-        if (core->observer) core->observer->operation_waited(start - item->queued_at);
+        if (core->observer && !item->met_lock) core->observer->operation_waited(start - item->queued_at);
         core->queued_bytes -= item->bytes;
+        item->is_running = true;
         batch.push_back(std::move(item->call));
     }
-    if (has_work(*core)) wake_backend(core);
+    if (next_work_at(*core) != never) wake_backend(core);
     std::vector<CallResult> results;
     try {
         results = co_await connection.backend->apply(batch);
@@ -221,23 +365,42 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, Connection& connection, 
         results.assign(items.size(), maybe_applied(StoreError::Kind::unreachable, error.what()));
     }
     report_work(*core, connection, items.front()->is_batched ? items.size() : 0);
-    deliver_results(*core, items, std::move(results));
+    deliver_results(*core, items, batch, std::move(results));
 }
 
-/// Runs batches and commands on one backend until no runnable work remains.
+/// Runs the command or the retries that have waited longest.
+Task<void> run_background(const std::shared_ptr<Core>& core, Connection& connection, Clock::time_point start) {
+    const bool is_retry = core->commands.empty() || next_retry_at(*core) < core->commands.front()->queued_at;
+    ++core->running_background;
+    if (is_retry) core->is_retry_running = true;
+    auto items = is_retry ? take_retries(*core, start) : take_command(*core);
+    co_await run_batch(core, connection, std::move(items), start);
+    if (is_retry) core->is_retry_running = false;
+    --core->running_background;
+}
+
+/// Runs batches, commands and retries on one backend until none can start or its connection is lost.
 Task<void> run_worker(std::shared_ptr<Core> core, Connection& connection) {
     core->worker_starting = false;
-    while (has_work(*core)) {
-        const auto start = Clock::now();
-        co_await run_batch(core, connection, take_operations(*core), start);
-        if (core->commands.empty()) continue;
-        const auto now = Clock::now();
+    auto& backend = *connection.backend;
+    // During an outage, one backend fails all calls.
+    const auto is_usable = [&] { return backend.is_connected() || !pool_state(*core).has_open; };
+    for (auto now = Clock::now(); is_usable() && next_work_at(*core) <= now;) {
+        const auto start = now;
+        if (next_batch_at(*core) <= now) {
+            auto items = take_operations(*core);
+            const auto count = items.size();
+            core->running_operations += count;
+            core->last_batch_at = start;
+            co_await run_batch(core, connection, std::move(items), start);
+            core->running_operations -= count;
+            now = Clock::now();
+        }
         const auto until = now + std::max<Clock::duration>(now - start, command_time_min);
-        do {
-            co_await run_batch(core, connection, take_command(*core), Clock::now());
-        } while (!core->commands.empty() && Clock::now() < until);
+        for (; is_usable() && now < until && next_background_at(*core) <= now; now = Clock::now())
+            co_await run_background(core, connection, now);
     }
-    core->idle.push_back(&connection);
+    release(core, connection, !backend.is_connected() && !core->is_distributed());
 }
 
 class BatchedStore final : public Store {
@@ -251,6 +414,9 @@ class BatchedStore final : public Store {
             for (const auto& item : std::exchange(*queue, {}))
                 finish(*core_, *item, not_applied(StoreError::Kind::unreachable, "the store is shut down"));
         }
+        for (const auto& retry : std::exchange(core_->retries, {}))
+            finish(*core_, *retry.second, not_applied(StoreError::Kind::unreachable, "the store is shut down"));
+        core_->next_wake.cancel();
         pop_finished(*core_);
     }
     BatchedStore(const BatchedStore&) = delete;
@@ -272,7 +438,8 @@ class BatchedStore final : public Store {
             core_->observer->on_error(*refusal);
             co_return std::move(*refusal);
         }
-        if (core_->operations.size() + core_->commands.size() >= core_->limits.queue_operations ||
+        if (core_->operations.size() + core_->commands.size() + core_->retries.size() >=
+                core_->limits.queue_operations ||
             core_->queued_bytes + item->bytes > core_->limits.queue_bytes) {
             auto full = not_applied(StoreError::Kind::overloaded, "the store queue is full");
             core_->observer->on_error(full);

@@ -1,7 +1,7 @@
 #pragma once
-// Queues all store calls of one io_context and groups operations into batches. The next batch accumulates while the
-// previous one commits, so an idle store adds no delay and a busy store gets large batches. Commands run one at a time
-// between batches. When both kinds are waiting, they share a connection's time about equally.
+// Queues all store calls of one io_context, groups operations into batches, and runs them on a pool of connections.
+// The next batch accumulates while the previous one commits, so an idle store adds no delay and a busy store gets large
+// batches. Commands and retries never occupy the whole pool. With one connection, they get about half of its time.
 
 #include <chrono>
 #include <cstddef>
@@ -33,8 +33,8 @@ struct BatcherLimits {
     std::size_t queue_operations = 10'000;  ///< maximum queued operations and commands; more fail as `overloaded`
     std::size_t queue_bytes = 64U << 20;    ///< maximum queued bytes; more fail as `overloaded`
     milliseconds operation_timeout{2000};   ///< store.timeout, which includes time in the queue
-    std::size_t connections = 1;            ///< the number of backends; at least 1
-    /// The number of backends that the batcher may grow to once the database is known to be distributed.
+    std::size_t connections = 1;            ///< the maximum number of backends; at least 1
+    /// The maximum once the database is known to be distributed, if this is more.
     std::size_t distributed_connections = 1;
 };
 
@@ -42,7 +42,7 @@ struct BatcherLimits {
 ///
 /// A call that times out in the queue is removed and fails with Certainty::not_applied. One that times out while it is
 /// running fails with Certainty::uncertain. Its late result is discarded, but later operations on the same record still
-/// wait for it.
+/// wait for it. A call that fails with Kind::locked is retried with backoff, apart from new calls, until it times out.
 ///
 /// On a distributed database each operation is a separate transaction, so batching would only add waiting. While
 /// Backend::is_distributed() is true, each batch therefore has one operation.

@@ -65,7 +65,7 @@ void delete_all_records(ProxyUnderTest& proxy) {
     for (const auto& id : proxy.store().ids()) {
         store::Batch batch;
         batch.emplace_back(store::Delete{id, "test"});
-        test::run(io, backend->apply(std::move(batch)));
+        test::run(io, backend->apply(batch));
     }
 }
 

@@ -130,7 +130,6 @@ class SimulatedDatabase final : public store::Database {
     std::unique_ptr<store::Backend> connect(Executor executor) override {
         return std::make_unique<SimulatedBackend>(instance_, executor);
     }
-    std::size_t connections_per_thread() const override { return 1; }
     std::string migration_sql() const override { return {}; }
     std::string log_secret() override { return "simulation"; }
 

@@ -46,15 +46,17 @@ class StalledConnections {
         if (connection.is_query_pending()) connections_.push_back(std::move(connection));
     }
 
-    /// Returns whether the limit is reached. First closes the connections that have received a reply or were
+    /// Returns the number of stuck sessions. First closes the connections that have received a reply or were
     /// disconnected. TCP keepalive detects dead servers.
-    bool full() {
+    std::size_t count() {
         std::erase_if(connections_, [](PgConnection& connection) { return !connection.is_query_pending(); });
-        return connections_.size() >= sessions_max;
+        return connections_.size();
     }
 
+    bool full() { return count() >= sessions_max; }
+
  private:
-    /// This is more than one, because a new session can still serve other records if a single row is locked.
+    /// This is more than one, because a new session may reach another server or another Citus worker.
     static constexpr std::size_t sessions_max = 4;
 
     std::vector<PgConnection> connections_;
@@ -66,8 +68,17 @@ class PgBackend final : public Backend, private QueryRunner {
 
     Task<std::vector<CallResult>> apply(Batch& batch) override {
         const bool is_command = batch.size() == 1 && !is_batched(batch.front());
-        return is_command ? apply_command(std::move(batch.front())) : apply_operations(std::move(batch));
+        return is_command ? apply_command(batch.front()) : apply_operations(batch);
     }
+
+    bool is_connected() const override { return connection_.has_value(); }
+
+    /// Does nothing while a timed-out query is still running, because another session would probably stall as well.
+    Task<void> connect() override {
+        if (stalled_.count() == 0) co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
+    }
+
+    void disconnect() override { connection_.reset(); }
 
     BackendWork work() const override { return work_; }
 
@@ -77,7 +88,7 @@ class PgBackend final : public Backend, private QueryRunner {
     /// Whether a statement timeout counts as a failure of the server.
     enum class OnTimeout : std::uint8_t { fail_over, keep_server };
 
-    Task<std::vector<CallResult>> apply_operations(Batch batch) {
+    Task<std::vector<CallResult>> apply_operations(const Batch& batch) {
         const auto deadline = base::SteadyClock::now() + setup_->timeout;
         const auto connected = co_await ensure_connected(deadline);
         if (!connected) co_return std::vector<CallResult>(batch.size(), connected.error());
@@ -93,7 +104,7 @@ class PgBackend final : public Backend, private QueryRunner {
         co_return results;
     }
 
-    Task<std::vector<CallResult>> apply_command(Call command) {
+    Task<std::vector<CallResult>> apply_command(const Call& command) {
         auto running =
             std::holds_alternative<Probe>(command) ? probe() : run_command(*this, setup_->maintenance, command);
         auto result = co_await std::move(running);

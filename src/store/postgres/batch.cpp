@@ -123,7 +123,7 @@ PgBatch::Stage PgBatch::stage(std::size_t index) const {
 std::vector<PgTransaction> PgBatch::next_round() {
     const auto transaction_of = [](Stage value) { return static_cast<int>(value) / 2; };
     const auto is_alone = [this](std::size_t index) {
-        return grouping_ == Grouping::per_key || progress_[index].isolated;
+        return grouping_ == Grouping::per_key || progress_[index].isolated || progress_[index].is_trial;
     };
     std::vector<std::pair<Stage, std::size_t>> steps;
     steps.reserve(pending_.size());
@@ -143,11 +143,15 @@ std::vector<PgTransaction> PgBatch::next_round() {
     }
 
     std::vector<PgTransaction> transactions(sent_.size());
-    for (std::size_t position = 0; position < sent_.size(); ++position)
+    for (std::size_t position = 0; position < sent_.size(); ++position) {
+        auto& transaction = transactions[position];
+        transaction.rolls_back = progress_[sent_[position].front().indexes.front()].is_trial;
+        if (transaction.rolls_back) transaction.queries.push_back(make_query(Sql::shorten_lock_timeout));
         for (auto& job : sent_[position]) {
-            add_queries(job, transactions[position].queries);
-            job.end_query = transactions[position].queries.size();
+            add_queries(job, transaction.queries);
+            job.end_query = transaction.queries.size();
         }
+    }
     return transactions;
 }
 
@@ -221,11 +225,15 @@ void PgBatch::handle_replies(const PgReplies& replies) {
     const auto sent = std::exchange(sent_, {});
     for (std::size_t position = 0; position < sent.size(); ++position) {
         const auto& jobs = sent[position];
+        const auto first = jobs.front().indexes.front();
+        const bool was_trial = std::exchange(progress_[first].is_trial, false);
         if (position >= replies.received.size()) {
             for (const auto& job : jobs)
                 for (const auto index : job.indexes) fail(index, *replies.connection_error, true);
         } else if (const auto& reply = replies.received[position]; reply.error) {
             handle_error(jobs, reply);
+        } else if (was_trial) {
+            pending_.push_back(first);
         } else {
             for (const auto& job : jobs) handle_rows(job, reply.rows[job.result_query]);
         }
@@ -328,11 +336,15 @@ void PgBatch::handle_error(std::span<const Job> jobs, const PgReply& reply) {
     const auto action = recovery_action(error);
     const bool is_shared = jobs.size() > 1 || jobs.front().indexes.size() > 1;
     for (const auto& job : jobs) {
-        // A response should still be recorded if, for example, a claim in its transaction timed out on a lock.
+        // A response should still be recorded if, for example, a claim in its transaction was cancelled.
         const bool is_unaffected = action == RecoveryAction::fail && failed != jobs.end() && &job != &*failed;
         for (const auto index : job.indexes) {
             auto& progress = progress_[index];
             if (action == RecoveryAction::retry && progress.retries++ < transaction_retries_max) {
+                pending_.push_back(index);
+            } else if (action == RecoveryAction::find_locked && is_shared &&
+                       progress.retries++ < transaction_retries_max) {
+                progress.is_trial = true;
                 pending_.push_back(index);
             } else if (is_unaffected || (action == RecoveryAction::run_individually && is_shared)) {
                 progress.isolated = true;

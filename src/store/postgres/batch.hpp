@@ -69,6 +69,9 @@ class PgBatch {
         unsigned restarts = 0;
         unsigned retries = 0;
         bool isolated = false;  ///< set after a shared transaction failed; the operation then has its own
+        /// Set after a shared transaction timed out on a lock. The step then runs alone and is rolled back, which shows
+        /// whether it needs that lock and costs no commit.
+        bool is_trial = false;
     };
 
     /// Operations that share their statements.

@@ -227,7 +227,7 @@ class PgDatabase final : public Database {
     /// Returns 1. Commits from different threads already overlap, and a second connection per thread would halve the
     /// batch size. In measurements, it raised database CPU time per request from 83 us to 138 us and lowered
     /// throughput.
-    std::size_t connections_per_thread() const override { return 1; }
+    bool has_concurrent_writers() const override { return true; }
 
     StoreResult<void> migrate_schema() override {
         BlockingPg database(setup_->address.keywords(), options_.timeout);

@@ -53,7 +53,6 @@ class SqliteDatabase final : public Database {
     }
 
     /// Returns 1. The writer thread already groups work, so a second backend would only make batches smaller.
-    std::size_t connections_per_thread() const override { return 1; }
 
     StoreResult<void> migrate_schema() override {
         const auto found = inspect_file(*file_, timeout_);

@@ -322,7 +322,7 @@ TEST_CASE("a message for a removed route becomes a dead letter on the tenth dequ
     batch.emplace_back(std::move(claim));
     boost::asio::io_context io;
     const auto backend = proxy.store().connect(io.get_executor());
-    test::run(io, backend->apply(std::move(batch)));
+    test::run(io, backend->apply(batch));
 
     const auto metric_line = [](std::string_view result, int count) {
         return "oncegate_deliveries_total{result=\"" + std::string(result) + "\",route=\"gone\"} " +
@@ -335,7 +335,8 @@ TEST_CASE("a message for a removed route becomes a dead letter on the tenth dequ
     }
     proxy.wait_for_metric(metric_line("undelivered", 1));
     CHECK(upstream.received().empty());
-    const auto listed = test::run(io, backend->apply({store::ListDeadLetters()}));
+    store::Batch listing{store::ListDeadLetters()};
+    const auto listed = test::run(io, backend->apply(listing));
     CHECK(std::get<std::vector<store::DeliveryStatus>>(listed.at(0)).size() == 1);
 }
 

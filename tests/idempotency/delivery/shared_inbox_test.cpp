@@ -96,7 +96,7 @@ void attempt_from_other_instance(ProxyUnderTest& proxy, const std::vector<store:
     const auto apply = [&](store::Call operation) {
         store::Batch batch;
         batch.push_back(std::move(operation));
-        return test::run(io, backend->apply(std::move(batch))).at(0);
+        return test::run(io, backend->apply(batch)).at(0);
     };
     const auto record = std::get<std::optional<store::Record>>(apply(store::Lookup{id})).value();
     store::Claim claim;

@@ -164,12 +164,32 @@ TEST_CASE("a completion is repeated alone if a claim in its transaction fails fo
     const Batch batch = {make_claim(1), make_completion(2)};
     PgBatch run(batch);
     REQUIRE(describe(run.next_round()) == "claim complete");
-    run.handle_replies(make_replies(error_reply(GENERATE("XX000", "55P03"))));
+    run.handle_replies(make_replies(error_reply(GENERATE("XX000", "57014"))));
     REQUIRE(describe(run.next_round()) == "complete");
     run.handle_replies(make_replies(rows({id_row(2)})));
     const auto results = run.results();
     CHECK(require_error(results, 0).certainty == Certainty::not_applied);
     CHECK(std::get<WriteResult>(results[1]) == WriteResult::applied);
+}
+
+TEST_CASE("after a lock timeout, trial runs find the locked record and the other operations share a commit") {
+    const Batch batch = {make_claim(1), make_claim(2), make_completion(3)};
+    PgBatch run(batch);
+    run.next_round();
+    run.handle_replies(make_replies(error_reply("55P03")));
+    const auto trials = run.next_round();
+    REQUIRE(describe(trials) ==
+            "shorten_lock_timeout claim | shorten_lock_timeout claim | shorten_lock_timeout complete");
+    CHECK(std::ranges::all_of(trials, &PgTransaction::rolls_back));
+    run.handle_replies(make_replies(rows({claimed_row(1)}), error_reply("55P03"), rows({id_row(3)})));
+    const auto rest = run.next_round();
+    REQUIRE(describe(rest) == "claim complete");
+    CHECK_FALSE(rest.front().rolls_back);
+    run.handle_replies(make_replies(error_reply("57P01")));
+    const auto results = run.results();
+    CHECK(require_error(results, 0).kind == StoreError::Kind::unreachable);  // A trial run does not claim the key.
+    CHECK(require_error(results, 1).kind == StoreError::Kind::locked);
+    CHECK(require_error(results, 1).certainty == Certainty::not_applied);
 }
 
 TEST_CASE("a claim fails instead of replaying the record of another key with the same short ID") {

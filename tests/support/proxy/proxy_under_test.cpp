@@ -143,7 +143,7 @@ void ProxyUnderTest::commit_as_upstream(std::string_view token, int status, std:
     const auto backend = store_.connect(io.get_executor());
     store::Batch batch;
     batch.emplace_back(std::move(operation));
-    const auto results = run(io, backend->apply(std::move(batch)));
+    const auto results = run(io, backend->apply(batch));
     const auto* result = std::get_if<store::WriteResult>(&results.at(0));
     if (result == nullptr || *result != store::WriteResult::applied)
         throw std::runtime_error("the store did not apply the upstream's commit");
@@ -155,7 +155,8 @@ void ProxyUnderTest::put_checkpoint(std::string_view token, std::string name) {
     store::PutCheckpoint command;
     command.token = parse_fencing_token(token);
     command.checkpoint = store::Checkpoint{std::move(name), "{}"};
-    const auto results = run(io, backend->apply({std::move(command)}));
+    store::Batch batch{std::move(command)};
+    const auto results = run(io, backend->apply(batch));
     const auto* result = std::get_if<store::WriteResult>(&results.at(0));
     if (result == nullptr || *result != store::WriteResult::applied)
         throw std::runtime_error("the store did not apply the checkpoint");

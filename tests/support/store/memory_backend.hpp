@@ -32,7 +32,6 @@ class MemoryDatabase final : public store::Database {
     ~MemoryDatabase() override;
 
     std::unique_ptr<store::Backend> connect(Executor executor) override;
-    std::size_t connections_per_thread() const override { return 1; }
     store::StoreResult<void> migrate_schema() override { return {}; }
     std::string migration_sql() const override { return {}; }
     store::StoreResult<void> check_schema() override { return {}; }

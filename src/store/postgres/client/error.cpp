@@ -46,6 +46,7 @@ RecoveryAction recovery_action(const PgError& error) {
     // A prepared statement fails permanently after a type in its result was created again, as a restore does.
     if (sqlstate == "0A000") return RecoveryAction::reconnect;
     if (is_data_error(sqlstate)) return RecoveryAction::run_individually;
+    if (sqlstate == "55P03") return RecoveryAction::find_locked;
     return RecoveryAction::fail;
 }
 
@@ -57,6 +58,8 @@ StoreError to_store_error(const PgError& error) {
     if (is_one_of(error.sqlstate, format_states)) {
         result.kind = StoreError::Kind::incompatible;
         result.detail += "; run `oncegate migrate` to create the schema, or restore it if it is incomplete";
+    } else if (recovery_action(error) == RecoveryAction::find_locked) {
+        result.kind = StoreError::Kind::locked;
     } else if (is_one_of(error.sqlstate, timeout_states)) {
         result.kind = StoreError::Kind::timeout;
     } else if (is_data_error(error.sqlstate)) {

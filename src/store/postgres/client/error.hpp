@@ -12,6 +12,7 @@ namespace oncegate::store {
 enum class RecoveryAction : std::uint8_t {
     retry,             ///< after a deadlock, a serialization failure or a missing prepared statement
     run_individually,  ///< one operation is invalid; run them separately to find it
+    find_locked,       ///< another transaction holds a lock; find the operations that need it
     reconnect,         ///< the server is shutting down or is read-only
     fail,              ///< a retry cannot help, for example with missing privileges or a full disk
 };

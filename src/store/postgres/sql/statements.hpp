@@ -16,6 +16,7 @@ enum class Sql : std::uint8_t {
     apply_settings,
     set_isolation,
     check_schema,
+    shorten_lock_timeout,
 
     // records/
     claim,

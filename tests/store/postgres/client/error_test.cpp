@@ -26,7 +26,7 @@ TEST_CASE("each SQLSTATE maps to a recovery action and a store error kind") {
         {"23514", RecoveryAction::run_individually, StoreError::Kind::rejected},
         {"54000", RecoveryAction::run_individually, StoreError::Kind::rejected},
         {"57014", RecoveryAction::fail, StoreError::Kind::timeout},
-        {"55P03", RecoveryAction::fail, StoreError::Kind::timeout},
+        {"55P03", RecoveryAction::find_locked, StoreError::Kind::locked},
         {"42P01", RecoveryAction::fail, StoreError::Kind::incompatible},
         {"42P10", RecoveryAction::fail, StoreError::Kind::incompatible},
         {"0A000", RecoveryAction::reconnect, StoreError::Kind::incompatible},

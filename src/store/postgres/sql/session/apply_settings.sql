@@ -7,6 +7,8 @@ SELECT set_config('search_path', $1, $2),
                   CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, $2),
        -- At a higher level, concurrent claims of one key would fail instead of waiting for each other.
        set_config('default_transaction_isolation', 'read committed', $2),
+       -- One locked row must not delay its whole batch. A Citus coordinator takes locks of its own to move a shard.
+       set_config('lock_timeout', CASE WHEN $3 THEN current_setting('lock_timeout') ELSE '10ms' END, $2),
        -- Statements are planned once, and a plan made for an empty table must remain efficient as the table grows.
        -- Citus needs the parameter values to choose a shard.
        set_config('plan_cache_mode', CASE WHEN $3 THEN 'auto' ELSE 'force_generic_plan' END, $2),
