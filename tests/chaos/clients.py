@@ -7,6 +7,7 @@ from harness.client import Connection, keyed
 from harness.http import ProtocolError
 from harness.waiting import DEFAULT_TIMEOUT
 from history import digest
+from plan import MODES
 
 MIN_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS = 0.01, 0.2  # The delay doubles after each attempt.
 # The attempts per request during the run. Together they last longer than a lease. Clients.finish() later retries the
@@ -16,6 +17,8 @@ TIMEOUT_SECONDS = 1.2
 # The timeout for the requests in Clients.finish(). It is long because a timeout there fails the run, and a busy machine
 # must not cause that.
 FINAL_TIMEOUT_SECONDS = 5
+EXPIRING_CLIENTS = 4
+OVERDUE_SECONDS = 0.5  # A request for an expiring key is omitted if all of these clients stay busy for this long.
 INLINE_BYTES = 256 << 10  # A larger response is streamed, so its headers cannot show whether it was recorded.
 
 
@@ -30,8 +33,9 @@ class Client:
 
     def send(self, job, proxy):
         """Sends the job's request to the proxy with index `proxy`. Adds the result to the history and returns it."""
-        fields = keyed(job.key, [("X-Tenant", job.tenant)])
         start = self._history.now()
+        # The request ID tells the upstream when the request was sent. Other headers would count as credentials.
+        fields = keyed(job.key, [("X-Tenant", job.tenant), ("X-Request-Id", str(start))])
         try:
             if proxy not in self._connections:
                 self._connections[proxy] = Connection(self._proxies[proxy].port, self._timeout,
@@ -85,9 +89,14 @@ class Clients:
         self._seen = {}
         self.acknowledged = set()  # (tenant, key) of each message that got a 202
         self._threads = self._start(self._work)
+        if MODES[plan.mode].shared:
+            self._expiring_jobs, self._expiring_lock = plan.expiring_jobs(), threading.Lock()
+            self._began = history.now()
+            self._threads += self._start(self._send_expiring_keys, range(plan.clients, plan.clients + EXPIRING_CLIENTS))
 
-    def _start(self, work):
-        threads = [threading.Thread(target=work, args=(number,), daemon=True) for number in range(self._plan.clients)]
+    def _start(self, work, numbers=None):
+        threads = [threading.Thread(target=work, args=(number,), daemon=True)
+                   for number in numbers or range(self._plan.clients)]
         for thread in threads:
             thread.start()
         return threads
@@ -107,6 +116,19 @@ class Clients:
                 result = client.send(job, rng.randrange(len(self._proxies)))
                 if is_final(job, result) and rng.random() < 0.8:
                     break
+
+    def _send_expiring_keys(self, number):
+        """Sends requests at their planned times, whatever the responses. finish() does not repeat them."""
+        client = Client(number, self._history, self._proxies, self.acknowledged)
+        rng = self._plan.rng("client", number)
+        while True:
+            with self._expiring_lock:
+                at, job = next(self._expiring_jobs)
+            remaining = self._began + at - self._history.now()
+            if self._stopping.wait(max(0, remaining)):
+                return client.close()
+            if remaining > -OVERDUE_SECONDS:
+                client.send(job, rng.randrange(len(self._proxies)))
 
     def stop(self):
         self._stopping.set()

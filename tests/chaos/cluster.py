@@ -32,6 +32,7 @@ class Cluster:
         self._undo = {}
         self._down = set()  # Indexes of the proxies that are known to be down.
         self._crashes = []
+        self._removed_by_earlier_processes = 0
         self.skipped_faults = []
         try:
             self.upstream = PlannedUpstream(plan, history)
@@ -98,8 +99,12 @@ class Cluster:
             return {"url": f"sqlite:{self._directory}/records.db"}
         if self._external_schema:
             return {"url": external_url_through(stores[0].port), "schema": self._external_schema}
-        hosts = ",".join(f"127.0.0.1:{link.port}" for link in stores)
-        return {"url": f"postgresql://postgres@{hosts}/{self._database_name}?target_session_attrs=read-write"}
+        return {"url": self.database_url(stores)}
+
+    def database_url(self, links=None):
+        """Returns the URL of the primary, which leads through `links` if they are given."""
+        hosts = ",".join(f"127.0.0.1:{server.port}" for server in links or self._databases)
+        return f"postgresql://postgres@{hosts}/{self._database_name}?target_session_attrs=read-write"
 
     def _config(self, mode, upstream, stores):
         # The small pool makes claimed requests wait for a connection, so a paused proxy has unsent requests when it
@@ -114,12 +119,14 @@ class Cluster:
                  "completer": {"after": "1s", "attempts": 1000, "backoff": "100ms..1s"}}
         probe = {"get": "/probe/{key}", "done": 201, "not_done": 404,
                  "not_done_after": f"{round(plans.NOT_DONE_SECONDS * 1000)}ms"}
-        overrides = {"inbox": inbox, "ask": {"unknown_outcome": "ask", "ask": probe}}
+        overrides = {"inbox": inbox, "ask": {"unknown_outcome": "ask", "ask": probe},
+                     "expiring": {"unknown_outcome": "hold", "ttl": f"{round(plans.TTL_SECONDS * 1000)}ms"}}
+        outcomes = {*plans.MODES[mode].routes, *(["expiring"] if plans.MODES[mode].shared else [])}
         routes = [{"name": f"{outcome}-{variant}", "match": {"methods": ["POST"], "path": f"/{outcome}/{variant}"},
                    "upstream": "app",
                    "idempotency": {**policy, **({} if outcome == "inbox" else {"in_flight": in_flight_rules[variant]}),
                                    **overrides.get(outcome, {"unknown_outcome": outcome})}}
-                  for outcome in sorted(set(plans.MODES[mode].routes)) for variant in in_flight_rules]
+                  for outcome in sorted(outcomes) for variant in in_flight_rules]
         return {"server": {"threads": 2, "timeouts": {"drain": "2s"}},
                 "store": {**self._store_location(stores), "timeout": "1s"},
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"], "timeouts": timeouts,
@@ -148,6 +155,7 @@ class Cluster:
 
     def _take_down(self, index, terminate):
         self._detect_crashes()
+        self._removed_by_earlier_processes += self._removed_by(index)
         self._down.add(index)
         if error := terminate():  # A graceful shutdown failed.
             self._crashes.append(error)
@@ -247,6 +255,14 @@ class Cluster:
         reports = [f"{proxy.name}: {marker}" for proxy in self.proxies for marker in SANITIZER_MARKERS
                    if marker in proxy.stderr_text()]
         return self._crashes + reports + protocol_errors
+
+    def _removed_by(self, index):
+        return 0 if index in self._down else int(self.proxies[index].metric("oncegate_reaped_total"))
+
+    def removed_records(self):
+        """Returns the number of expired records that the proxies have deleted. No proxy may be paused."""
+        self._detect_crashes()
+        return self._removed_by_earlier_processes + sum(map(self._removed_by, range(len(self.proxies))))
 
     def samples(self):
         for number, proxy in enumerate(self.proxies):

@@ -3,8 +3,9 @@
 Each line is a JSON object that is written when its event ends. The times `from`, `to` and `at` are in seconds since the
 start of the run. The `event` member has one of these values:
 
-run        The run's parameters, including lease and grace (seconds) and the per-proxy limits memory_max (bytes) and
-           descriptors_max.
+run        The run's parameters, including lease, grace and ttl (seconds) and the per-proxy limits memory_max (bytes)
+           and descriptors_max. ttl applies to the route "expiring", which exists if `expires` is true.
+           `other_sessions` is true if lock and snapshot events are planned.
 request    A client request: from, to, client, proxy, route, tenant, key. If no response arrived, `lost` holds the
            error. Otherwise the event also has status, replayed, recorded and these members:
              problem          the problem type, or null for an upstream response
@@ -12,11 +13,15 @@ request    A client request: from, to, client, proxy, route, tenant, key. If no 
              response_digest  a digest of the status line, the end-to-end headers and the body
              body_digest      a digest of the body
              resolved         whether an operator supplied the response
-execution  A request that reached the upstream: from, to, number, route, tenant, key, attempt, body_digest, done.
-           `done` is false if the upstream rejected the request without executing it.
+execution  A request that reached the upstream: from, to, number, route, tenant, key, attempt, body_digest, done, sent.
+           `done` is false if the upstream rejected the request without executing it. `sent` is when the
+           client began to send it.
 operator   An operator's change: from, to, route, tenant, key, action, status. If the call failed, `to` is when its
            lease ends.
 fault      An injected fault: from, to, kind, target.
+lock       Row locks that another database session held: from, to, and keys, a list of [tenant, key].
+snapshot   A snapshot that another database session held: from, to.
+removed    The number of expired records that the proxies have deleted so far: at, records.
 sample     The resource usage of a proxy: at, proxy, memory, descriptors.
 crash      An unexpected exit, a failed shutdown, a sanitizer report or an HTTP/2 protocol error: text.
 end        The end of the final retries and deliveries: at.

@@ -9,6 +9,9 @@ from typing import NamedTuple
 LEASE_SECONDS = 1.0
 UPSTREAM_TIMEOUT_SECONDS = 1.0
 NOT_DONE_SECONDS = 6.0  # The not_done_after setting. It exceeds the longest time that a request can be delayed.
+TTL_SECONDS = 2.0  # The ttl of the route "expiring". The records of the other routes outlast the run.
+REMOVAL_SECONDS = TTL_SECONDS + 10  # An expired record is deleted after a grace period.
+EXPIRING_KEY_SECONDS = 0.4  # The interval between two new keys on that route.
 
 # The ways in which the upstream can handle a request. It executes the request in every case except FREE (a 503).
 PROMPT, SLOW, LATE, LARGE, HALF, CLOSED, RESET, GATEWAY, FREE = BEHAVIOURS = (
@@ -24,6 +27,8 @@ POSTGRES_FAULTS = {"store killed": (0.0, 0.5), "store paused": (0.2, 2.5), "sess
 SQLITE_FAULTS = {"store locked": (0.2, 2.5)}
 FAILOVER = {"primary replaced": (0.0, 0.0)}  # At most once per run.
 
+# The transactions of other database sessions: the range of the pause before each one, and that of its duration.
+TRANSACTIONS = {"lock": ((0.5, 3.0), (0.2, 2.5)), "snapshot": ((0.5, 3.0), (2.0, 30.0))}
 
 IN_FLIGHT_POLICIES = ("rejecting", "rejecting", "waiting")
 
@@ -37,23 +42,25 @@ class Mode(NamedTuple):
     stop_seconds: tuple = PROXY_FAULTS["stop"]
     routes: tuple = ("hold", "hold", "retry", "retry", "fail")
     operator: bool = False  # Whether an operator resolves and releases unknown outcomes.
+    shared: bool = False  # Whether the run has the route "expiring" and other database sessions.
 
 
 ALL_FAULTS = {**dict.fromkeys([*PROXY_FAULTS, *LINK_FAULTS, *POSTGRES_FAULTS, *SQLITE_FAULTS], 2), "kill": 5, "stop": 4}
 MOSTLY_SUCCESSFUL = {PROMPT: 60, SLOW: 20, LATE: 2, LARGE: 2, HALF: 3, CLOSED: 3, RESET: 3, GATEWAY: 2, FREE: 5}
 
 MODES = {
-    "mixed": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL),
+    "mixed": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL, shared=True),
+    "shared": Mode({}, MOSTLY_SUCCESSFUL, shared=True),
     "upstream": Mode({}, {PROMPT: 10, LATE: 1, HALF: 3, CLOSED: 3, RESET: 3, GATEWAY: 3, FREE: 3}),
     "killed": Mode({"kill": 1}, {SLOW: 1}, (0.3, 0.6)),
     "stopped": Mode({"stop": 1}, {SLOW: 1}, (1.0, 1.3), (1.5, 2.0)),  # Long enough for another proxy to take over.
     "woken": Mode({"stop": 1}, {SLOW: 1}, (1.0, 1.3), (1.5, 2.0), ("retry",)),
     "store": Mode({"store paused": 1, "sessions ended": 1}, {PROMPT: 1}, (0.1, 0.3)),
-    "inbox": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL, routes=("inbox",)),
-    "ask": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL, routes=("ask",)),
+    "inbox": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL, routes=("inbox",), shared=True),
+    "ask": Mode(ALL_FAULTS, MOSTLY_SUCCESSFUL, routes=("ask",), shared=True),
     "deploy": Mode({"upstream restarts": 1}, {PROMPT: 1}, (0.1, 0.3), routes=("hold",)),
     "campaign": Mode({**ALL_FAULTS, "upstream restarts": 8}, {**MOSTLY_SUCCESSFUL, PROMPT: 1000}, (0.3, 2.0),
-                     routes=("hold", "hold", "hold", "retry"), operator=True),
+                     routes=("hold", "hold", "hold", "retry"), operator=True, shared=True),
     "calm": Mode({}, {PROMPT: 1}),
 }
 
@@ -68,7 +75,7 @@ class Fault(NamedTuple):
 class Job(NamedTuple):
     """One client operation: a key and the request that is retried with it."""
 
-    route: str  # The route's unknown_outcome setting, or "inbox" for asynchronous delivery.
+    route: str  # The route's unknown_outcome setting, "inbox" for asynchronous delivery, or "expiring".
     on_conflict: str  # Selects in_flight.action: "waiting" for wait, "rejecting" for reject.
     tenant: str
     key: str
@@ -123,6 +130,15 @@ class Plan(NamedTuple):
             at += rng.uniform(*MODES[self.mode].pause_seconds)
         return sorted(schedule)
 
+    def has_other_sessions(self):
+        return MODES[self.mode].shared and self.store in ("postgres", "failover")
+
+    def transactions(self, kind):
+        """Yields an endless sequence of (pause, duration) in seconds for one of the TRANSACTIONS."""
+        rng = self.rng("transactions", kind)
+        while True:
+            yield tuple(rng.uniform(*bounds) for bounds in TRANSACTIONS[kind])
+
     # --- requests
 
     def jobs(self, client):
@@ -135,6 +151,24 @@ class Plan(NamedTuple):
             rng = self.rng("job", stream // 2, count)
             yield Job(rng.choice(MODES[self.mode].routes), rng.choice(IN_FLIGHT_POLICIES), f"tenant-{stream % 2}",
                       f"{stream // 2}-{count}", rng.randrange(1, 10_000))
+
+    def expiring_jobs(self):
+        """Yields an endless sequence of (time, job) for the route "expiring", in chronological order.
+
+        Each key is sent just before its record expires, twice at once just after that, and at two other times. Half
+        of the keys are sent again at about the time when their record is deleted."""
+        due = []
+        for count in itertools.count():
+            rng, start = self.rng("expiring", count), count * EXPIRING_KEY_SECONDS
+            job = Job("expiring", rng.choice(IN_FLIGHT_POLICIES), "tenant-0", f"e-{count}", rng.randrange(1, 10_000))
+            expired = TTL_SECONDS + rng.uniform(0.0, 0.2)
+            delays = [0.0, rng.uniform(0.0, TTL_SECONDS), TTL_SECONDS - rng.uniform(0.0, 0.2), expired, expired,
+                      expired + rng.uniform(0.0, TTL_SECONDS)]
+            if rng.random() < 0.5:
+                delays.append(expired + REMOVAL_SECONDS + rng.uniform(0.0, 1.0))
+            due = sorted(due + [(start + delay, job) for delay in delays])
+            while due[0][0] <= start:
+                yield due.pop(0)
 
     def upstream_behaviour(self, tenant, key, count):
         """Returns (behaviour, delay in seconds) for the `count`th upstream request with this key."""

@@ -4,6 +4,7 @@
 Usage: python3 -B tests/chaos/rules.py HISTORY"""
 
 import collections
+import itertools
 import sys
 from typing import NamedTuple
 
@@ -14,6 +15,8 @@ DOCUMENTED_ERRORS = {(409, "in-flight"), (409, "outcome-unknown"), (502, "upstre
                      (502, "upstream-failed"), (504, "upstream-timeout"), (503, "store-unavailable"),
                      (503, "overloaded")}
 RECORDED_FAILURES = ("upstream-failed", "upstream-timeout")  # Recorded with `unknown_outcome: fail`.
+CLOCK_SECONDS = 0.005  # The store rounds times to milliseconds, and its clock is not that of the history.
+REMOVAL_RUN_SECONDS = 30  # A shorter run can end before the first expired record is deleted.
 
 
 class Violation(NamedTuple):
@@ -49,11 +52,41 @@ class HistoryIndex:
             self.keys[key_id(execution)].executions.append(execution)
         for change in self.events["operator"]:
             self.keys[key_id(change)].changes.append(change)
+        self._locks = collections.defaultdict(list)
+        for lock in self.events["lock"]:
+            for tenant, key in lock["keys"]:
+                self._locks[tenant, key].append(lock)
 
     def near_fault(self, request, seconds, ignored_kind=None):
-        """Returns whether a fault was active during the request or up to `seconds` before it."""
-        return any(fault["from"] <= request["to"] and fault["to"] + seconds >= request["from"]
-                   for fault in self.events["fault"] if fault["kind"] != ignored_kind)
+        """Returns whether a fault was active during the request or up to `seconds` before it.
+
+        A row lock is a fault only for its own key. An old snapshot is not a fault."""
+        faults = [fault for fault in self.events["fault"] if fault["kind"] != ignored_kind]
+        return is_near(request, seconds, faults + self._locks[request["tenant"], request["key"]])
+
+    def earliest_expiry(self, execution):
+        """Returns the time before which the record of this execution on the route "expiring" cannot have expired."""
+        return execution["sent"] + self.run["ttl"] - CLOCK_SECONDS
+
+    def records(self):
+        """Yields (name, KeyHistory) for each record. A key that expires has one for each time that it was executed,
+        with the requests that got its response, got none, or certainly ran before it expired."""
+        for name, key in self.keys.items():
+            if name[0] != "expiring":
+                yield name, key
+                continue
+            for execution in filter(lambda execution: execution["done"], key.executions):
+                record = KeyHistory()
+                record.executions.append(execution)
+                record.requests = [
+                    request for request in key.requests
+                    if "lost" in request or request["execution"] == execution["number"]
+                    or execution["from"] < request["from"] and request["to"] < self.earliest_expiry(execution)]
+                yield name, record
+
+
+def is_near(request, seconds, events):
+    return any(event["from"] <= request["to"] and event["to"] + seconds >= request["from"] for event in events)
 
 
 def key_id(event):
@@ -71,6 +104,25 @@ def executed_once(index):
         done = [execution for execution in key.executions if execution["done"]]
         if name[0] in ("hold", "fail", "ask") and done and key.executions[-1] is not done[0]:
             yield f"{name}: executed as upstream request {done[0]['number']}, resent as {key.executions[-1]['number']}"
+
+
+def expires_on_time(index):
+    """An executed key is forwarded again only if its record can have expired, and an expired response is not replayed.
+
+    A record is created after the client sends the request and before the upstream receives it. Its TTL starts no
+    later than when its response is recorded."""
+    for name, key in index.keys.items():
+        for first, second in itertools.combinations(key.executions, 2) if name[0] == "expiring" else ():
+            # A stalled link can deliver a request after the one that replaced its expired record.
+            can_have_expired = (index.earliest_expiry(first) <= second["from"]
+                                or index.earliest_expiry(second) <= first["from"])
+            if first["done"] and not can_have_expired:
+                yield f"{name}: first sent at {first['sent']}, and forwarded again at {second['from']}"
+    for name, record in index.records():
+        recorded = [request for request in record.successes() if request["recorded"]]
+        for request in recorded if name[0] == "expiring" else ():
+            if request["replayed"] and request["from"] > recorded[0]["to"] + index.run["ttl"] + CLOCK_SECONDS:
+                yield f"{name}: recorded by {recorded[0]['to']}, and still replayed at {request['from']}"
 
 
 def attempts_counted(index):
@@ -118,10 +170,10 @@ def same_response(index):
 
     A proxy reports a key as in flight until the store has acknowledged the result of its attempt. An in-flight
     rejection is therefore allowed near a fault, and from a proxy that is still finishing the original request."""
-    for name, key in index.keys.items():
+    for name, key in index.records():
         successes = key.successes()
         # An operator can supply a response for a key whose original response was delivered but not recorded.
-        is_held = name[0] == "hold" and not any(request.get("resolved") for request in key.requests)
+        is_held = name[0] in ("hold", "expiring") and not any(request.get("resolved") for request in key.requests)
         final = [request for request in key.requests if request.get("replayed")
                  or request in successes and (request["recorded"] or is_held) and not is_accepted(request)
                  or name[0] == "fail" and request.get("problem") in RECORDED_FAILURES and request["recorded"]]
@@ -174,11 +226,21 @@ def unsent_not_blocked(index):
                 yield f"{name}: never reached the upstream, but its outcome became unknown at {request['to']}"
 
 
+def locks_isolated(index):
+    """Row locks do not make the store unavailable for other keys."""
+    for request in index.events["request"]:
+        if (request.get("problem") == "store-unavailable" and is_near(request, 0, index.events["lock"])
+                and not index.near_fault(request, index.run["grace"])):
+            yield f"{key_id(request)}: was not locked, but the store was unavailable at {request['to']}"
+
+
 def eventually_resolved(index):
-    """After recovery, every key has a response, a recorded failure (`fail`) or an unknown outcome (`hold`)."""
+    """After recovery, every key has a response, a recorded failure (`fail`) or an unknown outcome (`hold`).
+
+    Keys that expire have no final result."""
     for name, key in index.keys.items() if index.events["end"] else ():
         last = key.requests[-1] if key.requests else None
-        if (last is None or last in key.successes() or last.get("replayed")
+        if (last is None or name[0] == "expiring" or last in key.successes() or last.get("replayed")
                 or (name[0], last.get("problem")) == ("hold", "outcome-unknown")):
             continue
         yield f"{name}: unresolved, last result was {last.get('lost') or (last['status'], last['problem'])}"
@@ -216,14 +278,38 @@ def never_crashed(index):
 
 
 RULES = {rule.__name__.replace("_", "-"): rule for rule in (
-    executed_once, attempts_counted, attempts_in_order, same_response, correct_response, released_in_time,
-    unsent_not_blocked, eventually_resolved, eventually_delivered, documented_errors, bounded, never_crashed)}
+    executed_once, expires_on_time, attempts_counted, attempts_in_order, same_response, correct_response,
+    released_in_time, unsent_not_blocked, locks_isolated, eventually_resolved, eventually_delivered, documented_errors,
+    bounded, never_crashed)}
 
 
 def find_violations(events):
     """Returns every violation of every rule."""
     index = HistoryIndex(events)
     return [Violation(name, text) for name, rule in RULES.items() for text in rule(index)]
+
+
+def count_expiries(events):
+    """Returns how often a key on the route "expiring" was executed again."""
+    executed = [key_id(event) for event in events
+                if event["event"] == "execution" and event["route"] == "expiring" and event["done"]]
+    return len(executed) - len(set(executed))
+
+
+def untested_conditions(events):
+    """Returns a message for each condition that the run should have tested, but that did not occur."""
+    index, messages = HistoryIndex(events), []
+    if index.run["expires"]:
+        if not count_expiries(events):
+            messages.append("no key was executed again after its record had expired")
+        if index.run["seconds"] >= REMOVAL_RUN_SECONDS and not any(each["records"] for each in index.events["removed"]):
+            messages.append("no expired record was deleted")
+    if index.run["other_sessions"]:
+        if not any(lock["keys"] for lock in index.events["lock"]):
+            messages.append("no record was locked")
+        if not index.events["snapshot"]:
+            messages.append("no snapshot was held")
+    return messages
 
 
 def report(violations):

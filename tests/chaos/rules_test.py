@@ -6,13 +6,14 @@ import unittest
 import rules
 from plan import MODES, Plan, affected_component
 
-RUN = {"event": "run", "lease": 1.0, "grace": 2.0, "memory_max": 1000, "descriptors_max": 10}
+RUN = {"event": "run", "lease": 1.0, "grace": 2.0, "memory_max": 1000, "descriptors_max": 10, "ttl": 2.0,
+       "seconds": 60, "expires": True, "other_sessions": True}
 END = {"event": "end", "at": 99.0}
 
 
 def execution(number, at=1.0, **fields):
     return {"event": "execution", "from": at, "to": at + 0.1, "number": number, "route": "hold", "tenant": "a",
-            "key": "k", "attempt": 1, "done": True, "body_digest": "body", **fields}
+            "key": "k", "attempt": 1, "done": True, "body_digest": "body", "sent": at, **fields}
 
 
 def request(at=1.0, **fields):
@@ -35,6 +36,18 @@ def fault(begin, end):
     return {"event": "fault", "from": begin, "to": end, "kind": "kill", "target": 0}
 
 
+def lock(begin, end, key="k"):
+    return {"event": "lock", "from": begin, "to": end, "keys": [["a", key]]}
+
+
+def snapshot(begin, end):
+    return {"event": "snapshot", "from": begin, "to": end}
+
+
+def expiring(*events):
+    return [{**event, "route": "expiring"} for event in events]
+
+
 class Rules(unittest.TestCase):
     def assert_violates(self, rule, *events):
         violations = rules.find_violations([RUN, *events])
@@ -50,6 +63,55 @@ class Rules(unittest.TestCase):
         # The upstream did not execute the first request.
         self.assert_violates(None, execution(1, done=False), execution(2, 3.0), request(3.0, execution=2))
         self.assert_violates(None, execution(1), execution(2, tenant="b"), lost(1.0))
+
+    def test_key_is_executed_again_only_if_its_record_can_have_expired(self):
+        self.assert_violates("expires-on-time", *expiring(execution(1), execution(2, 2.9)))
+        self.assert_violates("expires-on-time", *expiring(execution(1), execution(2, 2.9, done=False)))
+        self.assert_violates(None, *expiring(execution(1), execution(2, 3.0)), END)
+        self.assert_violates(None, *expiring(execution(1, done=False), execution(2, 1.5)))
+        # The second record has its own TTL, and no fault excuses a violation.
+        self.assert_violates("expires-on-time", *expiring(execution(1), execution(2, 3.0), execution(3, 4.9)),
+                             fault(0.0, 9.0), lock(0.0, 9.0))
+        self.assert_violates("executed-once", execution(1), execution(2, 50.0))  # Other routes do not expire.
+
+    def test_request_may_be_delayed_until_its_record_has_expired(self):
+        self.assert_violates(None, *expiring(execution(1, 2.9, sent=1.0), execution(2, 3.0)))
+        self.assert_violates(None, *expiring(execution(1, 3.0), execution(2, 3.1, sent=1.0)))
+        self.assert_violates("expires-on-time", *expiring(execution(1, 3.0), execution(2, 3.1, sent=1.1)))
+
+    def test_expired_response_is_not_replayed(self):
+        self.assert_violates(None, *expiring(execution(1), request(), request(3.2, replayed=True)))
+        self.assert_violates("expires-on-time", *expiring(execution(1), request(), request(3.3, replayed=True)))
+
+    def test_each_record_of_an_expiring_key_has_one_response(self):
+        first = [execution(1), request()]
+        second = [execution(2, 3.0), request(3.0, execution=2, response_digest="second")]
+        self.assert_violates(None, *expiring(*first, *second, rejected(3.05, "in-flight")))
+        self.assert_violates("same-response", *expiring(*first, request(2.0, replayed=True, response_digest="other")))
+        self.assert_violates("same-response", *expiring(*first, rejected(2.0, "outcome-unknown")))
+        self.assert_violates("same-response", *expiring(*first, *second, request(3.1, replayed=True)))
+
+    def test_locks_isolated(self):
+        unavailable = rejected(2.0, "store-unavailable", 503)
+        self.assert_violates("locks-isolated", unavailable, lock(1.0, 3.0, "other"))
+        self.assert_violates(None, unavailable, lock(1.0, 3.0))
+        self.assert_violates(None, unavailable, lock(1.0, 3.0, "other"), fault(1.0, 3.0))
+
+    def test_snapshots_and_locks_on_other_keys_excuse_nothing(self):
+        stuck = [execution(1), rejected(5.0, "in-flight")]
+        self.assert_violates(None, *stuck, lock(2.0, 4.0))
+        self.assert_violates("released-in-time", *stuck, lock(2.0, 4.0, "other"), snapshot(2.0, 4.0))
+
+    def test_run_must_test_expiry_locks_and_snapshots(self):
+        first, second = expiring(execution(1), execution(2, 3.0))
+        removed = {"event": "removed", "at": 60.0, "records": 1}
+        events = [RUN, first, second, removed, lock(1.0, 2.0), snapshot(1.0, 2.0)]
+        self.assertEqual(rules.untested_conditions(events), [])
+        for index, replacement, message in (
+                (2, {**second, "done": False}, "no key was executed again after its record had expired"),
+                (3, {**removed, "records": 0}, "no expired record was deleted"),
+                (4, {**lock(1.0, 2.0), "keys": []}, "no record was locked"), (5, END, "no snapshot was held")):
+            self.assertEqual(rules.untested_conditions([*events[:index], replacement, *events[index + 1:]]), [message])
 
     def test_attempts_counted(self):
         retry = {"route": "retry"}
@@ -163,6 +225,7 @@ class Plans(unittest.TestCase):
         self.assertEqual(plan.faults(), same.faults())
         self.assertNotEqual(plan.faults(), other.faults())
         self.assertEqual(list(itertools.islice(plan.jobs(3), 50)), list(itertools.islice(same.jobs(3), 50)))
+        self.assertEqual(*(list(itertools.islice(each.expiring_jobs(), 50)) for each in (plan, same)))
         self.assertEqual(plan.upstream_behaviour("a", "k", 1), same.upstream_behaviour("a", "k", 1))
 
     def test_clients_share_keys(self):

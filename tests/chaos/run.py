@@ -33,12 +33,14 @@ from harness.external_postgres import EXTERNAL_URL
 from harness.proxy import is_sanitized_build
 from cluster import Cluster
 from operators import Operator
+from other_sessions import OtherSessions
 
 MEMORY_MAX = 200 << 20  # Sanitizer builds get a higher limit.
 DESCRIPTORS_MAX, DESCRIPTORS_PER_CLIENT = 100, 2  # Allows for connections that clients have abandoned.
 SAMPLE_SECONDS = 0.5
 MAX_RUN_SECONDS = 120
 EXTENSION_SECONDS = 5  # The length of each additional plan while a --store-fault command is unfinished.
+MAX_EXTENSION_SECONDS = 30
 DELIVERY_SECONDS = 75  # A message dequeued by a killed proxy is hidden from the others for a minute.
 
 
@@ -90,6 +92,11 @@ def sample(cluster, history):
         history.record("sample", at=history.now(), **usage)
 
 
+def has_untested_conditions(cluster, history):
+    history.record("removed", at=history.now(), records=cluster.removed_records())
+    return bool(rules.untested_conditions(history.events()))
+
+
 def run_plan(plan, path, environment=None, until=None, store_faults=()):
     """Runs the plan and writes its history to `path`. Returns the proxies' logs and the faults that were unavailable.
 
@@ -98,16 +105,17 @@ def run_plan(plan, path, environment=None, until=None, store_faults=()):
     history = histories.History(path)
     # `grace` is how many seconds beyond its lease a key may stay in flight before rules.py reports a violation. It
     # covers the longest backoff between store retries plus the store timeout.
-    grace = 5.0 if plan.faults() or store_faults else 1.0
+    grace = 5.0 if plan.faults() or store_faults or plan.has_other_sessions() else 1.0
     cluster = Cluster(plan, history, environment)
     try:
-        history.record("run", **plan._asdict(), lease=plans.LEASE_SECONDS, grace=grace,
+        history.record("run", **plan._asdict(), lease=plans.LEASE_SECONDS, grace=grace, ttl=plans.TTL_SECONDS,
+                       expires=plans.MODES[plan.mode].shared, other_sessions=plan.has_other_sessions(),
                        memory_max=MEMORY_MAX * (5 if is_sanitized_build() else 1),
                        descriptors_max=DESCRIPTORS_MAX + DESCRIPTORS_PER_CLIENT * plan.clients)
         clients = Clients(plan, history, cluster.proxies)
         operator = Operator(plan, history, cluster) if plans.MODES[plan.mode].operator else None
         seeds = itertools.count(plan.seed + 1)
-        with concurrent.futures.ThreadPoolExecutor(1) as executor:
+        with OtherSessions(plan, history, cluster), concurrent.futures.ThreadPoolExecutor(1) as executor:
             commands = executor.submit(run_store_faults, plan, store_faults, history)
             inject_faults(plan, cluster, history)
             while not commands.done():
@@ -115,6 +123,11 @@ def run_plan(plan, path, environment=None, until=None, store_faults=()):
             commands.result()
         while until and not until(history.events()) and history.now() < MAX_RUN_SECONDS:
             inject_faults(plan._replace(seed=next(seeds)), cluster, history)
+        # On a slow machine, or after an unlucky sequence of faults, the run needs longer to test every condition.
+        deadline = history.now() + MAX_EXTENSION_SECONDS
+        while has_untested_conditions(cluster, history) and history.now() < deadline:
+            with OtherSessions(plan._replace(seed=next(seeds)), history, cluster):
+                threading.Event().wait(EXTENSION_SECONDS)
         clients.stop()
         if operator:
             operator.stop()
@@ -140,9 +153,13 @@ def summary(events):
     changes = collections.Counter(f"{event['action']} {event['status'] or 'lost'}"
                                   for event in events if event["event"] == "operator")
     keys = {rules.key_id(event) for event in events if event["event"] == "request"}
+    locked = sum(len(event["keys"]) for event in events if event["event"] == "lock")
+    removed = max(event["records"] for event in events if event["event"] == "removed")
     return (f"{count['request']} requests with {len(keys)} keys, {count['execution']} reached the upstream, "
             f"{count['fault']} faults\n"
             f"faults: {', '.join(f'{kind} {total}' for kind, total in sorted(kinds.items())) or 'none'}\n"
+            f"other sessions: {count['lock']} transactions locked {locked} records, {count['snapshot']} snapshots\n"
+            f"expiry: {rules.count_expiries(events)} keys executed again, {removed} records deleted\n"
             f"operator: {', '.join(f'{kind}: {total}' for kind, total in sorted(changes.items())) or 'none'}\n"
             f"responses: {', '.join(f'{response}: {total}' for response, total in responses.most_common())}")
 
@@ -183,6 +200,9 @@ def main():
         print("\n".join([summary(events), *skipped]))
         if violations:
             print(f"{rules.report(violations)}\nhistory: {path}\n{logs}")
+            return 1
+        if untested := rules.untested_conditions(events):
+            print("\n".join([*untested, f"history: {path}", logs]))
             return 1
         changed = any(event["event"] == "operator" and event["status"] == 200 for event in events)
         if plans.MODES[plan.mode].operator and not changed:

@@ -48,7 +48,8 @@ class PlannedUpstream(RecordingUpstream):
                 self._probe_responses[(tenant, key)] = self._make_response(plans.PROMPT, number, body)
             self._history.record("execution", **{"from": start}, to=self._history.now(), number=number, route=route,
                                  tenant=tenant, key=key, attempt=int(request.get("Idempotency-Attempt") or 1),
-                                 done=kind != plans.FREE, body_digest=digest(body))
+                                 done=kind != plans.FREE, body_digest=digest(body),
+                                 sent=float(request.get("X-Request-Id")))
 
     @staticmethod
     def _make_response(kind, number, body):
