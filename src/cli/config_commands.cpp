@@ -13,6 +13,7 @@
 #include "http/target.hpp"
 #include "proxy/config_snapshot.hpp"
 #include "server/server.hpp"
+#include "server/store_supervisor.hpp"
 #include "store/backend.hpp"
 
 namespace oncegate::cli {
@@ -62,6 +63,8 @@ int run_migrate(const std::string& file, Migration migration) {
     std::unique_ptr<store::Database> database;
     try {
         database = store::open_database({config->store.url, config->store.schema, config->store.timeout});
+        const auto report = [](const std::string& message) { std::cerr << "oncegate: " << message << '\n'; };
+        if (migration != Migration::print) server::wait_for_database(*database, config->store.timeout, report);
     } catch (const std::exception& error) {
         std::cerr << "oncegate: store: " << error.what() << '\n';
         return exit_runtime_error;

@@ -37,6 +37,8 @@ int run_server(const ConfigSource& source) {
     try {
         server::Server server(source.load, std::move(*config));
         return server.run() ? exit_ok : exit_runtime_error;
+    } catch (const server::WaitInterrupted&) {
+        return exit_ok;
     } catch (const server::UnusableFile& error) {
         std::cerr << source.name << ": " << error.what() << '\n';
         return exit_bad_input;

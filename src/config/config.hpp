@@ -97,6 +97,7 @@ struct Admin {
 
 struct Store {
     std::string url = "sqlite:oncegate.db";
+    std::string url_file;  ///< Path of the file from which `url` was read, or empty.
     std::string schema = "oncegate";
     std::size_t connections = 0;  ///< Database connections per process. 0 selects the number automatically.
     milliseconds timeout{2'000};

@@ -6,6 +6,7 @@
 #include <tuple>
 
 #include <fmt/ranges.h>
+#include "config/load/load.hpp"
 #include "server/task_failure.hpp"
 #include "store/backend.hpp"
 
@@ -40,7 +41,7 @@ std::vector<std::string_view> needs_restart(const config::Config& a, const confi
     return names;
 }
 
-/// Returns the modification time, inode and size of each existing certificate, key and CA file. Follows symbolic links.
+/// Returns the modification time, inode and size of each existing certificate, key and secret file. Follows links.
 FileStamps read_stamps(const config::Config& config) {
     FileStamps stamps;
     const auto add = [&stamps](const std::string& path) {
@@ -49,6 +50,7 @@ FileStamps read_stamps(const config::Config& config) {
         stamps[path] = {file.st_mtim.tv_sec, file.st_mtim.tv_nsec, static_cast<std::int64_t>(file.st_ino),
                         file.st_size};
     };
+    add(config.store.url_file);
     add(config.store.encryption_key_file);
     for (const auto& listener : config.server.listeners) {
         if (!listener.tls) continue;
@@ -180,9 +182,24 @@ void ConfigReloader::refresh_remote_keys() {
 void ConfigReloader::reload_changed_files() {
     // A certificate file and its key file are not replaced atomically. If only one has changed so far, this reload
     // fails, and the change to the other file triggers another reload.
-    const auto previous = std::exchange(stamps_, read_stamps(snapshot_->config()));
-    if (stamps_ == previous) return;
-    report(apply(snapshot_->config(), snapshot_->gates()), "certificates and keys reloaded after a file change");
+    auto stamps = read_stamps(snapshot_->config());
+    auto previous = std::exchange(stamps_, stamps);
+    if (stamps == previous) return;
+    auto next = snapshot_->config();
+    auto settings = config::reread_url_file(next.store);
+    if (settings && store::same_database(next.store.url, settings->url)) {
+        next.store = std::move(*settings);
+    } else {
+        reject("store.url_file: " +
+               (settings ? "changes other than the password require a restart" : settings.error().message));
+        // This error must not prevent the renewal of a certificate.
+        stamps.erase(next.store.url_file);
+        previous.erase(next.store.url_file);
+        if (stamps == previous) return;
+    }
+    stamps = stamps_;
+    report(apply(std::move(next), snapshot_->gates()), "certificates and keys reloaded after a file change");
+    stamps_ = std::move(stamps);  // The URL file may have changed again since it was read.
 }
 
 }  // namespace oncegate::server

@@ -38,7 +38,7 @@ struct StartupError : std::runtime_error {
 class Server final : public admin::Status {
  public:
     /// Opens the store and binds all listeners. `load` has returned `config`, and is called again on a reload.
-    /// Throws StartupError or UnusableFile.
+    /// Throws StartupError, UnusableFile or WaitInterrupted.
     Server(ConfigLoader load, config::Config config);
 
     /// Serves requests until SIGTERM, SIGINT or SIGQUIT, and then drains. Another stop signal more than a second later

@@ -3,8 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <boost/asio/io_context.hpp>
+#include <boost/asio/signal_set.hpp>
+#include <csignal>
 
 #include "base/clock.hpp"
+#include "config/units.hpp"
 #include "store/cache/cached_store.hpp"
 #include "store/encryption/encrypted_store.hpp"
 
@@ -16,6 +20,9 @@ using Clock = base::SteadyClock;
 using std::chrono::milliseconds;
 
 constexpr auto store_poll_interval = 1s;
+/// The longest wait for the database at startup, as a multiple of store.timeout, and the pause between attempts.
+constexpr int startup_wait_timeouts = 15;
+constexpr auto startup_retry_delay = 500ms;
 constexpr auto record_counts_max_age = 2min;
 /// A failed expiry step may have burdened the database until it timed out, so it is not repeated soon. The delay also
 /// keeps these errors below the rate that triggers the OncegateStoreDown alert.
@@ -40,6 +47,23 @@ milliseconds reap_grace(const config::Config& config) {
     return std::clamp<milliseconds>(shortest_ttl / 10, 10s, 1h);
 }
 
+void wait_for_database(store::Database& database, milliseconds store_timeout,
+                       const std::function<void(const std::string&)>& report) {
+    asio::io_context context;
+    asio::signal_set stop_signals(context, SIGINT, SIGTERM, SIGQUIT);
+    stop_signals.async_wait([](const boost::system::error_code&, int) { throw WaitInterrupted(); });
+    const auto limit = startup_wait_timeouts * store_timeout;
+    const auto deadline = Clock::now() + limit;
+    auto error = database.find_transient_error();
+    if (error)
+        report(fmt::format("waiting up to {} for the database: {}", config::duration_text(limit), error->message));
+    while (error && Clock::now() < deadline) {
+        context.run_for(startup_retry_delay);
+        error = database.find_transient_error();
+    }
+    context.poll();
+}
+
 StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetry::Metrics& metrics,
                                  telemetry::Logger& log, core::LogIdCodec& log_ids)
     : config_(snapshot.config().store),
@@ -49,6 +73,8 @@ StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetr
       reap_grace_(reap_grace(snapshot.config())) {
     keys_.replace(snapshot.encryption_keys());
     database_ = store::open_database({config_.url, config_.schema, config_.timeout});
+    if (config_.required)
+        wait_for_database(*database_, config_.timeout, [this](const std::string& message) { log_.warning(message); });
     startup_status_ = schema_status_ = prepare_schema();
     if (!startup_status_) set_status(startup_status_);
     if (config_.cache.bytes == 0) return;

@@ -4,9 +4,11 @@
 
 #include <atomic>
 #include <chrono>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <stdexcept>
 #include <string>
 
 #include "async/blocking_thread.hpp"
@@ -19,11 +21,23 @@ namespace oncegate::server {
 /// Returns how long expired records are retained, so that a retry shortly after the TTL is recognized and counted.
 std::chrono::milliseconds reap_grace(const config::Config& config);
 
+/// Thrown if a stop signal arrives while the process waits for its database.
+struct WaitInterrupted : std::runtime_error {
+    WaitInterrupted() : std::runtime_error("interrupted while waiting for the database") {}
+};
+
+/// Blocks while `database` has an error that waiting may end, for at most 15 times `store_timeout`. Passes a message to
+/// `report` when the wait begins. The caller's next use of the database reports any remaining error. Throws
+/// WaitInterrupted after SIGINT, SIGTERM or SIGQUIT.
+void wait_for_database(store::Database& database, std::chrono::milliseconds store_timeout,
+                       const std::function<void(const std::string&)>& report);
+
 /// Owns the database, monitors its availability and removes expired records. The supervisor must outlive the stores
 /// that it creates and the thread passed to start(). Use it only on the main thread.
 class StoreSupervisor {
  public:
     /// Opens the database and migrates or checks its schema, which blocks. startup_status() reports the result.
+    /// With `store.required`, it first calls wait_for_database().
     StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetry::Metrics& metrics, telemetry::Logger& log,
                     core::LogIdCodec& log_ids);
 

@@ -73,6 +73,10 @@ class Database {
     /// processes may call it concurrently. A database in another format is left unchanged and refused.
     Result<void, Error> migrate() { return update_refusal(migrate_schema()); }
 
+    /// Tries to connect, and returns the error if waiting may end it, as when the server is still starting. Returns
+    /// nullopt after a success or any other error. Blocks.
+    virtual std::optional<Error> find_transient_error() { return std::nullopt; }
+
     /// Returns the SQL that migrate() would run on an empty database.
     virtual std::string migration_sql() const = 0;
 

@@ -164,8 +164,9 @@ class Migrate(OnPostgres, ConfigFileCase):
 
     def test_unreachable_store_exits_with_2(self):
         result = run_command("migrate", "-c", self.write(VALID_CONFIG.replace(
-            "sqlite:test.db", f"postgresql://postgres@127.0.0.1:{free_port()}/x")))
+            "sqlite:test.db", f"postgresql://postgres@127.0.0.1:{free_port()}/x\n  timeout: 20ms")))
         self.assertEqual(result.returncode, 2, result)
+        self.assertIn("waiting up to 300ms for the database", result.stderr)
 
 
 class Help(SystemCase):

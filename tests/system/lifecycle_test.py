@@ -155,7 +155,8 @@ class Startup(SystemCase):
 
     def test_unavailable_required_store_exits_with_2(self):
         url = f"postgresql://postgres@127.0.0.1:{free_port()}/nowhere"
-        result = self.serve(self.with_listeners(self.config(self.upstream(), store={"url": url, "required": True})))
+        store = {"url": url, "required": True, "timeout": "20ms"}
+        result = self.serve(self.with_listeners(self.config(self.upstream(), store=store)))
         self.assertEqual(result.returncode, 2, result)
         self.assertTrue(result.stderr.strip())
         result = self.serve(self.with_listeners(self.config(self.upstream(), store={

@@ -9,7 +9,7 @@ from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
 from harness.load import BODY, Load, report, unique_response
 from harness.postgres import NO_FSYNC, Postgres
-from harness.proxy import run_command
+from harness.proxy import EXIT_STARTUP_FAILED, run_command
 from harness.waiting import wait_until
 
 OLD_PASSWORD, NEW_PASSWORD = "f0rst-s3cret", "s3cond-s3cret"
@@ -99,8 +99,20 @@ class Password(AuthCase):
             self.assertRegex(output, "password")
             self.assertNotIn(NEW_PASSWORD, output)
 
-    def test_reload_reads_new_password_from_url_file(self):
-        """[R70] A reload applies a new password from `url_file` but fails if the URL names a different database."""
+    def test_required_store_does_not_wait_after_a_permanent_error(self):
+        """[R70]"""
+        url = self.new_store("127.0.0.1")
+        valid = url.replace("//app@", f"//app:{OLD_PASSWORD}@")
+        for wrong, error in ((url, "no password"), (url.replace("//app@", "//app:wrong@"), "authentication failed"),
+                             (valid.replace("/oncegate_", "/absent_"), "does not exist"),
+                             (valid + "sslmode=require", "SSL"), (valid + "sslmode=typo", "sslmode")):
+            proxy = self.proxy(self.config(self.upstream(), store={"url": wrong, "required": True}), until="spawned")
+            self.assertEqual(proxy.wait(), EXIT_STARTUP_FAILED)
+            self.assertIn(error, proxy.stderr_text())
+            self.assertNotIn("waiting", proxy.stderr_text())
+
+    def test_new_password_in_url_file_needs_no_reload(self):
+        """[R70] The proxy applies a new password from `url_file`, but refuses a URL that names a different database."""
         path = os.path.join(self.directory, "store-url")
         url = self.new_store("127.0.0.1").replace("//app@", f"//app:{OLD_PASSWORD}@")
         with open(path, "w", encoding="ascii") as file:
@@ -116,13 +128,13 @@ class Password(AuthCase):
                    "the old password is rejected")
         with open(path, "w", encoding="ascii") as file:
             file.write(url.replace(OLD_PASSWORD, NEW_PASSWORD) + "\n")
-        proxy.reload()
         wait_until(lambda: proxy.post('"other"', BODY).status == 201, "the new password is used")
         wait_until(lambda: proxy.post('"k"', BODY).replayed, "replays work again")
         self.assertEqual(upstream.hits(), 2)
         # A reload cannot switch databases. It fails, and the proxy keeps using the current store.
         with open(path, "w", encoding="ascii") as file:
             file.write(url.rpartition("/")[0] + "/another\n")
+        wait_until(lambda: "other than the password" in proxy.stderr_text(), "the changed file is refused")
         proxy.reload(expect="failure")
         self.assertTrue(proxy.post('"k"', BODY).replayed)
         self.assertNotIn(OLD_PASSWORD, proxy.stderr_text())

@@ -3,19 +3,21 @@ recorded response, and execute no request twice."""
 
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from harness.cases import SystemCase
 from harness.load import BODY, Load, ResourceMonitor, report, unique_response
 from harness.client import keyed
-from harness.http import request_bytes
+from harness.http import request_bytes, response_bytes
 from harness.postgres import NO_FSYNC, Postgres
+from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
 MAX_RECOVERY_SECONDS = 5
 MAX_SESSIONS = 2 * 2 * 5  # Two instances with two threads each. A thread has one active and four stalled sessions.
 
 
-class Failover(SystemCase):
+class StandbyCase(SystemCase):
     def setUp(self):
         super().setUp()
         self.primary = Postgres(NO_FSYNC).start()
@@ -35,6 +37,8 @@ class Failover(SystemCase):
         return (f"postgresql://postgres@127.0.0.1:{self.primary.port},127.0.0.1:{self.standby.port}"
                 f"/{self._name}{options}")
 
+
+class Failover(StandbyCase):
     def start_proxies(self, timeout="1s", url=None):
         upstream = self.upstream(unique_response())
         config = self.config(upstream, store={"timeout": timeout, "url": url or self.store_url()})
@@ -169,6 +173,97 @@ class Failover(SystemCase):
                            "the key is released")
         self.assertFalse(retry.replayed)
         self.assertEqual(upstream.hits('"k"'), 1)
+
+
+class UnconfirmedCommits(StandbyCase):
+    """The standby is down, and cancelled commits become visible on the primary. The promotion then loses them."""
+
+    ASYNC = {"delivery": "async", "unknown_outcome": "retry"}
+
+    def start(self, policy, *steps):
+        self.app = self.upstream(*steps)
+        self.oncegate = self.proxy(self.config(self.app, policy))
+
+    def cancel_commits_until(self, condition, description):
+        def cancel_and_check():
+            self.primary.sql("postgres",
+                             "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+            return condition()
+
+        wait_until(cancel_and_check, description)
+
+    def without_confirmation(self, function, *arguments):
+        with ThreadPoolExecutor() as pool:
+            result = pool.submit(function, *arguments)
+            self.cancel_commits_until(result.done, "the call returns")
+            return result.result()
+
+    def post(self):
+        return self.without_confirmation(self.oncegate.post, "k", BODY)
+
+    def promote(self):
+        self.primary.crash()
+        self.standby.start().promote()
+
+    def retry_until(self, status):
+        return wait_until(lambda: (response := self.oncegate.post("k", BODY)).status == status and response,
+                          f"a retry gets {status}")
+
+    def test_resent_message_is_not_acknowledged(self):
+        """[R57]"""
+        self.start(self.ASYNC)
+        self.standby.stop()
+        statuses = [self.post().status for _ in range(3)]
+        self.assertEqual(self.primary.sql(self._name, "SELECT count(*) FROM oncegate.requests"), "1")
+        self.promote()
+        self.assertEqual(self.standby.sql(self._name, "SELECT count(*) FROM oncegate.requests"), "0")
+        self.assertEqual(statuses, [503] * 3)
+        self.retry_until(202)
+        self.app.wait_for(1)
+
+    def test_resent_dead_letter_is_not_acknowledged(self):
+        """[R57] The first resend queues the dead letter again, and the second finds it queued."""
+        self.start({**self.ASYNC, "completer": {"attempts": 1}}, CLOSE)
+        self.assertEqual(self.oncegate.post("k", BODY).status, 202)
+        self.assert_metric(self.oncegate, 1, "oncegate_deliveries_total", route="pay", result="undelivered")
+        self.standby.stop()
+        self.assertEqual([self.post().status for _ in range(2)], [503] * 2)
+        self.promote()
+        self.retry_until(202)
+        self.app.wait_for(2)
+
+    def test_response_that_the_upstream_committed_is_not_replayed(self):
+        """[R57][R68] The promotion also loses the upstream's own changes."""
+        self.start({"expose_token": True}, CLOSE)
+        self.assertEqual(self.oncegate.post("k", BODY).status, 502)
+        token = self.app.requests[0].get("Idempotency-Token")
+        self.standby.stop()
+        complete = f"SELECT oncegate.complete('{token}', 201, '{{}}', 'paid')"
+        self.without_confirmation(self.primary.sql, self._name, complete)
+        for _ in range(2):  # The cache must not have it either.
+            self.assert_problem(self.post(), "store-unavailable")
+        self.promote()
+        self.assert_problem(self.retry_until(409), "outcome-unknown")
+
+    def test_response_is_replayed_and_written_until_it_is_replicated(self):
+        """[R57][R68] The replay is correct even if its row is lost, so it does not wait for the standby."""
+        gate = Gate()
+        self.start({}, gate, response_bytes(201, b"paid"))
+        other = self.proxy(self.config(self.app))
+        with ThreadPoolExecutor() as pool:
+            first = pool.submit(self.oncegate.post, "k", BODY)
+            self.app.wait_for(1)
+            self.standby.stop()
+            gate.set()
+            self.cancel_commits_until(first.done, "the response arrives")
+        self.assertEqual(first.result().status, 201)
+        self.cancel_commits_until(
+            lambda: self.oncegate.metric("oncegate_store_duration_seconds_count", operation="complete") >= 2,
+            "the write is repeated")
+        self.assertTrue(self.without_confirmation(other.post, "k", BODY).replayed)
+        self.promote()
+        wait_until(lambda: self.standby.sql(self._name, "SELECT state FROM oncegate.records") == "completed",
+                   "the response is written to the new primary")
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ DEPENDENCIES = {
     "net": ["async"],
     "codec": ["http", "net"],
     "upstream": ["codec"],
-    "store": ["async", "core"],
+    "store": ["net", "core"],
     "telemetry": ["config", "upstream", "store"],
     "proxy": ["telemetry"],
     "idempotency": ["proxy"],

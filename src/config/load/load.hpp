@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/result.hpp"
 #include "config/config.hpp"
 #include "config/yaml/diagnostics.hpp"
 #include "config/yaml/parser.hpp"
@@ -29,6 +30,9 @@ LoadResult load_text(std::string_view yaml, const std::string& file_name, const 
 /// Other configuration errors are ignored, so that `oncegate health` can still check a running process after an
 /// operator has made a mistake elsewhere in the file.
 std::optional<std::string> read_admin_bind(const std::string& path, const Environment& environment);
+
+/// Returns `store` with the URL that its `url_file` contains now, if it has one. An error does not contain the URL.
+Result<Store, Error> reread_url_file(Store store);
 
 /// Returns the number of worker threads for a process that can use `cpus` CPUs. Each worker needs its own PostgreSQL
 /// connection, so `threads: 0` starts no more workers than `store.connections` allows.

@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "base/text/ascii.hpp"
+#include "config/load/load.hpp"
 #include "config/load/sections.hpp"
 
 namespace oncegate::config {
@@ -79,6 +80,11 @@ std::optional<std::string> store_url_file(const Node& node, Diagnostics& errors)
     return url;
 }
 
+void read_url_file(const Node& node, Diagnostics& errors, Store& store) {
+    if (auto url = store_url_file(node, errors)) store.url = std::move(*url);
+    store.url_file = node.text;
+}
+
 void read_acknowledgments(const Node& node, Diagnostics& errors, std::set<std::string>& entries) {
     for (const Node* item : list_items(node, errors)) {
         if (!name(*item, errors)) continue;
@@ -108,7 +114,7 @@ constexpr Setting<Store::Cache> cache_settings[] = {
 constexpr Setting<Store> store_settings[] = {
     {"url", member<&Store::url>(), store_location("URL", store_url),
      "The database in which Oncegate stores idempotency records and responses."},
-    {"url_file", member<&Store::url>(), store_location("file path", store_url_file), none,
+    {"url_file", Access<Store>{read_url_file}, store_location("file path", store_url_file), none,
      "A file that contains the store URL."},
     {"schema", member<&Store::schema>(),
      store_location("string (up to 63 lowercase letters, digits and `_`; no leading digit)", schema_name),
@@ -132,6 +138,17 @@ constexpr Setting<Store> store_settings[] = {
 }  // namespace
 
 constinit const Table<Store> store_table = store_settings;
+
+Result<Store, Error> reread_url_file(Store store) {
+    if (store.url_file.empty()) return store;
+    Node node;
+    node.kind = Node::Kind::scalar;
+    node.text = store.url_file;
+    Diagnostics errors;
+    read_url_file(node, errors, store);
+    if (const auto found = errors.sorted(store.url_file); !found.empty()) return Error{found.front().message};
+    return store;
+}
 
 void check_store(const Section& section, Diagnostics& errors, const Store&) {
     if (const Node* file = section.find("url_file"); file != nullptr && section.find("url") != nullptr)

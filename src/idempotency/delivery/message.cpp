@@ -55,9 +55,10 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
 
 Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext& request, store::Store& store,
                                                      const core::RecordId& id, const core::Record& record) {
+    // Only a durable claim can finish a record, so a failover cannot lose this message even if it loses the result.
     if (is_finished(record)) co_return false;
     const auto& policy = *request.route.policy;
-    const store::FindRequest find{id};
+    const store::FindRequest find{id, true};
     const auto status = co_await call_store(request, store, find);
     if (!status) co_return core::ProblemKind::store_unavailable;
 

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/clock.hpp"
+#include "net/resolver.hpp"
 #include "store/postgres/batch.hpp"
 #include "store/postgres/client/connection.hpp"
 #include "store/postgres/commands.hpp"
@@ -64,7 +65,8 @@ class StalledConnections {
 
 class PgBackend final : public Backend, private QueryRunner {
  public:
-    explicit PgBackend(std::shared_ptr<PgSetup> setup) : setup_(std::move(setup)) {}
+    PgBackend(Executor executor, std::shared_ptr<PgSetup> setup)
+        : setup_(std::move(setup)), resolver_(std::move(executor), pg_dns_ttl) {}
 
     Task<std::vector<CallResult>> apply(Batch& batch) override {
         const bool is_command = batch.size() == 1 && !is_batched(batch.front());
@@ -113,7 +115,7 @@ class PgBackend final : public Backend, private QueryRunner {
         co_return results;
     }
 
-    /// Runs the statements of a claim and its completion, and rolls them back.
+    /// Runs the statements of a claim, its completion and a replay, and rolls them back.
     Task<CallResult> probe() {
         const auto deadline = base::SteadyClock::now() + setup_->timeout;
         for (int tries = 1;; ++tries) {
@@ -125,6 +127,7 @@ class PgBackend final : public Backend, private QueryRunner {
             completion.state = core::State::completed;
             completion.response = std::make_shared<core::StoredResponse>();
             add_complete_queries({&completion}, transaction.queries);
+            transaction.queries.push_back(make_query(Sql::lookup, claim.id));
             transaction.rolls_back = true;
             const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
             if (result) co_return Probe::Output();
@@ -199,7 +202,7 @@ class PgBackend final : public Backend, private QueryRunner {
         if (failures_ > 0)
             limit = std::min(deadline, now + first_reconnect_timeout * (1 << std::min(failures_ - 1, 8U)));
         const auto servers = setup_->address.servers();
-        auto connected = co_await PgConnection::connect(*servers, setup_->server, setup_->schema, limit);
+        auto connected = co_await PgConnection::connect(resolver_, *servers, setup_->server, setup_->schema, limit);
         if (!connected) {
             record_failure(connected.error());
             co_return last_error_;
@@ -234,6 +237,7 @@ class PgBackend final : public Backend, private QueryRunner {
     }
 
     std::shared_ptr<PgSetup> setup_;
+    net::Resolver resolver_;
     std::optional<PgConnection> connection_;
     StalledConnections stalled_;
     BackendWork work_;
@@ -246,8 +250,8 @@ class PgBackend final : public Backend, private QueryRunner {
 
 }  // namespace
 
-std::unique_ptr<Backend> make_pg_backend(std::shared_ptr<PgSetup> setup) {
-    return std::make_unique<PgBackend>(std::move(setup));
+std::unique_ptr<Backend> make_pg_backend(Executor executor, std::shared_ptr<PgSetup> setup) {
+    return std::make_unique<PgBackend>(std::move(executor), std::move(setup));
 }
 
 }  // namespace oncegate::store

@@ -14,6 +14,9 @@
 
 namespace oncegate::store {
 
+/// Each new connection resolves its host name again, because a failover may have changed the address.
+inline constexpr milliseconds pg_dns_ttl{0};
+
 /// The state that all backends of one database share across threads.
 struct PgSetup {
     PgSetup(const std::string& url, std::string schema_name, milliseconds limit)
@@ -29,6 +32,6 @@ struct PgSetup {
     std::atomic<std::size_t> server = 0;
 };
 
-std::unique_ptr<Backend> make_pg_backend(std::shared_ptr<PgSetup> setup);
+std::unique_ptr<Backend> make_pg_backend(Executor executor, std::shared_ptr<PgSetup> setup);
 
 }  // namespace oncegate::store

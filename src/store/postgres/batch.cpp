@@ -72,6 +72,17 @@ Transition write_transition(const Call& operation, const StoredRecord* row) {
     return std::visit(decide, operation);
 }
 
+/// Returns whether `row`, which may be null, decides the operation in a way that is safe only if the row is replicated.
+/// That is true of an earlier write that is reported as applied, because the caller then stops repeating it. It is also
+/// true of a response that the upstream committed, because a failover would lose the upstream's changes with it. Any
+/// other response remains correct if a failover loses it, because its claim is durable.
+bool needs_replicated_row(const Call& operation, const RecordRow* row) {
+    if (std::holds_alternative<Delete>(operation)) return false;
+    if (row != nullptr && row->stored.upstream_committed) return true;
+    if (const auto* claim = std::get_if<Claim>(&operation)) return row != nullptr && row->stored.owner == claim->owner;
+    return write_transition(operation, row == nullptr ? nullptr : &row->stored) == Transition::repeat;
+}
+
 CallResult lookup_result(const RecordRow* row) {
     const auto state = row == nullptr ? std::nullopt : effective_state(row->stored, row->now_ms);
     if (!state) return std::optional<Record>();
@@ -110,8 +121,8 @@ PgBatch::PgBatch(const Batch& batch, ClaimStrategy strategy, Grouping grouping)
 PgBatch::Stage PgBatch::stage(std::size_t index) const {
     const auto& operation = (*batch_)[index];
     const auto step = progress_[index].step;
-    if (step == Step::inspect || std::holds_alternative<Lookup>(operation)) return Stage::lookups;
-    if (step != Step::run) return Stage::other_writes;
+    if (step != Step::run) return step == Step::inspect ? Stage::lookups : Stage::other_writes;
+    if (std::holds_alternative<Lookup>(operation)) return Stage::lookups;
     if (const auto* claim = std::get_if<Claim>(&operation)) return claim->request ? Stage::other_claims : Stage::claims;
     const auto* complete = std::get_if<Complete>(&operation);
     if (complete != nullptr && !complete->token.stores_request) return Stage::completions;
@@ -176,6 +187,9 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
         for (const auto index : job.indexes) ids.push_back(id(index));
         queries.push_back(ids.size() == 1 ? make_query(Sql::lookup, ids.front())
                                           : make_query(Sql::lookup_batch, ids, true));
+    } else if (progress_[first].step == Step::confirm) {
+        queries.push_back(make_query(Sql::lookup, id(first)));
+        add_replication_check(id(first), queries);
     } else if (std::holds_alternative<Claim>((*batch_)[first])) {
         job.result_query += add_claim_queries(first, queries);
     } else if (std::holds_alternative<Delete>((*batch_)[first])) {
@@ -256,7 +270,7 @@ void PgBatch::handle_rows(const Job& job, const PgResult& result) {
 
 void PgBatch::handle_row(std::size_t index, PgRow* row) {
     const auto& operation = (*batch_)[index];
-    if (stage(index) == Stage::lookups) {
+    if (stage(index) == Stage::lookups || progress_[index].step == Step::confirm) {
         const auto record = row == nullptr ? std::nullopt : std::optional(read_pg_record(*row));
         inspect(index, record ? &*record : nullptr);
     } else if (std::holds_alternative<GetChunk>(operation)) {
@@ -284,6 +298,8 @@ void PgBatch::inspect(std::size_t index, const RecordRow* record) {
         results_[index] = not_applied(StoreError::Kind::unreadable, "another key has the same short ID");
         return;
     }
+    if (progress_[index].step != Step::confirm && needs_replicated_row(operation, record))
+        return restart(index, Step::confirm);
     if (record != nullptr) {
         progress_[index].found_owner = record->stored.owner;
         progress_[index].found_lease_until_ms = record->stored.lease_until_ms;
@@ -363,7 +379,7 @@ void PgBatch::fail_remaining(const StoreError& error) {
 void PgBatch::fail(std::size_t index, StoreError error, bool was_sent) {
     const auto& operation = (*batch_)[index];
     // A write that affected no row may repeat an earlier one that was applied, so its error stays uncertain.
-    const bool is_inspecting = progress_[index].step == Step::inspect;
+    const bool is_inspecting = progress_[index].step == Step::inspect || progress_[index].step == Step::confirm;
     const bool is_unchanged =
         is_inspecting ? std::holds_alternative<Claim>(operation) || std::holds_alternative<Delete>(operation)
                       : !was_sent;

@@ -52,6 +52,7 @@ class PgBatch {
     enum class Step : std::uint8_t {
         run,              ///< the operation's own statement
         inspect,          ///< reads the record after the statement affected no row, or before it
+        confirm,          ///< repeats `inspect` with a replication check, because the result must survive a failover
         take_over,        ///< starts the next attempt of the record that `inspect` found
         replace_expired,  ///< deletes the record that `inspect` found, and claims its key
         invalidate,       ///< writes only the invalidation of a Delete, because `inspect` found no record

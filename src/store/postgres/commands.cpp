@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "store/postgres/parameters.hpp"
 #include "store/postgres/rows.hpp"
 
 namespace oncegate::store {
@@ -86,7 +87,10 @@ class PgCommand {
     }
 
     Reply run(const FindRequest& command) {
-        return convert(database_.query(Sql::find_request, command.id), first_row<read_status>);
+        auto transaction = make_transaction(make_query(Sql::find_request, command.id));
+        if (command.must_be_durable) add_replication_check(command.id, transaction.queries);
+        return convert(database_.execute(std::move(transaction)),
+                       [](const std::vector<PgResult>& results) { return first_row<read_status>(results.front()); });
     }
 
     Reply run(const ListDeadLetters& command) {

@@ -4,16 +4,23 @@
 #include <poll.h>
 
 #include <algorithm>
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/io_context.hpp>
 #include <cerrno>
 #include <charconv>
 #include <chrono>
+#include <exception>
+#include <mutex>
+#include <optional>
 #include <string_view>
 #include <utility>
 
 #include "base/clock.hpp"
+#include "net/resolver.hpp"
 #include "store/migrations.hpp"
 #include "store/postgres/backend.hpp"
 #include "store/postgres/client/binary.hpp"
+#include "store/postgres/client/connection.hpp"
 #include "store/postgres/client/handles.hpp"
 #include "store/postgres/sql/statements.hpp"
 
@@ -48,24 +55,51 @@ std::string migration_script(const Migration& migration) {
 
 void ignore_notice(void*, const PGresult*) {}
 
+/// Opens blocking connections. It keeps one resolver, so that a later attempt can use the result of a slow lookup.
+/// Thread-safe.
+class BlockingConnector {
+ public:
+    StoreResult<PgConn> connect(PgSetup& setup) {
+        const std::lock_guard lock(mutex_);
+        const auto servers = setup.address.servers();
+        const auto timeout = std::max(setup.timeout, server_timeout_min) * static_cast<int>(servers->size());
+        auto task = PgConnection::connect(resolver_, *servers, setup.server, "", base::SteadyClock::now() + timeout);
+        std::optional<StoreResult<PgConnection>> connected;
+        asio::co_spawn(context_, store_result(std::move(task), connected), [](const std::exception_ptr& error) {
+            if (error) std::rethrow_exception(error);
+        });
+        context_.restart();
+        context_.run();
+        if (!*connected)
+            return not_applied(StoreError::Kind::unreachable,
+                               "cannot connect to the database: " + connected->error().detail);
+        setup.server = (*connected)->server();
+        auto handle = std::move(**connected).release();
+        PQsetNoticeReceiver(handle.get(), ignore_notice, nullptr);
+        return handle;
+    }
+
+ private:
+    static Task<void> store_result(Task<StoreResult<PgConnection>> task,
+                                   std::optional<StoreResult<PgConnection>>& result) {
+        auto value = co_await std::move(task);
+        result.emplace(std::move(value));
+    }
+
+    static constexpr milliseconds server_timeout_min{2'000};
+
+    std::mutex mutex_;
+    asio::io_context context_{1};
+    net::Resolver resolver_{context_.get_executor(), pg_dns_ttl};
+};
+
 /// A blocking connection for startup and migrations. Every call has a timeout, so that an unresponsive database cannot
 /// prevent the process from starting or exiting.
 class BlockingPg {
  public:
-    BlockingPg(const PgKeywords& keywords, milliseconds timeout) : timeout_(timeout) {
-        const auto seconds = std::to_string(std::max<std::int64_t>(2, timeout.count() / 1000));
-        std::vector<const char*> names = {"connect_timeout"};
-        std::vector<const char*> values = {seconds.c_str()};  // A connect_timeout in the URL overrides this value.
-        for (const auto& [name, value] : keywords) {
-            names.push_back(name.c_str());
-            values.push_back(value.c_str());
-        }
-        names.push_back(nullptr);
-        values.push_back(nullptr);
-        handle_.reset(PQconnectdbParams(names.data(), values.data(), 0));
-        if (handle_) PQsetNoticeReceiver(handle_.get(), ignore_notice, nullptr);
-        if (PQstatus(handle_.get()) != CONNECTION_OK)
-            first_error_ = "cannot connect to the database: " + pg_message(PQerrorMessage(handle_.get()));
+    BlockingPg(StoreResult<PgConn> connected, milliseconds timeout) : timeout_(timeout) {
+        if (connected) handle_ = std::move(*connected);
+        if (!connected) first_error_ = connected.error().detail;
     }
 
     /// Returns the first error, including a failure to connect. After an error, all statements are skipped.
@@ -222,7 +256,15 @@ class PgDatabase final : public Database {
 
     void set_url(const std::string& url) override { setup_->address.replace(url); }
 
-    std::unique_ptr<Backend> connect(Executor) override { return make_pg_backend(setup_); }
+    std::unique_ptr<Backend> connect(Executor executor) override {
+        return make_pg_backend(std::move(executor), setup_);
+    }
+
+    std::optional<Error> find_transient_error() override {
+        const auto connected = connector_.connect(*setup_);
+        if (connected || is_permanent_connection_error(connected.error().detail)) return std::nullopt;
+        return Error{connected.error().detail};
+    }
 
     /// Returns 1. Commits from different threads already overlap, and a second connection per thread would halve the
     /// batch size. In measurements, it raised database CPU time per request from 83 us to 138 us and lowered
@@ -230,7 +272,7 @@ class PgDatabase final : public Database {
     bool has_concurrent_writers() const override { return true; }
 
     StoreResult<void> migrate_schema() override {
-        BlockingPg database(setup_->address.keywords(), options_.timeout);
+        BlockingPg database(connector_.connect(*setup_), options_.timeout);
         for (int tries = 1;; ++tries) {
             auto result = run_migrations(database, options_.schema);
             if (result) return check_workers(database);
@@ -254,7 +296,7 @@ class PgDatabase final : public Database {
     }
 
     StoreResult<void> check_schema() override {
-        BlockingPg database(setup_->address.keywords(), options_.timeout);
+        BlockingPg database(connector_.connect(*setup_), options_.timeout);
         const auto found = read_schema(database, options_.schema);
         if (!database.status()) return database.status();
         if (auto result = check_version(found); !result) return result;
@@ -262,13 +304,14 @@ class PgDatabase final : public Database {
     }
 
     std::string log_secret() override {
-        BlockingPg database(setup_->address.keywords(), options_.timeout);
+        BlockingPg database(connector_.connect(*setup_), options_.timeout);
         return database.query_text("SELECT secret FROM " + pg_identifier(options_.schema) + ".log_secret");
     }
 
  private:
     PostgresOptions options_;
     std::shared_ptr<PgSetup> setup_;
+    BlockingConnector connector_;
 };
 
 }  // namespace

@@ -70,4 +70,9 @@ void add_complete_queries(const std::vector<const Complete*>& completions, std::
         make_query(Sql::put_response, token.id, token.owner, token.attempt, encode_head(*response), response->body));
 }
 
+void add_replication_check(const RecordId& id, std::vector<PgQuery>& queries) {
+    queries.push_back(make_query(Sql::insert_marker, id));
+    queries.push_back(make_query(Sql::delete_marker, id));
+}
+
 }  // namespace oncegate::store

@@ -13,4 +13,9 @@ PgQuery claim_query(const std::vector<const Claim*>& claims);
 /// Appends the statements that apply `completions`. The first one returns the IDs of the records that it finished.
 void add_complete_queries(const std::vector<const Complete*>& completions, std::vector<PgQuery>& queries);
 
+/// Appends statements after which a successful commit proves that the synchronous standbys have everything that the
+/// preceding statements read about the record `id`. A read alone does not prove that: a commit becomes visible without
+/// their confirmation if its session is cancelled or terminated, or if the server restarts.
+void add_replication_check(const RecordId& id, std::vector<PgQuery>& queries);
+
 }  // namespace oncegate::store

@@ -305,12 +305,26 @@ TEST_CASE("if a write matches no row, the record is read to decide whether the w
     run.handle_replies(make_replies(rows({}), committed({Rows(), Rows(), Rows()})));
     REQUIRE(describe(run.next_round()) == "lookup_batch");
     run.handle_replies(make_replies(rows({record_row(1, State::completed, 1), record_row(2, State::completed, 9)})));
+    // The earlier writes may be visible without being replicated.
+    REQUIRE(describe(run.next_round()) == "lookup insert_marker delete_marker lookup insert_marker delete_marker");
+    run.handle_replies(
+        make_replies(committed({Rows{record_row(1, State::completed, 1)}, Rows(), Rows(), Rows(), Rows(), Rows()})));
     CHECK_FALSE(run.has_work());
     const auto results = run.results();
     CHECK(std::get<WriteResult>(results[0]) == WriteResult::applied);  // already completed by this owner
     CHECK(std::get<WriteResult>(results[1]) == WriteResult::stale);    // completed by another owner
     CHECK(std::get<WriteResult>(results[2]) == WriteResult::stale);    // no record
     CHECK(std::get<WriteResult>(results[3]) == WriteResult::applied);  // releasing a missing record succeeds
+}
+
+TEST_CASE("a repeated claim is not granted unless its record is replicated", "[R57]") {
+    const Batch batch = {make_claim(1)};
+    PgBatch run(batch, ClaimStrategy::lookup_first);
+    run.next_round();
+    run.handle_replies(make_replies(rows({record_row(1, State::in_flight, 1, -1000)})));
+    REQUIRE(describe(run.next_round()) == "lookup insert_marker delete_marker");
+    run.handle_replies(PgReplies{{}, connection_lost()});
+    CHECK(std::holds_alternative<StoreError>(run.results()[0]));
 }
 
 TEST_CASE("a write that matches no row is repeated if its attempt owns the record again", "[R68]") {

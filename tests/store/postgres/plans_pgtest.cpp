@@ -45,6 +45,8 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::delete_record, {"bytea, bytea, int8, bool"}},
     {Sql::invalidate, {"bytea, text, bytea"}},
     {Sql::delete_orphaned_chunks, {"bytea"}},
+    {Sql::insert_marker, {"bytea"}},
+    {Sql::delete_marker, {"bytea"}},
     {Sql::put_checkpoint, {"bytea, bytea, int8, text, text"}},
     {Sql::get_checkpoint, {"bytea, int8"}},
     {Sql::read_clock, {""}},

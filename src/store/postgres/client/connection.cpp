@@ -5,14 +5,13 @@
 
 #include <algorithm>
 #include <array>
-#include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <memory>
 #include <string_view>
 #include <utility>
 
-#include "async/event.hpp"
 #include "base/clock.hpp"
+#include "net/resolver.hpp"
 
 namespace oncegate::store {
 namespace {
@@ -26,6 +25,10 @@ PgError read_pg_error(const PgResult& result) {
     error.sqlstate = sqlstate == nullptr ? "" : sqlstate;
     error.message = pg_message(PQresultErrorField(result.get(), PG_DIAG_MESSAGE_PRIMARY));
     if (error.message.empty()) error.message = pg_message(PQresultErrorMessage(result.get()));
+    // This SQLSTATE has many other causes, so the error is recognized by its function in plancache.c.
+    const char* raised_in = PQresultErrorField(result.get(), PG_DIAG_SOURCE_FUNCTION);
+    error.is_statement_outdated =
+        error.sqlstate == "0A000" && raised_in != nullptr && raised_in == std::string_view("RevalidateCachedQuery");
     return error;
 }
 
@@ -33,23 +36,37 @@ milliseconds time_remaining(PgDeadline deadline) {
     return std::chrono::duration_cast<milliseconds>(deadline - base::SteadyClock::now());
 }
 
-using Addresses = std::vector<std::string>;
+/// Returns the connection parameters for each address of `server`.
+Task<StoreResult<std::vector<PgKeywords>>> resolve(net::Resolver& resolver, const PgServer& server,
+                                                   PgDeadline deadline) {
+    std::vector<PgKeywords> targets;
+    if (server.resolve.empty()) {
+        targets.push_back(server.keywords);
+        co_return targets;
+    }
+    const auto max_wait = std::max(time_remaining(deadline), milliseconds(0));
+    const auto addresses = co_await resolver.resolve(server.resolve, max_wait);
+    if (!addresses) {
+        co_return not_applied(StoreError::Kind::unreachable, fmt::format("cannot resolve the host name \"{}\": {}",
+                                                                         server.resolve, addresses.error().message()));
+    }
+    for (const auto& address : *addresses)
+        targets.emplace_back(server.keywords).emplace_back("hostaddr", address.to_string());
+    co_return targets;
+}
 
-/// Resolves a host name. Returns no addresses on failure or timeout. The lookup runs on an Asio thread and cannot be
-/// cancelled, so the result is held in shared state that can outlive the caller.
-Task<Addresses> resolve(std::string host, std::string port, PgDeadline deadline) {
-    const Executor executor = co_await asio::this_coro::executor;
-    const auto result = std::make_shared<async::OneShot<Addresses>>(executor);
-    asio::ip::tcp::resolver resolver(executor);
-    resolver.async_resolve(host, port, [result](const boost::system::error_code& error, auto found) {
-        Addresses addresses;
-        if (!error)
-            for (const auto& endpoint_entry : found)
-                addresses.push_back(endpoint_entry.endpoint().address().to_string());
-        result->set(std::move(addresses));
-    });
-    auto addresses = co_await result->get_within(std::max(time_remaining(deadline), milliseconds(0)));
-    co_return addresses ? std::move(*addresses) : Addresses();
+/// Returns the end of the first of `parts` equal parts of the time until `deadline`.
+PgDeadline end_of_part(PgDeadline deadline, std::size_t parts) {
+    const auto now = base::SteadyClock::now();
+    return now + (deadline - now) / static_cast<int>(parts);
+}
+
+/// Returns libpq's message for a failed connection, without the source location that its verbose format adds.
+std::string connect_error(const PGconn* handle) {
+    std::string message = PQerrorMessage(handle);
+    for (auto start = message.find("\nLOCATION:"); start != std::string::npos; start = message.find("\nLOCATION:"))
+        message.erase(start, message.find('\n', start + 1) - start);
+    return pg_message(message.c_str());
 }
 
 PgConn start_connection(const PgKeywords& keywords) {
@@ -208,6 +225,7 @@ void PgConnection::handle_result(const Sent& command, PgResult result, PgReply& 
     if (status == PGRES_PIPELINE_ABORTED || reply.error) return;
     reply.error = read_pg_error(result);
     reply.error->maybe_committed = is_distributed_ && !proves_rollback(reply.error->sqlstate);
+    if (reply.error->is_statement_outdated) prepared_.clear();
     // A missing (26000) or duplicate (42P05) statement means that a pooler has switched sessions.
     if (transaction_settings_ && (reply.error->sqlstate == "26000" || reply.error->sqlstate == "42P05")) {
         ++session_switches_;
@@ -248,11 +266,8 @@ StoreError PgConnection::connection_error(StoreError::Kind kind) const {
     return maybe_applied(kind, message.empty() ? "the database connection was lost" : message);
 }
 
-PgConnection::PgConnection(const Target& target, const Executor& executor)
-    : server_(target.server),
-      notices_(std::make_unique<Notices>()),
-      handle_(start_connection(target.keywords)),
-      socket_(executor) {
+PgConnection::PgConnection(const PgKeywords& keywords, const Executor& executor)
+    : notices_(std::make_unique<Notices>()), handle_(start_connection(keywords)), socket_(executor) {
     // Install a notice callback to detect warnings about unreplicated commits. It replaces libpq's default, which
     // prints notices to standard error.
     if (handle_) PQsetNoticeReceiver(handle_.get(), on_notice, notices_.get());
@@ -267,51 +282,41 @@ void PgConnection::on_notice(void* notices, const PGresult* notice) {
         state.warning = pg_message(PQresultErrorField(notice, PG_DIAG_MESSAGE_PRIMARY));
 }
 
-/// Returns all server addresses in the order in which to try them.
-Task<std::vector<PgConnection::Target>> PgConnection::resolve_all(const std::vector<PgServer>& servers,
-                                                                  std::size_t first, PgDeadline deadline) {
+Task<StoreResult<PgConnection>> PgConnection::connect(net::Resolver& resolver, const std::vector<PgServer>& servers,
+                                                      std::size_t first, std::string schema, PgDeadline deadline) {
     std::vector<std::size_t> order;
     if (first < servers.size()) order.push_back(first);
     for (std::size_t index = 0; index < servers.size(); ++index)
         if (index != first) order.push_back(index);
-    std::vector<Target> targets;
-    for (const auto index : order) {
-        const auto& server = servers[index];
-        if (server.resolve.empty()) {
-            targets.push_back(Target{server.keywords, index});
-            continue;
-        }
-        const auto port = server.port.empty() ? std::string("5432") : server.port;
-        const auto addresses = co_await resolve(server.resolve, port, deadline);
-        for (const auto& address : addresses) {
-            targets.push_back(Target{server.keywords, index});
-            targets.back().keywords.emplace_back("hostaddr", address);
+    auto errors = not_applied(StoreError::Kind::unreachable, "");
+    const auto add_error = [&errors](const StoreError& error) {
+        errors.kind = error.kind;
+        errors.detail.append(errors.detail.empty() ? "" : "; ").append(error.detail);
+    };
+    for (std::size_t position = 0; position < order.size(); ++position) {
+        const auto server_deadline = end_of_part(deadline, order.size() - position);
+        const auto targets = co_await resolve(resolver, servers[order[position]], server_deadline);
+        if (!targets) add_error(targets.error());
+        for (std::size_t index = 0; targets && index < targets->size(); ++index) {
+            const auto address_deadline = end_of_part(server_deadline, targets->size() - index);
+            auto connected = co_await connect_one((*targets)[index], schema, address_deadline);
+            if (connected) {
+                connected->server_ = order[position];
+                co_return connected;
+            }
+            add_error(connected.error());
         }
     }
-    co_return targets;
+    co_return errors;
 }
 
-Task<StoreResult<PgConnection>> PgConnection::connect(const std::vector<PgServer>& servers, std::size_t first,
-                                                      std::string schema, PgDeadline deadline) {
-    const auto targets = co_await resolve_all(servers, first, deadline);
-    auto last_error = not_applied(StoreError::Kind::unreachable, "cannot resolve the database host name");
-    for (std::size_t index = 0; index < targets.size(); ++index) {
-        const auto now = base::SteadyClock::now();
-        if (now >= deadline) break;
-        const auto attempt_timeout = (deadline - now) / static_cast<int>(targets.size() - index);
-        auto connected = co_await connect_one(targets[index], schema, now + attempt_timeout);
-        if (connected) co_return connected;
-        last_error = connected.error();
-    }
-    co_return last_error;
-}
-
-Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, const std::string& schema,
+Task<StoreResult<PgConnection>> PgConnection::connect_one(const PgKeywords& keywords, const std::string& schema,
                                                           PgDeadline deadline) {
     const Executor executor = co_await asio::this_coro::executor;
-    PgConnection connection(target, executor);
+    PgConnection connection(keywords, executor);
     auto* handle = connection.handle_.get();
     if (handle == nullptr) co_return not_applied(StoreError::Kind::unreachable, "out of memory");
+    const auto verbosity = PQsetErrorVerbosity(handle, PQERRORS_VERBOSE);  // See is_permanent_connection_error().
     auto state = PQstatus(handle) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
     while (state == PGRES_POLLING_READING || state == PGRES_POLLING_WRITING) {
         // Register the socket again on every iteration, because PQconnectPoll may have replaced it with a new socket
@@ -325,8 +330,9 @@ Task<StoreResult<PgConnection>> PgConnection::connect_one(const Target& target, 
         if (!ready) co_return not_applied(StoreError::Kind::timeout, "timed out connecting to the database");
         state = PQconnectPoll(handle);
     }
-    if (state != PGRES_POLLING_OK)
-        co_return not_applied(StoreError::Kind::unreachable, pg_message(PQerrorMessage(handle)));
+    if (state != PGRES_POLLING_OK) co_return not_applied(StoreError::Kind::unreachable, connect_error(handle));
+    PQsetErrorVerbosity(handle, verbosity);
+    if (schema.empty()) co_return std::move(connection);
     const bool usable = connection.socket_.watch(PQsocket(handle)) && PQsetnonblocking(handle, 1) == 0 &&
                         PQenterPipelineMode(handle) == 1;
     if (!usable)

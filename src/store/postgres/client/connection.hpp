@@ -8,6 +8,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "async/task.hpp"
@@ -17,6 +18,10 @@
 #include "store/postgres/client/handles.hpp"
 #include "store/postgres/client/query.hpp"
 #include "store/postgres/client/socket.hpp"
+
+namespace oncegate::net {
+class Resolver;
+}  // namespace oncegate::net
 
 namespace oncegate::store {
 
@@ -41,10 +46,14 @@ std::optional<StoreError> first_error(const PgReplies& replies);
 
 class PgConnection {
  public:
-    /// Connects to the first usable server, trying index `first` and then the others in order. The remaining time is
-    /// divided equally among the remaining addresses. Statements refer to the tables in `schema`.
-    static Task<StoreResult<PgConnection>> connect(const std::vector<PgServer>& servers, std::size_t first,
-                                                   std::string schema, PgDeadline deadline);
+    /// Connects to the first usable server, trying index `first` and then the others in order. Each gets an equal part
+    /// of the remaining time, which includes resolving its name. Statements refer to the tables in `schema`. If it is
+    /// empty, the session keeps its default settings and is suitable only for release().
+    static Task<StoreResult<PgConnection>> connect(net::Resolver& resolver, const std::vector<PgServer>& servers,
+                                                   std::size_t first, std::string schema, PgDeadline deadline);
+
+    /// Returns the libpq connection for blocking use. The caller must replace its notice receiver.
+    PgConn release() && { return std::move(handle_); }
 
     /// Returns the index of the connected server.
     std::size_t server() const { return server_; }
@@ -75,17 +84,11 @@ class PgConnection {
         Kind kind = Kind::control;
         Sql statement{};  ///< for Kind::prepare
     };
-    struct Target {
-        PgKeywords keywords;
-        std::size_t server = 0;
-    };
 
-    PgConnection(const Target& target, const Executor& executor);
+    PgConnection(const PgKeywords& keywords, const Executor& executor);
 
     static void on_notice(void* notices, const PGresult* notice);
-    static Task<std::vector<Target>> resolve_all(const std::vector<PgServer>& servers, std::size_t first,
-                                                 PgDeadline deadline);
-    static Task<StoreResult<PgConnection>> connect_one(const Target& target, const std::string& schema,
+    static Task<StoreResult<PgConnection>> connect_one(const PgKeywords& keywords, const std::string& schema,
                                                        PgDeadline deadline);
     /// Identifies the server and applies the session settings, or saves them for each transaction behind a pooler.
     Task<StoreResult<void>> initialize(const std::string& schema, PgDeadline deadline);

@@ -5,11 +5,12 @@
 
 #include <algorithm>
 #include <array>
-#include <boost/asio/ip/address.hpp>
 #include <memory>
 #include <stdexcept>
 #include <string_view>
 #include <utility>
+
+#include "net/resolver.hpp"
 
 namespace oncegate::store {
 namespace {
@@ -39,10 +40,7 @@ std::string value_for_host(const std::vector<std::string>& list, std::size_t ind
 }
 
 bool is_resolvable_name(const std::string& host) {
-    if (host.empty() || host.front() == '/' || host.front() == '@') return false;
-    boost::system::error_code error;
-    boost::asio::ip::make_address(host, error);
-    return error.failed();
+    return !host.empty() && host.front() != '/' && host.front() != '@' && !net::is_ip_literal(host);
 }
 
 std::string extract_keyword(PgKeywords& keywords, std::string_view name) {
@@ -139,17 +137,10 @@ std::shared_ptr<const std::vector<PgServer>> ConnectionInfo::servers() const {
     return servers_;
 }
 
-PgKeywords ConnectionInfo::keywords() const {
-    const std::lock_guard lock(mutex_);
-    return keywords_;
-}
-
 void ConnectionInfo::replace(const std::string& url) {
     auto servers = std::make_shared<const std::vector<PgServer>>(pg_servers(url));
-    auto keywords = pg_keywords(url);
     const std::lock_guard lock(mutex_);
     servers_ = std::move(servers);
-    keywords_ = std::move(keywords);
 }
 
 }  // namespace oncegate::store

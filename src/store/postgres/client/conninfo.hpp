@@ -27,7 +27,7 @@ std::vector<PgServer> pg_servers(const std::string& url);
 /// Returns whether two URLs have the same parameters apart from the password. Returns false if either is invalid.
 bool equal_ignoring_password(const std::string& left, const std::string& right);
 
-/// Returns the parameters for a blocking connection, with the full host list so that libpq selects the server.
+/// Returns the parameters in `url`, with the full host list, and the defaults for those that it omits.
 PgKeywords pg_keywords(const std::string& url);
 
 /// The current connection parameters, which a reload can replace. Thread-safe.
@@ -39,9 +39,6 @@ class ConnectionInfo {
     /// Returns the servers for new connections. The list is never empty.
     std::shared_ptr<const std::vector<PgServer>> servers() const;
 
-    /// Returns the parameters for a blocking connection.
-    PgKeywords keywords() const;
-
     /// Switches to another URL for the same database. Throws std::invalid_argument, without any effect, if it is
     /// invalid.
     void replace(const std::string& url);
@@ -49,7 +46,6 @@ class ConnectionInfo {
  private:
     mutable std::mutex mutex_;
     std::shared_ptr<const std::vector<PgServer>> servers_;
-    PgKeywords keywords_;
 };
 
 }  // namespace oncegate::store

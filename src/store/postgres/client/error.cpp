@@ -40,14 +40,30 @@ bool proves_rollback(std::string_view sqlstate) {
 RecoveryAction recovery_action(const PgError& error) {
     const std::string_view sqlstate = error.sqlstate;
     if (error.maybe_committed) return RecoveryAction::fail;  // The coordinator is usable; only a worker failed.
-    if (is_one_of(sqlstate, conflict_states) || is_one_of(sqlstate, prepared_statement_states))
+    if (is_one_of(sqlstate, conflict_states) || is_one_of(sqlstate, prepared_statement_states) ||
+        error.is_statement_outdated)
         return RecoveryAction::retry;
     if (is_one_of(sqlstate, unavailable_states) || sqlstate.starts_with("08")) return RecoveryAction::reconnect;
-    // A prepared statement fails permanently after a type in its result was created again, as a restore does.
-    if (sqlstate == "0A000") return RecoveryAction::reconnect;
     if (is_data_error(sqlstate)) return RecoveryAction::run_individually;
     if (sqlstate == "55P03") return RecoveryAction::find_locked;
     return RecoveryAction::fail;
+}
+
+bool is_permanent_connection_error(std::string_view message) {
+    // The classes are invalid authorization, an unknown database, a denied privilege or unknown setting, and an invalid
+    // value. PgBouncer reports the first two as 08P01, which it also uses while its server is down.
+    constexpr std::array<std::string_view, 11> signs = {":  28",
+                                                        ":  3D",
+                                                        ":  42",
+                                                        ":  22",
+                                                        "authentication failed",
+                                                        "no such database",
+                                                        "no password ",
+                                                        "certificate",
+                                                        "private key",
+                                                        "SSL was required",
+                                                        "invalid "};
+    return std::ranges::any_of(signs, [&](auto sign) { return message.find(sign) != std::string_view::npos; });
 }
 
 StoreError to_store_error(const PgError& error) {

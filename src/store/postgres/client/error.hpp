@@ -1,5 +1,5 @@
 #pragma once
-// Classifies PostgreSQL errors by SQLSTATE. Message text is never used for this.
+// Classifies PostgreSQL errors by SQLSTATE. Message text is used only where libpq provides no code.
 
 #include <string>
 #include <string_view>
@@ -10,7 +10,7 @@ namespace oncegate::store {
 
 /// How to recover from a failed statement.
 enum class RecoveryAction : std::uint8_t {
-    retry,             ///< after a deadlock, a serialization failure or a missing prepared statement
+    retry,             ///< after a deadlock, a serialization failure or an unusable prepared statement
     run_individually,  ///< one operation is invalid; run them separately to find it
     find_locked,       ///< another transaction holds a lock; find the operations that need it
     reconnect,         ///< the server is shutting down or is read-only
@@ -25,12 +25,19 @@ struct PgError {
     std::string message;
     /// The transaction may have committed on a Citus worker, although the coordinator reports an error.
     bool maybe_committed = false;
+    /// A type in the result of the prepared statement was created again, as in a restore. It must be prepared again.
+    bool is_statement_outdated = false;
 };
 
 RecoveryAction recovery_action(const PgError& error);
 
 /// Returns whether the error shows that a statement was rejected or rolled back by the server that executed it.
 bool proves_rollback(std::string_view sqlstate);
+
+/// Returns whether waiting cannot end a connection error, as with a wrong password, an unknown database or an invalid
+/// certificate. `message` must be in libpq's verbose format, because libpq has no other access to the SQLSTATE of such
+/// an error. libpq's own messages are in English, because the program never sets a locale.
+bool is_permanent_connection_error(std::string_view message);
 
 /// Converts `error` to a StoreError. The certainty is not_applied unless `maybe_committed` is set.
 StoreError to_store_error(const PgError& error);

@@ -35,6 +35,8 @@ enum class Sql : std::uint8_t {
     delete_record,
     invalidate,
     delete_orphaned_chunks,
+    insert_marker,
+    delete_marker,
     put_checkpoint,
     get_checkpoint,
     read_clock,

@@ -29,7 +29,7 @@ TEST_CASE("each SQLSTATE maps to a recovery action and a store error kind") {
         {"55P03", RecoveryAction::find_locked, StoreError::Kind::locked},
         {"42P01", RecoveryAction::fail, StoreError::Kind::incompatible},
         {"42P10", RecoveryAction::fail, StoreError::Kind::incompatible},
-        {"0A000", RecoveryAction::reconnect, StoreError::Kind::incompatible},
+        {"0A000", RecoveryAction::fail, StoreError::Kind::incompatible},
         {"OG002", RecoveryAction::fail, StoreError::Kind::incompatible},
         {"42501", RecoveryAction::fail, StoreError::Kind::unreachable},
         {"53100", RecoveryAction::fail, StoreError::Kind::unreachable},
@@ -69,6 +69,13 @@ TEST_CASE("only the rejection of a statement proves that a Citus worker did not 
 TEST_CASE("the error for a missing table suggests running oncegate migrate") {
     CHECK(to_store_error(PgError{"42P01", "no table"}).detail.find("oncegate migrate") != std::string::npos);
     CHECK(to_store_error(PgError{"42501", "permission denied"}).detail.find("oncegate migrate") == std::string::npos);
+}
+
+TEST_CASE("a server that is starting, full or not yet promoted is worth waiting for") {
+    for (const char* message : {"FATAL:  57P03: the database system is starting up",
+                                "FATAL:  53300: sorry, too many clients already", "server is in hot standby mode"})
+        CHECK_FALSE(is_permanent_connection_error(message));
+    CHECK(is_permanent_connection_error("FATAL:  28000: no pg_hba.conf entry for host"));
 }
 
 }  // namespace
