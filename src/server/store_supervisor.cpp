@@ -6,6 +6,7 @@
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/signal_set.hpp>
 #include <csignal>
+#include <utility>
 
 #include "base/clock.hpp"
 #include "config/units.hpp"
@@ -27,6 +28,8 @@ constexpr auto record_counts_max_age = 2min;
 /// A failed expiry step may have burdened the database until it timed out, so it is not repeated soon. The delay also
 /// keeps these errors below the rate that triggers the OncegateStoreDown alert.
 constexpr auto reap_retry_delay = 15s;
+/// The intended number of records in an expiry step. Steps grow up to Reap::limit if the database is slow.
+constexpr std::int64_t records_per_expiry_step = 100;
 
 /// The default maximum of connections per process, to one server and to a distributed database.
 constexpr std::size_t default_connections = 8;
@@ -36,6 +39,16 @@ constexpr std::size_t connections_per_thread_min = 2;
 
 /// The step of a service that has nothing to do while the store is unavailable.
 Task<async::NextStep> skip_step() { co_return std::nullopt; }
+
+/// Returns the delay before the next expiry step, given the result and `duration` of the last step and the `interval`
+/// between its start and that of the step before. Steps are small and evenly spaced, so that they delay few requests.
+async::Delay expiry_delay(const store::Reaped& reaped, async::Delay duration, async::Delay interval) {
+    if (reaped.more) return duration / 4;
+    // The interval at most doubles, so that a short gap in the traffic does not cause a large step.
+    const auto records = std::max(static_cast<std::int64_t>(reaped.records), records_per_expiry_step / 2);
+    const auto next = std::min<async::Delay>(interval, store_poll_interval) * records_per_expiry_step / records;
+    return std::min<async::Delay>(std::max(next - duration, 3 * duration), store_poll_interval);
+}
 
 }  // namespace
 
@@ -168,7 +181,8 @@ Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& mainte
     set_status(current);
 }
 
-/// Updates the exported record counts. Returns a delay with which counting takes about 1% of the time.
+/// Updates the exported record counts. Returns a delay with which counting takes about 1% of the time. Its
+/// upper limit bounds the number of new records that a count under an old snapshot has to read.
 Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
     const auto started = Clock::now();
     const store::CountRecords count;
@@ -181,19 +195,21 @@ Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
         log_.warning(fmt::format("store: cannot count records: {}", counts.error().detail));
     }
     has_count_failed_ = !counts;
-    co_return std::clamp<Clock::duration>(100 * (finished - started), 1s, 60s);
+    co_return std::clamp<Clock::duration>(100 * (finished - started), 1s, 15s);
 }
 
 Task<async::NextStep> StoreSupervisor::expire_records(store::Store& store) {
     store::Reap reap;
     reap.grace = reap_grace_;
+    const auto started = Clock::now();
+    const auto interval = started - std::exchange(expired_at_, started);
     const auto reaped = co_await store.execute(reap);
     if (!reaped) {
         log_.warning(fmt::format("store: cannot delete expired records: {}", reaped.error().detail));
         co_return reap_retry_delay;
     }
     metrics_.reaped += reaped->records;
-    co_return reaped->more ? 0s : store_poll_interval;
+    co_return expiry_delay(*reaped, Clock::now() - started, interval);
 }
 
 }  // namespace oncegate::server

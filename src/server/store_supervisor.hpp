@@ -72,6 +72,7 @@ class StoreSupervisor {
     std::unique_ptr<store::ResponseCache> cache_;  ///< null if the cache is disabled
     std::atomic<std::chrono::milliseconds> reap_grace_;
     std::optional<std::chrono::steady_clock::time_point> counted_at_;  ///< used only by the periodic work
+    std::chrono::steady_clock::time_point expired_at_;                 ///< used only by expire_records()
     bool has_count_failed_ = false;                                    ///< used only by count_records()
     Result<void, Error> schema_status_;                                ///< used only by monitor()
     bool has_used_schema_ = false;                                     ///< used only by prepare_schema()

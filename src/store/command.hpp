@@ -43,7 +43,7 @@ struct DequeueDue {
 
 /// Finds a value for DequeueDue::until_ms that limits how many stored requests a dequeue scans. Skips `offset` requests
 /// in order of due time, starting at `from_ms`, and returns the due time of the next one. Returns nullopt if there is
-/// no such request or it is not due yet.
+/// no such request or it is not due yet. PostgreSQL limits its own scans: it returns nullopt and ignores the bounds.
 struct FindScanBound {
     std::int64_t from_ms = 0;
     std::size_t offset = 1000;
@@ -234,7 +234,7 @@ inline constexpr std::size_t reap_bytes_max = 16U << 20;
 /// The result of one Reap. A step may delete only chunks and therefore report no records.
 struct Reaped {
     std::size_t records = 0;  ///< records deleted or converted to tombstones
-    bool more = false;        ///< more work remains, so the caller should run the next step immediately
+    bool more = false;        ///< more work remains, so the caller should run the next step soon
 };
 
 /// Deletes up to `limit` expired records, subject to reap_chunks_max and reap_bytes_max, and the invalidations that are

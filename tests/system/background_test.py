@@ -57,7 +57,7 @@ class BrokenListener(SystemCase):
 
 class SlowMaintenance(OnPostgres, SystemCase):
     def test_blocked_expiry_delays_neither_requests_nor_renewals(self):
-        """A trigger blocks the first statement of each expiry step. The store timeout outlasts the test."""
+        """A trigger blocks the expiry step that renews the lease. The store timeout outlasts the test."""
         _, proxy = self.setup_pair(store={"timeout": "10m"}, server={"threads": 1})
         database = self.store_url().rpartition("/")[2]
 

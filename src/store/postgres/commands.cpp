@@ -2,8 +2,8 @@
 
 #include <algorithm>
 #include <functional>
-#include <limits>
 #include <numeric>
+#include <span>
 #include <string>
 #include <type_traits>
 #include <utility>
@@ -15,8 +15,10 @@
 namespace oncegate::store {
 namespace {
 
-/// The number of times that DequeueDue searches again after other instances dequeued all the requests that it found.
+/// The number of scan steps in which DequeueDue tries to reach its limit, if rows are locked or dequeued by others.
 constexpr int dequeue_searches_max = 4;
+/// A request that is made due immediately becomes visible only when its transaction commits.
+constexpr milliseconds queue_overlap{1'000};
 
 WriteResult applied_if_any_row(const PgResult& rows) {
     return row_count(rows) > 0 ? WriteResult::applied : WriteResult::stale;
@@ -43,7 +45,9 @@ struct DueCandidate {
     std::string route;
 };
 
-DueCandidate read_candidate(RowReader& row) { return {row.full_id(), row.integer(), row.count(), row.text()}; }
+DueCandidate read_candidate(ScanRow row) {
+    return {row.rest.full_id(), row.time_ms, row.rest.count(), row.rest.text()};
+}
 
 /// Executes one command. The object and the command must outlive the task that run() returns.
 class PgCommand {
@@ -54,23 +58,22 @@ class PgCommand {
 
     Reply run(const DequeueDue& command) {
         const std::vector<PgText> excluded_routes(command.excluded_routes.begin(), command.excluded_routes.end());
-        const auto until_ms = command.until_ms.value_or(std::numeric_limits<std::int64_t>::max());
+        const auto now_ms = co_await database_.read_clock();
+        if (!now_ms) co_return now_ms.error();
         std::vector<DueRequest> due;
-        for (int searches = 0; searches < dequeue_searches_max && due.empty(); ++searches) {
-            const auto found = co_await database_.query(Sql::find_due_requests, command.from_ms, until_ms,
-                                                        excluded_routes, command.limit);
-            if (!found) co_return found.error();
-            if (row_count(*found) == 0) break;
-            const auto candidates = all_rows<read_candidate>(*found);
-            const auto dequeued = co_await dequeue(candidates, command.visibility_timeout, due);
-            if (!dequeued && due.empty()) co_return dequeued.error();
+        Scan scan{Sql::find_due_requests, {pg_parameter(excluded_routes)}, *now_ms, *now_ms, queue_overlap};
+        scan.process = [&](std::span<const ScanRow> rows) { return dequeue(rows, command.visibility_timeout, due); };
+        for (int searches = 0; searches < dequeue_searches_max && due.size() < command.limit; ++searches) {
+            scan.limit = command.limit - due.size();
+            const auto more = co_await maintenance_.scan_queue(database_, scan, command.excluded_routes);
+            if (!more && due.empty()) co_return more.error();
+            if (!more || !*more) break;
         }
         co_return due;
     }
 
-    Reply run(const FindScanBound& command) {
-        return convert(database_.query(Sql::find_scan_bound, command.from_ms, command.offset), first_row<read_integer>);
-    }
+    /// DequeueDue limits its own work, so it needs no bounds.
+    static Reply run(const FindScanBound&) { co_return FindScanBound::Output(); }
 
     Reply run(const Reschedule& command) {
         return convert(
@@ -117,7 +120,8 @@ class PgCommand {
             const auto holder = row.id();
             expires_ms = row.integer();
             if (holder != masked_id(command.id)) {
-                const auto running = co_await database_.query(Sql::is_holder_running, holder);
+                const std::vector<RecordId> holders{holder};
+                const auto running = co_await database_.query(Sql::find_running_holders, holders);
                 if (!running) co_return running.error();
                 const bool is_waiting = std::ranges::count(command.waiting, holder, masked_id) > 0;
                 if (row_count(*running) > 0)
@@ -208,8 +212,10 @@ class PgCommand {
 
  private:
     /// Dequeues the candidates that no other instance has dequeued, and appends them to `due`, most overdue first.
-    Task<StoreResult<void>> dequeue(std::vector<DueCandidate> candidates, milliseconds visibility_timeout,
-                                    std::vector<DueRequest>& due) {
+    Task<StoreResult<std::size_t>> dequeue(std::span<const ScanRow> found, milliseconds visibility_timeout,
+                                           std::vector<DueRequest>& due) {
+        std::vector<DueCandidate> candidates;
+        for (const auto& row : found) candidates.push_back(read_candidate(row));
         // One transaction saves commits on a single server, and must lock its rows in ID order.
         const std::size_t group_size = database_.is_distributed() ? 1 : candidates.size();
         for (std::size_t start = 0; start < candidates.size(); start += group_size) {
@@ -232,7 +238,7 @@ class PgCommand {
                     due.push_back(read_due_request(candidates[index].id, candidates[index].route, row));
             }
         }
-        co_return StoreResult<void>();
+        co_return candidates.size();
     }
 
     /// Awaits `task` and converts its value to the command's output with `read`.

@@ -1,61 +1,78 @@
 #pragma once
 // The PostgreSQL implementation of store/command.hpp, except Probe, which the backend runs itself.
 
-#include <atomic>
 #include <cstdint>
+#include <map>
+#include <mutex>
 #include <optional>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "async/task.hpp"
-#include "store/postgres/client/handles.hpp"
-#include "store/postgres/client/query.hpp"
+#include "store/postgres/query_runner.hpp"
+#include "store/postgres/scan.hpp"
 #include "store/store.hpp"
 
 namespace oncegate::store {
 
-/// The interface through which commands use a backend's connection.
-class QueryRunner {
- public:
-    virtual ~QueryRunner() = default;
-
-    /// Runs a transaction and returns the rows of each of its queries. Connects first if necessary.
-    virtual Task<StoreResult<std::vector<PgResult>>> execute(PgTransaction transaction) = 0;
-
-    /// Returns whether the database is a Citus cluster, where a transaction should concern only one key.
-    virtual bool is_distributed() const = 0;
-
-    /// Runs one statement as a transaction. The values are encoded before the call returns.
-    template <class... Values>
-    Task<StoreResult<PgResult>> query(Sql statement, const Values&... values) {
-        return first_result(execute(make_transaction(make_query(statement, values...))));
-    }
-
- private:
-    static Task<StoreResult<PgResult>> first_result(Task<StoreResult<std::vector<PgResult>>> task) {
-        auto results = co_await std::move(task);
-        if (!results) co_return results.error();
-        co_return std::move(results->front());
-    }
-};
-
-/// Deletes expired data in bounded steps, and counts records. A process has one instance. Thread-safe.
+/// Runs the periodic commands in bounded steps, and keeps their progress. A process has one instance. Thread-safe.
 class Maintenance {
  public:
     Maintenance();
 
     /// Runs one Reap step, or does nothing if another instance is the maintenance leader.
-    Task<StoreResult<Reaped>> reap(QueryRunner& database, Reap command) const;
+    Task<StoreResult<Reaped>> reap(QueryRunner& database, Reap command);
 
-    /// Estimates the number of records from a sample of table pages, and counts the open ones exactly unless there are
-    /// very many.
+    /// Estimates the number of records from a sample of table pages, and counts the open ones exactly unless that takes
+    /// too long.
     Task<StoreResult<std::optional<RecordCounts>>> count_records(QueryRunner& database);
 
+    /// Runs one step of the scan of the delivery queue, as ScanCursor::step does. Each set of excluded routes has its
+    /// own cursor, so a route resumes with its most overdue request. The arguments must outlive the task.
+    Task<StoreResult<bool>> scan_queue(QueryRunner& database, const Scan& scan,
+                                       const std::vector<std::string>& excluded_routes);
+
  private:
+    /// Times are on the store's clock.
+    struct Expiry {
+        std::int64_t renewed_ms = 0;   ///< when this instance last renewed the leader's lease
+        std::int64_t searched_ms = 0;  ///< when no expired entity locks or invalidations were left
+        ScanCursor records;
+        ScanCursor locks;
+        ScanCursor invalidations;
+    };
+    struct Counting {
+        std::int64_t sample_ppm = 10;          ///< the fraction of pages to sample in parts per million
+        std::int64_t counted_ms = 0;           ///< the time of the last exact count, or 0 if the last attempt timed out
+        std::vector<std::int64_t> open_times;  ///< the creation times of the records that were open at `counted_ms`
+        std::int64_t timed_out_ms = 0;         ///< when a count of the whole index last timed out
+        std::uint64_t dead_letters = 0;
+    };
+
+    Task<StoreResult<Reaped>> reap_step(QueryRunner& database, Reap command, Expiry& state) const;
+    static Task<StoreResult<RecordCounts>> sample_records(QueryRunner& database, Counting& state);
+    static Task<StoreResult<std::optional<RecordCounts>>> count_open_records(QueryRunner& database, Counting& state);
+    static Task<StoreResult<std::optional<RecordCounts>>> count_step(QueryRunner& database, Counting& state);
+
+    /// Returns a copy of a member. A command works on a copy and stores it when it ends. If two commands overlap,
+    /// either result is valid.
+    template <class State>
+    State load(const State& member) {
+        const std::lock_guard lock(mutex_);
+        return member;
+    }
+    template <class State>
+    void save(State& member, State state) {
+        const std::lock_guard lock(mutex_);
+        member = std::move(state);
+    }
+
     const std::string name_;
-    /// The fraction of pages to sample in parts per million. It adapts to the size of the table.
-    std::atomic<std::int64_t> sample_ppm_ = 10;
+    std::mutex mutex_;
+    Expiry expiry_;
+    Counting counting_;
+    std::map<std::vector<std::string>, ScanCursor> queue_cursors_;
 };
 
 /// Scans records from newest to oldest, or in ID order if the command has an ID prefix.

@@ -17,7 +17,7 @@
 namespace oncegate::store {
 namespace {
 
-/// Limits on the work for one ListRecords command. Claims use the same connection and wait until the command ends.
+/// Limits on the work for one ListRecords command. Other commands wait for its connection.
 constexpr milliseconds scan_time_max{50};
 constexpr std::size_t scan_rows_min = 128;
 constexpr std::size_t scan_rows_max = 8192;
@@ -59,18 +59,21 @@ bool may_match(const ListRecords& command, core::State stored) {
     return stored == core::State::in_flight && command.matches_state(core::State::unknown);
 }
 
-/// Returns the statements that each scan up to `rows` records after `position`.
-PgTransaction scan_queries(const ListRecords& command, const ListPosition& position, std::size_t rows) {
+/// Returns the statements that each scan up to `rows` records after `position`. A scan by time ends at
+/// `floor_ms`. If that is 0, its range is unlimited, so it has a timeout.
+PgTransaction scan_queries(const ListRecords& command, const ListPosition& position, std::size_t rows,
+                           std::int64_t floor_ms) {
     if (!command.id_prefix.empty())
         return make_transaction(make_query(Sql::list_by_id, position.id, pad_id(command.id_prefix, 0),
                                            pad_id(command.id_prefix, 0xFF), rows));
     using core::State;
     PgTransaction scans;
+    if (floor_ms == 0) scans.queries.push_back(make_query(Sql::set_timeout, 2 * scan_timeout));
     for (const auto state :
          {State::in_flight, State::unknown, State::completed, State::not_replayable, State::tombstone}) {
         if (!may_match(command, state)) continue;
-        scans.queries.push_back(
-            make_query(Sql::list_newest, PgText(stored_state_name(state)), position.created_ms, position.id, rows));
+        scans.queries.push_back(make_query(Sql::list_newest, PgText(stored_state_name(state)), position.created_ms,
+                                           position.id, rows, std::max(floor_ms, command.created_from_ms)));
     }
     return scans;
 }
@@ -120,22 +123,30 @@ std::vector<Record> read_listed(const ListRecords& command, const std::vector<Re
 }  // namespace
 
 Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const ListRecords& command) {
-    const auto deadline = base::SteadyClock::now() + scan_time_max;
+    auto deadline = base::SteadyClock::now() + scan_time_max;
     auto position = start_position(command);
     std::vector<RecordId> ids;
     auto rows = std::clamp(command.limit + 1, scan_rows_min, scan_rows_max);
     bool has_more = true;
+    // After a timeout, the scan proceeds in ranges of creation times, which limits the dead index entries it visits.
+    std::int64_t floor_ms = 0;
+    std::int64_t range_ms = short_scan_range.count();
     do {
-        auto queries = scan_queries(command, position, rows);
-        const auto results = co_await database.execute(std::move(queries));
+        auto queries = scan_queries(command, position, rows, floor_ms);
+        auto results = co_await database.execute(std::move(queries));
+        const bool has_timeout = command.id_prefix.empty() && floor_ms == 0;
+        if (has_timeout && is_timeout(results)) {
+            const auto now_ms = co_await database.read_clock();
+            if (!now_ms) co_return now_ms.error();
+            floor_ms = std::max<std::int64_t>(1, std::min(position.created_ms, *now_ms) - range_ms);
+            deadline = base::SteadyClock::now() + scan_time_max;
+            continue;
+        }
         if (!results) co_return results.error();
+        if (has_timeout) results->erase(results->begin());
         const auto scanned = merge_scans(*results, rows);
         has_more = scanned.size() == rows;
         for (const auto& row : scanned) {
-            if (command.id_prefix.empty() && row.position.created_ms < command.created_from_ms) {
-                has_more = false;
-                break;
-            }
             if (ids.size() >= command.limit) {
                 has_more = true;
                 break;
@@ -144,6 +155,12 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
             // A record that changes state between two statements is scanned twice.
             if (!ids.empty() && ids.back() == position.id) continue;
             if (command.listed_state(row.state, row.route, position.created_ms)) ids.push_back(position.id);
+        }
+        if (!has_more && floor_ms > std::max<std::int64_t>(1, command.created_from_ms)) {
+            has_more = true;
+            position = {floor_ms, {}};
+            range_ms *= 2;
+            floor_ms = std::max<std::int64_t>(1, floor_ms - range_ms);
         }
         rows = std::min(2 * rows, scan_rows_max);
     } while (has_more && ids.size() < command.limit && base::SteadyClock::now() < deadline);

@@ -1,4 +1,4 @@
-// The PostgreSQL implementation of Reap and CountRecords.
+// The PostgreSQL implementation of Reap and CountRecords, and the cursors of the delivery queue.
 
 #include <fmt/format.h>
 #include <unistd.h>
@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <array>
 #include <random>
+#include <span>
 #include <utility>
 #include <vector>
 
@@ -18,6 +19,16 @@ namespace {
 /// The maximum number of entity locks, and of invalidations, that one step deletes.
 constexpr std::size_t side_rows_max = 500;
 
+constexpr milliseconds side_search_interval{1'000};
+/// Half of the lease in become_leader.sql. Each renewal leaves a row version that an old snapshot retains.
+constexpr milliseconds leader_renewal_interval{5'000};
+constexpr std::size_t queue_cursors_max = 64;
+
+constexpr milliseconds count_timeout = 2 * scan_timeout;
+constexpr milliseconds full_count_retry_delay{60'000};
+/// A claim that takes longer than this to commit is counted only by a count of the whole index.
+constexpr milliseconds count_overlap{2'000};
+
 constexpr std::int64_t million = 1'000'000;
 /// The intended number of rows in a sample. A sample with less than a quarter of them is repeated with more pages.
 constexpr std::int64_t sample_rows = 4000;
@@ -28,50 +39,72 @@ std::string unique_name() {
     return fmt::format("{}:{}:{}", host.data(), ::getpid(), std::random_device()());
 }
 
-/// Deletes the rows that `find` lists, and returns whether there may be more. The separate search keeps an idle step
-/// read-only, which on Citus avoids a two-phase commit.
-Task<StoreResult<bool>> find_and_delete(QueryRunner& database, Sql find, Sql remove, std::int64_t cutoff_ms) {
-    const auto found = co_await database.query(find, cutoff_ms, side_rows_max);
-    if (!found) co_return found.error();
-    std::vector<RecordId> ids;
-    for (auto row : pg_rows(*found)) ids.push_back(row.id());
-    if (ids.empty()) co_return false;
-    const auto removed = co_await database.query(remove, ids, cutoff_ms);
-    if (!removed) co_return removed.error();
-    co_return ids.size() == side_rows_max;
+/// Returns whether less than `period` has passed since `then_ms`. A clock that was set back ends the period.
+bool is_within(milliseconds period, std::int64_t then_ms, std::int64_t now_ms) {
+    return now_ms >= then_ms && now_ms < then_ms + period.count();
 }
 
-Task<StoreResult<Reaped>> reap_records(QueryRunner& database, std::size_t limit, std::int64_t cutoff_ms) {
-    const auto found = co_await database.query(Sql::find_expired_records, cutoff_ms, limit);
+/// Starts a transaction whose loss in a crash is harmless, because a later step repeats it.
+PgTransaction repeatable_transaction() { return make_transaction(make_query(Sql::commit_asynchronously)); }
+
+/// Runs `statement` with the parameters `ids` and `cutoff_ms`, and returns `finished`.
+Task<StoreResult<std::size_t>> delete_rows(QueryRunner& database, Sql statement, std::vector<RecordId> ids,
+                                           std::int64_t cutoff_ms, std::size_t finished) {
+    if (ids.empty()) co_return finished;
+    auto transaction = repeatable_transaction();
+    transaction.queries.push_back(make_query(statement, ids, cutoff_ms));
+    const auto deleted = co_await database.execute(std::move(transaction));
+    if (!deleted) co_return deleted.error();
+    co_return finished;
+}
+
+/// Deletes the rows of find_expired_locks.sql that are not held.
+Task<StoreResult<std::size_t>> delete_locks(QueryRunner& database, std::span<const ScanRow> rows, std::int64_t now_ms) {
+    std::vector<RecordId> holders;
+    for (auto row : rows) holders.push_back(row.rest.id());
+    const auto found = co_await database.query(Sql::find_running_holders, holders);
     if (!found) co_return found.error();
+    std::vector<RecordId> running;
+    for (auto row : pg_rows(*found)) running.push_back(row.id());
+    std::vector<RecordId> entities;
+    for (std::size_t index = 0; index < rows.size(); ++index) {
+        if (std::ranges::count(running, holders[index]) == 0) entities.push_back(rows[index].id);
+    }
+    co_return co_await delete_rows(database, Sql::delete_expired_locks, std::move(entities), now_ms, rows.size());
+}
+
+/// Deletes the rows of find_expired_records.sql and adds their number to `reaped`. A record with chunks loses some of
+/// them instead, and is not finished.
+Task<StoreResult<std::size_t>> delete_records(QueryRunner& database, std::span<const ScanRow> rows,
+                                              std::int64_t cutoff_ms, Reaped& reaped) {
     std::vector<RecordId> ids;
     std::vector<RecordId> with_chunks;
     std::vector<std::int64_t> creation_times;
     std::size_t bytes = 0;
-    for (auto row : pg_rows(*found)) {
+    std::size_t finished = 0;
+    for (auto row : rows) {
         if (bytes >= reap_bytes_max) break;
-        const auto id = row.id();
-        creation_times.push_back(row.integer());
-        bytes += static_cast<std::size_t>(row.integer());
-        (row.boolean() ? with_chunks : ids).push_back(id);
+        creation_times.push_back(row.rest.integer());
+        bytes += static_cast<std::size_t>(row.rest.integer());
+        (row.rest.boolean() ? with_chunks : ids).push_back(row.id);
+        if (with_chunks.empty()) ++finished;
     }
-    Reaped reaped;
-    reaped.more = row_count(*found) == limit || ids.size() < row_count(*found);
+    auto transaction = repeatable_transaction();
+    auto& queries = transaction.queries;
+    if (!ids.empty()) {
+        queries.push_back(make_query(Sql::make_tombstones, ids, cutoff_ms));
+        queries.push_back(make_query(Sql::delete_expired_records, ids, cutoff_ms));
+        queries.push_back(make_query(Sql::delete_orphaned_responses, creation_times));
+        queries.push_back(make_query(Sql::delete_orphaned_requests, ids));
+    }
     if (!with_chunks.empty()) {
-        auto removal =
-            make_transaction(make_query(Sql::revoke_expired_attempts, with_chunks, cutoff_ms),
-                             make_query(Sql::delete_expired_chunks, with_chunks, cutoff_ms, reap_chunks_max));
-        const auto removed = co_await database.execute(std::move(removal));
-        if (!removed) co_return removed.error();
+        queries.push_back(make_query(Sql::revoke_expired_attempts, with_chunks, cutoff_ms));
+        queries.push_back(make_query(Sql::delete_expired_chunks, with_chunks, cutoff_ms, reap_chunks_max));
     }
-    if (ids.empty()) co_return reaped;
-    auto transaction = make_transaction(
-        make_query(Sql::make_tombstones, ids, cutoff_ms), make_query(Sql::delete_expired_records, ids, cutoff_ms),
-        make_query(Sql::delete_orphaned_responses, creation_times), make_query(Sql::delete_orphaned_requests, ids));
     const auto results = co_await database.execute(std::move(transaction));
     if (!results) co_return results.error();
-    reaped.records = row_count((*results)[0]) + row_count((*results)[1]);
-    co_return reaped;
+    if (!ids.empty()) reaped.records += row_count((*results)[1]) + row_count((*results)[2]);
+    co_return finished;
 }
 
 /// Reads the result of a counting statement that covered `ppm` millionths of the table. Returns the extrapolated counts
@@ -102,48 +135,151 @@ std::pair<RecordCounts, std::int64_t> read_counts(const PgResult& rows, std::int
 
 Maintenance::Maintenance() : name_(unique_name()) {}
 
-Task<StoreResult<Reaped>> Maintenance::reap(QueryRunner& database, Reap command) const {
-    const PgText name(name_);
-    const auto leadership = co_await database.query(Sql::become_leader, name);
-    if (!leadership) co_return leadership.error();
-    if (row_count(*leadership) == 0) co_return Reaped();
-    const auto now_ms = PgRow(*leadership).integer();
-    auto reaped = co_await reap_records(database, command.limit, now_ms - command.grace.count());
-    if (!reaped) co_return reaped;
-    const auto more_locks =
-        co_await find_and_delete(database, Sql::find_expired_locks, Sql::delete_expired_locks, now_ms);
-    if (!more_locks) co_return more_locks.error();
-    const auto more_invalidations = co_await find_and_delete(
-        database, Sql::find_old_invalidations, Sql::delete_old_invalidations, now_ms - invalidation_window.count());
-    if (!more_invalidations) co_return more_invalidations.error();
-    reaped->more = reaped->more || *more_locks || *more_invalidations;
+Task<StoreResult<Reaped>> Maintenance::reap(QueryRunner& database, Reap command) {
+    auto state = load(expiry_);
+    auto reaped = co_await reap_step(database, command, state);
+    save(expiry_, std::move(state));
     co_return reaped;
 }
 
-Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_records(QueryRunner& database) {
-    RecordCounts counts;
-    for (std::int64_t ppm = sample_ppm_;; ppm = std::min(million, 8 * ppm)) {
-        sample_ppm_ = std::max<std::int64_t>(1, ppm / 8);  // for the next count, if this statement times out
-        const auto sample = co_await database.query(Sql::sample_records, ppm);
-        if (!sample) co_return sample.error();
-        const auto [estimates, seen] = read_counts(*sample, ppm);
-        if (ppm < million && seen < sample_rows / 4) continue;
-        counts = estimates;
-        sample_ppm_ = std::clamp<std::int64_t>(ppm * sample_rows / std::max<std::int64_t>(seen, 1), 1, million);
-        break;
+Task<StoreResult<Reaped>> Maintenance::reap_step(QueryRunner& database, Reap command, Expiry& state) const {
+    const auto clock = co_await database.read_clock();
+    if (!clock) co_return clock.error();
+    const auto now_ms = *clock;
+    Reaped reaped;
+    if (!is_within(leader_renewal_interval, state.renewed_ms, now_ms)) {
+        auto renewal = repeatable_transaction();
+        renewal.queries.push_back(make_query(Sql::become_leader, PgText(name_)));
+        const auto renewed = co_await database.execute(std::move(renewal));
+        // Several leaders only duplicate work, so a lock on the leader's row does not stop expiry.
+        if (!renewed && renewed.error().kind != StoreError::Kind::locked) co_return renewed.error();
+        if (renewed && row_count(renewed->back()) == 0) co_return reaped;
+        state.renewed_ms = now_ms;
     }
-    if (counts.in_flight + counts.unknown <= exact_count_max) {
-        const auto open = co_await database.query(Sql::count_open_records);
+
+    Scan records{Sql::find_expired_records, {}, now_ms, now_ms - command.grace.count(), {}, command.limit};
+    records.process = [&](auto rows) { return delete_records(database, rows, records.until_ms, reaped); };
+    const auto more_records = co_await state.records.step(database, records);
+    if (!more_records) co_return more_records.error();
+    reaped.more = *more_records;
+    if (is_within(side_search_interval, state.searched_ms, now_ms)) co_return reaped;
+
+    Scan locks{Sql::find_expired_locks, {}, now_ms, now_ms, {}, side_rows_max};
+    locks.process = [&](auto rows) { return delete_locks(database, rows, now_ms); };
+    const auto more_locks = co_await state.locks.step(database, locks);
+    if (!more_locks) co_return more_locks.error();
+
+    Scan old{Sql::find_old_invalidations, {}, now_ms, now_ms - invalidation_window.count(), {}, side_rows_max};
+    old.process = [&](std::span<const ScanRow> rows) {
+        std::vector<RecordId> ids;
+        for (const auto& row : rows) ids.push_back(row.id);
+        return delete_rows(database, Sql::delete_old_invalidations, std::move(ids), old.until_ms, rows.size());
+    };
+    const auto more_invalidations = co_await state.invalidations.step(database, old);
+    if (!more_invalidations) co_return more_invalidations.error();
+    if (*more_locks || *more_invalidations) {
+        reaped.more = true;
+    } else {
+        state.searched_ms = now_ms;
+    }
+    co_return reaped;
+}
+
+Task<StoreResult<bool>> Maintenance::scan_queue(QueryRunner& database, const Scan& scan,
+                                                const std::vector<std::string>& excluded_routes) {
+    ScanCursor cursor;
+    {
+        const std::lock_guard lock(mutex_);
+        if (queue_cursors_.size() > queue_cursors_max) queue_cursors_.clear();
+        cursor = queue_cursors_[excluded_routes];
+    }
+    auto more = co_await cursor.step(database, scan);
+    const std::lock_guard lock(mutex_);
+    queue_cursors_[excluded_routes] = std::move(cursor);
+    co_return more;
+}
+
+Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_records(QueryRunner& database) {
+    auto state = load(counting_);
+    auto counts = co_await count_step(database, state);
+    save(counting_, std::move(state));
+    co_return counts;
+}
+
+/// Returns estimates from the first sample that is large enough, or from the largest one that does not time out.
+Task<StoreResult<RecordCounts>> Maintenance::sample_records(QueryRunner& database, Counting& state) {
+    std::optional<RecordCounts> counts;
+    bool has_timed_out = false;
+    for (std::int64_t ppm = state.sample_ppm;;) {
+        const auto sample = co_await database.query_within(count_timeout, make_query(Sql::sample_records, ppm));
+        if (is_timeout(sample) && counts) co_return *counts;
+        if (!sample) {
+            state.sample_ppm = ppm = std::max<std::int64_t>(1, ppm / 8);
+            if (!is_timeout(sample) || std::exchange(has_timed_out, true)) co_return sample.error();
+            continue;
+        }
+        const auto [estimates, seen] = read_counts(*sample, ppm);
+        counts = estimates;
+        state.sample_ppm = ppm;
+        if (has_timed_out) co_return estimates;
+        if (ppm == million || seen >= sample_rows / 4) {
+            state.sample_ppm =
+                std::clamp<std::int64_t>(ppm * sample_rows / std::max<std::int64_t>(seen, 1), 1, million);
+            co_return estimates;
+        }
+        ppm = std::min(million, 8 * ppm);
+    }
+}
+
+/// Counts the open records exactly, or returns nullopt if that takes too long. Under an old snapshot, every finished
+/// record leaves an entry among the open ones in the index. The count then reads only the records that were open at
+/// the previous count and those created since.
+Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_open_records(QueryRunner& database, Counting& state) {
+    const auto now_ms = co_await database.read_clock();
+    if (!now_ms) co_return now_ms.error();
+    for (int tries = 0; tries < 2; ++tries) {
+        const bool is_full = tries == 0;
+        if (is_full ? is_within(full_count_retry_delay, state.timed_out_ms, *now_ms) : state.counted_ms == 0) continue;
+        const auto from_ms = is_full ? 0 : state.counted_ms - count_overlap.count();
+        auto times = state.open_times;
+        std::erase_if(times, [&](std::int64_t created_ms) { return created_ms >= from_ms; });
+        const auto open =
+            co_await database.query_within(count_timeout, make_query(Sql::count_open_records, from_ms, times));
+        if (is_timeout(open)) {
+            if (is_full) state.timed_out_ms = *now_ms;
+            continue;
+        }
         if (!open) co_return open.error();
-        const auto exact = read_counts(*open, million).first;
+        state.counted_ms = *now_ms;
+        state.open_times.clear();
+        for (auto row : pg_rows(*open)) {
+            for (int column = 0; column < 3; ++column) row.bytes();
+            state.open_times.push_back(row.integer());
+        }
+        co_return std::optional(read_counts(*open, million).first);
+    }
+    state.counted_ms = 0;
+    co_return std::optional<RecordCounts>();
+}
+
+Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_step(QueryRunner& database, Counting& state) {
+    const auto estimates = co_await sample_records(database, state);
+    if (!estimates) co_return estimates.error();
+    auto counts = *estimates;
+    if (counts.in_flight + counts.unknown <= exact_count_max) {
+        const auto open = co_await count_open_records(database, state);
+        if (!open) co_return open.error();
+        const auto exact = open->value_or(counts);
         counts.in_flight = exact.in_flight;
         counts.unknown = exact.unknown;
         counts.queued = exact.queued;
     }
     if (counts.unknown > 0) {
-        const auto dead_letters = co_await database.query(Sql::count_dead_letters, exact_count_max);
-        if (!dead_letters) co_return dead_letters.error();
-        counts.dead_letters = std::min(counts.unknown, static_cast<std::uint64_t>(PgRow(*dead_letters).integer()));
+        const auto found =
+            co_await database.query_within(count_timeout, make_query(Sql::count_dead_letters, exact_count_max));
+        if (!found && !is_timeout(found)) co_return found.error();
+        if (found) state.dead_letters = static_cast<std::uint64_t>(PgRow(*found).integer());
+        counts.dead_letters = std::min(counts.unknown, state.dead_letters);
     }
     co_return std::optional(counts);
 }

@@ -330,7 +330,8 @@ TEST_CASE("a superseded attempt cannot reschedule the request", "[R68]") {
 }
 
 TEST_CASE("a dequeue skips excluded routes and stays within its scan bounds") {
-    const auto sut = make_store(GENERATE(values(every_store)));
+    const auto kind = GENERATE(values(every_store));
+    const auto sut = make_store(kind);
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 6; ++number) {
         auto claim = with_request(make_claim(make_id(number)));
@@ -342,15 +343,20 @@ TEST_CASE("a dequeue skips excluded routes and stays within its scan bounds") {
     sut->advance(1h);
     DequeueDue query = all_due;
     query.excluded_routes = {"hangs", "hangs too"};
-    const auto third = client.execute(FindScanBound{0, 2});
-    REQUIRE(third);
-    query.until_ms = third;
-    CHECK(client.execute(query).empty());
-    query.from_ms = *third;
-    query.until_ms = client.execute(FindScanBound{*third, 2});
-    REQUIRE(query.until_ms);
-    CHECK(request_ids(client.execute(query)) == std::vector{make_id(4)});
-    CHECK_FALSE(client.execute(FindScanBound{*query.until_ms, 2}));
+    if (kind == Kind::postgres) {  // PostgreSQL limits its own scans.
+        CHECK_FALSE(client.execute(FindScanBound{0, 2}));
+        CHECK(request_ids(client.execute(query)) == std::vector{make_id(4)});
+    } else {
+        const auto third = client.execute(FindScanBound{0, 2});
+        REQUIRE(third);
+        query.until_ms = third;
+        CHECK(client.execute(query).empty());
+        query.from_ms = *third;
+        query.until_ms = client.execute(FindScanBound{*third, 2});
+        REQUIRE(query.until_ms);
+        CHECK(request_ids(client.execute(query)) == std::vector{make_id(4)});
+        CHECK_FALSE(client.execute(FindScanBound{*query.until_ms, 2}));
+    }
     query = all_due;
     query.excluded_routes = {"hangs"};
     CHECK(request_ids(client.execute(query)) == std::vector{make_id(1), make_id(3), make_id(5)});

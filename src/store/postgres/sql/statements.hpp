@@ -17,6 +17,8 @@ enum class Sql : std::uint8_t {
     set_isolation,
     check_schema,
     shorten_lock_timeout,
+    set_timeout,
+    commit_asynchronously,
 
     // records/
     claim,
@@ -47,14 +49,13 @@ enum class Sql : std::uint8_t {
     delete_orphaned_requests,
     find_due_requests,
     dequeue_request,
-    find_scan_bound,
     reschedule,
     drop_request,
     find_request,
     list_dead_letters,
     find_earlier_request,
     get_entity_lock,
-    is_holder_running,
+    find_running_holders,
     lock_entity,
     advance_sequence,
 

@@ -1,8 +1,8 @@
 -- Lists the requests that are due, most overdue first. It takes no locks, which Citus does not allow across shards;
 -- dequeue_request.sql decides which instance delivers each request.
---   $1 earliest due time   $2 latest due time   $3 array of excluded routes   $4 row limit
-SELECT full_id, due_ms, tries, route
+--   $1 earliest and $2 latest due time   $3 array of IDs to omit   $4 row limit   $5 array of excluded routes
+SELECT due_ms, id, full_id, tries, route
 FROM live_requests
-WHERE NOT dead_letter AND due_ms BETWEEN $1 AND least($2, now_ms()) AND route <> ALL ($3)
+WHERE NOT dead_letter AND due_ms BETWEEN $1 AND $2 AND id <> ALL ($3) AND route <> ALL ($5)
 ORDER BY due_ms
 LIMIT $4;

@@ -1,8 +1,7 @@
--- Lists the expired entity locks that are not held.
---   $1 latest expiry time   $2 row limit
-SELECT entity
+-- Lists the expired entity locks with their holders.
+--   $1 earliest and $2 latest expiry time   $3 array of entities to omit   $4 row limit
+SELECT expires_ms, entity, holder
 FROM entity_locks
-WHERE expires_ms <= $1
-  AND holder NOT IN (SELECT id FROM records WHERE is_running(state, lease_until_ms, now_ms()))
+WHERE expires_ms BETWEEN $1 AND $2 AND entity <> ALL ($3)
 ORDER BY expires_ms
-LIMIT $2;
+LIMIT $4;

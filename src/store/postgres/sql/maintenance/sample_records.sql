@@ -1,4 +1,4 @@
--- Counts the records on a random sample of pages, with the columns of count_open_records.sql.
+-- Counts the records on a random sample of pages, with the first columns of count_open_records.sql.
 --   $1 the sampled fraction in parts per million
 SELECT effective_state, queued, count(*)
 FROM records sampled TABLESAMPLE SYSTEM ($1::real / 10000)
