@@ -21,6 +21,15 @@ groups:
           summary: "The store is unavailable to {{ $labels.instance }}; keyed requests get 503"
           runbook: deploy/docs/how-to/operations.md#store-unavailable
 
+      - alert: OncegateStoreDiskLow
+        # Only an instance with an SQLite store has these metrics.
+        expr: oncegate_store_free_bytes / oncegate_store_disk_bytes < 0.1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of the SQLite store on {{ $labels.instance }} is nearly full; new keys will get 503"
+          runbook: deploy/docs/how-to/operations.md#full-sqlite-disk
+
       - alert: OncegateRecordsUnreadable
         expr: sum by (instance) (increase(oncegate_store_errors_total{kind="unreadable"}[15m])) > 0
         labels: { severity: critical }

@@ -43,6 +43,28 @@ void add_config_option(CLI::App& command, std::string& file) {
     command.add_option("-c,--config", file, "Configuration file")->required()->type_name("FILE");
 }
 
+CLI::App* add_migrate(CLI::App& program, MigrateOptions& options) {
+    auto* migrate = program.add_subcommand("migrate", "Create or upgrade the store schema, or copy another store");
+    auto* file = migrate->add_option("-c,--config", options.config_file, "Configuration file")->type_name("FILE");
+    migrate->add_option("--store", options.store, "The store, as for `oncegate proxy`")
+        ->type_name("URL")
+        ->excludes(file);
+    migrate->add_option("--name", options.name, "The service, as for `oncegate proxy`")
+        ->type_name("NAME")
+        ->excludes(file);
+    const auto set_source = [&options](const std::string& url) { options.from = url; };
+    auto* from =
+        migrate->add_option_function<std::string>("--from", set_source, "Move the records of this stopped store");
+    from->type_name("URL");
+    migrate->add_option("--from-schema", options.from_schema, "Schema of a PostgreSQL source (default: as the target)")
+        ->type_name("NAME")
+        ->needs(from);
+    migrate->add_flag("--print", options.print_only, "Print the SQL without running it")->excludes(from);
+    add_examples(*migrate, {"oncegate migrate -c oncegate.yaml", "oncegate migrate -c oncegate.yaml --print",
+                            "oncegate migrate -c oncegate.yaml --from sqlite:oncegate.db"});
+    return migrate;
+}
+
 CLI::App* add_health(CLI::App& program, HealthOptions& options) {
     auto* health = program.add_subcommand("health", "Check whether a running proxy is ready (exit code 0 or 1)");
     auto* file = health->add_option("-c,--config", options.config_file, "Read the admin address from this file");
@@ -71,7 +93,6 @@ int run(int argc, char** argv) {
     std::string url;
     std::vector<std::string> headers;
     std::string bind = "127.0.0.1:9000";
-    bool print_only = false;
     int exit_code = exit_ok;
 
     add_proxy_command(program, exit_code);
@@ -90,10 +111,8 @@ int run(int argc, char** argv) {
     explain->add_option("METHOD", method, "Request method, such as POST")->required();
     explain->add_option("URL", url, "Request URL: http://host/path?query or /path")->required();
     explain->add_option("-H,--header", headers, "Request header as 'Name: value' (repeatable)")->type_name("LINE");
-    auto* migrate = program.add_subcommand("migrate", "Create or upgrade the store schema");
-    add_examples(*migrate, {"oncegate migrate -c oncegate.yaml", "oncegate migrate -c oncegate.yaml --print"});
-    add_config_option(*migrate, config_file);
-    migrate->add_flag("--print", print_only, "Print the SQL without running it");
+    MigrateOptions migrate_options;
+    const auto* migrate = add_migrate(program, migrate_options);
     HealthOptions health_options;
     const auto* health = add_health(program, health_options);
     add_keys_command(program, exit_code);
@@ -115,7 +134,7 @@ int run(int argc, char** argv) {
     if (*check) return run_check(config_file);
     if (*schema) return run_schema();
     if (*explain) return run_explain(config_file, method, url, headers);
-    if (*migrate) return run_migrate(config_file, print_only ? Migration::print : Migration::apply);
+    if (*migrate) return run_migrate(migrate_options);
     if (*health) return run_health(health_options);
     if (*demo) return run_demo_upstream(bind, std::cout);
     return exit_code;  // The `keys` command has already run inside program.parse() and has set `exit_code`.

@@ -39,8 +39,16 @@ int run_schema();
 int run_explain(const std::string& file, const std::string& method, const std::string& url,
                 const std::vector<std::string>& headers);
 
-enum class Migration : unsigned char { apply, print };
-int run_migrate(const std::string& file, Migration migration);
+struct MigrateOptions {
+    std::string config_file;  ///< if empty, `store` and `name` select the store as for `oncegate proxy`
+    std::optional<std::string> store;
+    std::optional<std::string> name;
+    std::optional<std::string> from;  ///< the URL of the store to copy
+    std::string from_schema;          ///< if empty, the schema of the configured store
+    bool print_only = false;
+};
+
+int run_migrate(const MigrateOptions& options);
 
 /// Builds a request from command-line arguments. `url` is an http or https URL, or a path with an optional query.
 /// `headers` are `Name: value` lines. The URL's authority becomes the Host header unless `headers` contains one.
@@ -65,6 +73,10 @@ int run_health(const HealthOptions& options);
 
 /// Adds `oncegate proxy`. `exit_code` is set as by run_server().
 void add_proxy_command(CLI::App& program, int& exit_code);
+
+/// Returns a configuration with the store that `oncegate proxy` would use with these values of --store and --name, and
+/// with its environment variables. Prints an error and returns nullopt if they are invalid or name no store.
+std::optional<config::Config> load_proxy_store(std::optional<std::string> store, std::optional<std::string> name);
 
 // init/command.cpp
 

@@ -15,6 +15,7 @@
 #include "server/server.hpp"
 #include "server/store_supervisor.hpp"
 #include "store/backend.hpp"
+#include "store/import.hpp"
 
 namespace oncegate::cli {
 
@@ -57,31 +58,41 @@ int run_explain(const std::string& file, const std::string& method, const std::s
     return exit_ok;
 }
 
-int run_migrate(const std::string& file, Migration migration) {
-    const auto config = load_or_report(file);
+int run_migrate(const MigrateOptions& options) {
+    const auto config = options.config_file.empty() ? load_proxy_store(options.store, options.name)
+                                                    : load_or_report(options.config_file);
     if (!config) return exit_bad_input;
-    std::unique_ptr<store::Database> database;
+    if (options.from && config->store.url.starts_with("sqlite:")) {
+        std::cerr << "oncegate: --from copies into the configured store, which must be PostgreSQL\n";
+        return exit_bad_input;
+    }
     try {
-        database = store::open_database({config->store.url, config->store.schema, config->store.timeout});
+        const store::DatabaseOptions target{config->store.url, config->store.schema, config->store.timeout};
+        const auto database = store::open_database(target);
+        if (options.print_only) {
+            std::cout << "-- Complete schema for an empty database. The store was not queried.\n"
+                      << database->migration_sql();
+            return exit_ok;
+        }
         const auto report = [](const std::string& message) { std::cerr << "oncegate: " << message << '\n'; };
-        if (migration != Migration::print) server::wait_for_database(*database, config->store.timeout, report);
+        server::wait_for_database(*database, target.timeout, report);
+        if (const auto migrated = database->migrate(); !migrated) {
+            std::cerr << "oncegate: " << migrated.error().message << '\n';
+            return exit_runtime_error;
+        }
+        if (const auto path = database->created_path(); !path.empty())
+            std::cout << "created a new database: " << path << '\n';
+        std::cout << "the store schema is up to date\n";
+        if (!options.from) return exit_ok;
+        const auto& schema = options.from_schema.empty() ? target.schema : options.from_schema;
+        const auto conflicts = store::import_store({*options.from, schema, target.timeout}, target, std::cout);
+        if (conflicts == 0) return exit_ok;
+        std::cerr << "oncegate: conflicts: " << conflicts
+                  << "; both stores have a record for these keys, so their requests may have executed twice\n";
     } catch (const std::exception& error) {
         std::cerr << "oncegate: store: " << error.what() << '\n';
-        return exit_runtime_error;
     }
-    if (migration == Migration::print) {
-        std::cout << "-- Complete schema for an empty database. The store was not queried.\n"
-                  << database->migration_sql();
-        return exit_ok;
-    }
-    if (const auto migrated = database->migrate(); !migrated) {
-        std::cerr << "oncegate: " << migrated.error().message << '\n';
-        return exit_runtime_error;
-    }
-    if (const auto path = database->created_path(); !path.empty())
-        std::cout << "created a new database: " << path << '\n';
-    std::cout << "the store schema is up to date\n";
-    return exit_ok;
+    return exit_runtime_error;
 }
 
 Result<http::RequestHead, Error> make_explain_request(const std::string& method, const std::string& url,

@@ -429,6 +429,21 @@ All other requests pass through. To continue with a configuration file, add --pr
 
 }  // namespace
 
+std::optional<config::Config> load_proxy_store(std::optional<std::string> store, std::optional<std::string> name) {
+    ProxyOptions options;
+    options.to = "http://127.0.0.1:1";  // It is required, but does not affect an explicit store.
+    options.store = store ? std::move(store) : config::process_environment()(store_flag.variable);
+    options.name = name ? std::move(name) : config::process_environment()(name_flag.variable);
+    add_environment_settings(options);
+    ProxyDocument document;
+    Result<void, Error> built = Error{"--config or " + store_flag.text() + " is required"};
+    if (options.store || options.has_setting("store.url")) built = document.build(options);
+    std::vector<std::string> errors;
+    if (built) return document.load(errors);
+    std::cerr << "oncegate: " << built.error().message << '\n';
+    return std::nullopt;
+}
+
 void add_proxy_command(CLI::App& program, int& exit_code) {
     // The callback shares ownership of the options, because it runs after this function returns.
     const auto options = std::make_shared<ProxyOptions>();

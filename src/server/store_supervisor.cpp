@@ -25,6 +25,7 @@ constexpr auto store_poll_interval = 1s;
 constexpr int startup_wait_timeouts = 15;
 constexpr auto startup_retry_delay = 500ms;
 constexpr auto record_counts_max_age = 2min;
+constexpr auto disk_warning_interval = 10min;
 /// A failed expiry step may have burdened the database until it timed out, so it is not repeated soon. The delay also
 /// keeps these errors below the rate that triggers the OncegateStoreDown alert.
 constexpr auto reap_retry_delay = 15s;
@@ -191,11 +192,24 @@ Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
     if (counts) {
         metrics_.set_records(*counts);
         counted_at_ = finished;
+        if (*counts) report_disk_space(**counts);
     } else if (!has_count_failed_) {
         log_.warning(fmt::format("store: cannot count records: {}", counts.error().detail));
     }
     has_count_failed_ = !counts;
     co_return std::clamp<Clock::duration>(100 * (finished - started), 1s, 15s);
+}
+
+/// Warns when the disk of an SQLite store becomes nearly full or full, and repeats the warning while it is.
+void StoreSupervisor::report_disk_space(const store::RecordCounts& counts) {
+    if (counts.free_bytes >= counts.disk_bytes / 10) return;
+    const bool is_full = counts.free_bytes == 0;
+    auto& warned_at = disk_warned_at_[is_full ? 1 : 0];
+    if (warned_at && Clock::now() - *warned_at < disk_warning_interval) return;
+    warned_at = Clock::now();
+    if (is_full)
+        return log_.error("store: the disk is full; new keys are refused until records expire or space is freed");
+    log_.warning(fmt::format("store: the disk is nearly full; {} KiB remain for new keys", counts.free_bytes / 1024));
 }
 
 Task<async::NextStep> StoreSupervisor::expire_records(store::Store& store) {

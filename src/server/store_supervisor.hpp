@@ -2,6 +2,7 @@
 // Manages the parts of the store that all threads share: the database and its schema, the encryption keys and the
 // response cache. Also monitors the database's availability, counts records and removes expired ones.
 
+#include <array>
 #include <atomic>
 #include <chrono>
 #include <functional>
@@ -61,6 +62,7 @@ class StoreSupervisor {
     void set_status(const Result<void, Error>& status);
     Task<void> monitor(store::Store& requests, store::Store& maintenance, async::BlockingThread& blocking);
     Task<async::NextStep> count_records(store::Store& store);
+    void report_disk_space(const store::RecordCounts& counts);
     Task<async::NextStep> expire_records(store::Store& store);
 
     const config::Store config_;
@@ -76,6 +78,8 @@ class StoreSupervisor {
     bool has_count_failed_ = false;                                    ///< used only by count_records()
     Result<void, Error> schema_status_;                                ///< used only by monitor()
     bool has_used_schema_ = false;                                     ///< used only by prepare_schema()
+    /// The times of the last warnings about a nearly full and a full disk. Only report_disk_space() uses them.
+    std::array<std::optional<std::chrono::steady_clock::time_point>, 2> disk_warned_at_;
     Result<void, Error> startup_status_;
     mutable std::mutex status_mutex_;
     Result<void, Error> status_ = Error{"not connected yet"};

@@ -265,6 +265,8 @@ struct RecordCounts {
     std::uint64_t queued = 0;        ///< the in-flight records that have a stored request to deliver
     std::uint64_t dead_letters = 0;  ///< the `unknown` records whose stored request is a dead letter
     bool open_only = false;          ///< `completed`, `not_replayable` and `tombstones` were not counted
+    std::int64_t disk_bytes = 0;     ///< the size of the file system of an SQLite store, or 0
+    std::int64_t free_bytes = 0;     ///< the part of `disk_bytes` that new keys can still use
 };
 
 /// Counting more open records than this would delay claims.

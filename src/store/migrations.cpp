@@ -17,6 +17,8 @@ StoreResult<void> check_schema_version(FoundSchema found, std::span<const Migrat
     const int known = migrations.back().version;
     if (found.version == known || found.version == known + 1) return {};
     if (!found.has_tables) return refuse("the store has no schema yet: run `oncegate migrate`");
+    if (found.version == moved_schema_version)
+        return refuse("`oncegate migrate --from` has moved the records of this store: set store.url to the new store");
     if (found.version == 0)
         return refuse(fmt::format("the store has another application's data or an unknown format: {}", new_store));
     if (found.version < migrations.front().version) {

@@ -19,6 +19,9 @@ struct Migration {
     std::string_view sql;
 };
 
+/// The row in `schema_migrations` that makes every release refuse a store whose records were moved (store/import).
+inline constexpr int moved_schema_version = 1'000'000;
+
 std::span<const Migration> postgres_migrations();
 std::span<const Migration> sqlite_migrations();
 

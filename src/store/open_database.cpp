@@ -1,5 +1,7 @@
 // Selects the database driver for a store URL.
 
+#include "store/open_database.hpp"
+
 #include <stdexcept>
 #include <string_view>
 
@@ -13,7 +15,8 @@ namespace {
 
 constexpr std::string_view sqlite_scheme = "sqlite:";
 
-/// Returns the path in a URL such as sqlite:oncegate.db, sqlite:/var/lib/oncegate.db or sqlite:///var/lib/oncegate.db.
+}  // namespace
+
 std::string sqlite_path(std::string_view url) {
     auto path = url.substr(sqlite_scheme.size());
     if (path.starts_with("///")) path.remove_prefix(2);
@@ -27,8 +30,6 @@ std::string sqlite_path(std::string_view url) {
 }
 
 bool is_postgres(std::string_view url) { return url.starts_with("postgresql://") || url.starts_with("postgres://"); }
-
-}  // namespace
 
 bool same_database(const std::string& left, const std::string& right) {
     if (left == right) return true;

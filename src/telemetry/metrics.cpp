@@ -190,6 +190,10 @@ void Metrics::collect_store(Scrape& scrape) const {
     scrape.gauge("records", help, records_->unknown, {{"state", "unknown"}});
     scrape.gauge("queued_requests", "Stored requests that await delivery", records_->queued);
     scrape.gauge("dead_letters", "Stored requests that need redelivery by an operator", records_->dead_letters);
+    if (records_->disk_bytes > 0) {
+        scrape.gauge("store_disk_bytes", "Size of the file system of the SQLite store", records_->disk_bytes);
+        scrape.gauge("store_free_bytes", "Space that new keys can still use in the SQLite store", records_->free_bytes);
+    }
     if (records_->open_only) return;
     scrape.gauge("records", help, records_->completed, {{"state", "completed"}});
     scrape.gauge("records", help, records_->not_replayable, {{"state", "not_replayable"}});

@@ -51,6 +51,8 @@ class RunnableCommands(OnPostgres, SystemCase):
         for path, command in commands:
             if command.startswith(("oncegate serve", "oncegate proxy")):
                 continue  # The proxy is already running.
+            if command.startswith("oncegate migrate") and "--from" in command:
+                continue  # pages_test.py runs this command in the tutorial, which has a source.
             with self.subTest(path, command=command):
                 self.run_documented(command)
 

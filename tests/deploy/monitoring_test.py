@@ -27,6 +27,8 @@ ALERT_SERIES = {
     "OncegateDown": {'up{job="oncegate",instance="a"}': ("1x30", "0x30")},
     "OncegateStoreDown": {f'oncegate_store_errors_total{{kind="unreachable",{LABELS}}}': ("5x30", "5x30"),
                           f"oncegate_store_up{{{LABELS}}}": ("1x30", "0x30")},
+    "OncegateStoreDiskLow": {f"oncegate_store_free_bytes{{{LABELS}}}": ("200x30", "50x30"),
+                             f"oncegate_store_disk_bytes{{{LABELS}}}": ("1000x30", "1000x30")},
     "OncegateRecordsUnreadable": {f'oncegate_store_errors_total{{kind="unreadable",{LABELS}}}': ("5x30", "0x25 1x5")},
     "OncegateOutcomesUnknown": {'oncegate_records{state="unknown"}': ("0x30", "1x30")},
     "OncegateResponsesNotRecorded": {f"oncegate_unrecorded_total{{{LABELS}}}": ("5x30", "0x25 1x5")},
@@ -97,12 +99,12 @@ class Rules(unittest.TestCase):
 
 
 class Prometheus:
-    """A Prometheus server that scrapes one admin port every second."""
+    """A Prometheus server that scrapes admin ports every second."""
 
-    def __init__(self, directory, target):
+    def __init__(self, directory, *ports):
         self._port = free_port()
         config = {"global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": [repo_path("deploy/monitoring/alerts.yaml")],
-                  "scrape_configs": [{"job_name": "oncegate", "static_configs": [{"targets": [f"127.0.0.1:{target}"]}]}]}
+                  "scrape_configs": [{"job_name": "oncegate", "static_configs": [{"targets": [f"127.0.0.1:{port}" for port in ports]}]}]}
         with open(f"{directory}/prometheus.yaml", "w", encoding="utf-8") as file:
             json.dump(config, file)
         with open(f"{directory}/prometheus.log", "wb") as log:
@@ -134,7 +136,7 @@ class Prometheus:
 
 
 class Queries(OnPostgres, SystemCase):
-    """Runs the queries against real metrics. Uses PostgreSQL, because SQLite does not report every metric."""
+    """Runs the queries against real metrics. Uses both stores, because neither reports every metric."""
 
     def test_every_query_returns_samples(self):
         upstream = self.upstream()
@@ -147,7 +149,8 @@ class Queries(OnPostgres, SystemCase):
             proxy.request("POST", "/shadow", keyed('"k"'), b"{}")
         upstream.respond_with(CLOSE)
         proxy.post('"lost"')
-        prometheus = Prometheus(self.directory, proxy.admin_port)
+        on_sqlite = self.proxy(self.config(upstream, store={"url": "sqlite:records.db"}))
+        prometheus = Prometheus(self.directory, proxy.admin_port, on_sqlite.admin_port)
         self.addCleanup(prometheus.stop)
 
         for name, expression in dashboard_queries().items():

@@ -132,6 +132,8 @@ class Tutorial(WalkthroughCase):
         elif command.startswith("oncegate serve"):
             self.start(command)
         else:
+            if command.startswith("oncegate migrate"):  # The reader stops the proxy first.
+                self.stop("serve")
             self.run_shell(command)
 
 

@@ -6,11 +6,13 @@ import shutil
 import sqlite3
 import sys
 import unittest
+import uuid
 
 from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.mounts import LIBC, enter_mount_namespace
+from harness.offset_clock import OffsetClock
 from harness.proxy import run_command
 from harness.upstream import Gate
 from harness.waiting import wait_until
@@ -106,20 +108,21 @@ class FullDisk(SqliteCase):
         return filler
 
     def post_until_write_fails(self, proxy):
-        """Sends new keys until the space already allocated to the write-ahead log runs out."""
-        for number in range(3000):
-            response = proxy.post(f'"filler-{number}"', BODY)
+        """Sends new keys until one is refused or not recorded, and returns its response."""
+        for _ in range(3000):
+            response = proxy.post(f'"filler-{uuid.uuid4()}"', BODY)
             if response.status != 201 or response.get("Idempotency-Recorded") == "false":
                 return response
         raise AssertionError("the disk did not become full")
 
     def test_full_disk_rejects_claims_and_recovers(self):
         """[R57][R70][R72] While the disk is full, new keys get 503 but recorded responses are still replayed. A request
-        that was already forwarded gets its response, which is recorded once space is freed."""
+        that was already forwarded gets its response. If it does not fit, it is recorded once space is freed."""
         upstream, proxy = self.setup_pair(response_bytes(201, b"done"))
         first = proxy.post('"before"', BODY)
         gate = Gate()
-        upstream.respond_once(gate, response_bytes(201, b"late"))
+        late = b"late" * 62_000
+        upstream.respond_once(gate, response_bytes(201, late))
         waiting = self.start_request(proxy, '"late"')
         upstream.wait_for(2)
         filler = self.fill()
@@ -131,17 +134,57 @@ class FullDisk(SqliteCase):
         gate.set()
         response = waiting.receive()
         self.assertEqual((response.status, response.body, response.get("Idempotency-Recorded")),
-                         (201, b"late", "false"))
+                         (201, late, "false"))
         self.assert_replay_of(first, proxy.post('"before"', BODY))
         os.remove(filler)
         self.retry_until_success(proxy, '"fresh"')
         replay = self.retry_until_success(proxy, '"late"')
-        self.assertEqual((replay.body, replay.replayed), (b"late", True))
+        self.assertEqual((replay.body, replay.replayed), (late, True))
         self.assertEqual(upstream.hits('"late"'), 1)
         self.assertIsNone(proxy.stop())
         with sqlite3.connect(self.file()) as database:
             self.assertEqual(database.execute("PRAGMA integrity_check").fetchall(), [("ok",)])
         database.close()
+
+    def test_new_keys_are_refused_while_attempts_can_still_be_recorded(self):
+        """The log and the metrics warn before the first refusal."""
+        upstream, proxy = self.setup_pair(response_bytes(201, bytes(20_000)), store={"cache": {"size": 0}})
+        gate = Gate()
+        upstream.respond_once(gate, response_bytes(201, bytes(30_000)))
+        waiting = self.start_request(proxy, '"late"')
+        upstream.wait_for(1)
+        self.assertEqual(proxy.metric("oncegate_store_disk_bytes"), 2 << 20)
+        with open(os.path.join(self.disk, "other"), "wb") as file:
+            file.write(bytes(int(proxy.metric("oncegate_store_free_bytes")) - 150_000))
+        wait_until(lambda: "the disk is nearly full" in proxy.stderr_text(), "the warning is logged")
+        self.assertEqual(proxy.post('"early"', BODY).status, 201)
+        self.assert_problem(self.post_until_write_fails(proxy), "store-unavailable")
+        self.fill()
+        gate.set()
+        first = waiting.receive()
+        self.assertIsNone(first.get("Idempotency-Recorded"))
+        self.assert_replay_of(first, proxy.post('"late"', BODY))
+        wait_until(lambda: "the disk is full" in proxy.stderr_text(), "the error is logged")
+        self.assertEqual(proxy.metric("oncegate_store_free_bytes"), 0)
+
+    def test_expiry_recovers_a_full_disk_also_after_a_restart(self):
+        """Another program takes all free space, including any that the proxy leaves when it exits."""
+        clock = OffsetClock(self.directory, "proxy")
+        upstream = self.upstream()
+        proxy = self.proxy(self.config(upstream), environment=clock.environment)
+        rounds = ((lambda: None, 2_000), (proxy.stop, 300_000), (proxy.kill, 20_000))
+        for number, (stop, response_size) in enumerate(rounds, 1):
+            with self.subTest(response_size=response_size):
+                upstream.respond_with(response_bytes(201, bytes(response_size)))
+                self.post_until_write_fails(proxy)
+                stop()
+                self.fill()
+                clock.set_offset(number * 7200)  # The TTL is one hour.
+                if not proxy.running():
+                    proxy.restart()
+                upstream.respond_with(response_bytes(201, b"done"))
+                self.retry_until_success(proxy, f'"after-{number}"')
+                self.assertTrue(self.retry_until_success(proxy, f'"after-{number}"').replayed)
 
 
 class DeletedFile(SqliteCase):

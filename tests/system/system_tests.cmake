@@ -2,7 +2,7 @@
 # run in parallel, because each uses its own ports, temporary directories and PostgreSQL server.
 foreach(name real_clients exactly_once kill takeover examples byte_exact bad_input limits keys outcomes evidence
         client_disconnect in_flight policy_options store_outage lifetime lifecycle commands observability streaming
-        store_format background
+        store_format migrate_from background
         delivery_recovery
         late_response recording handoff handoff_transports upstream_restart
         request_variants routers route_identity redirected_retries server_addresses

@@ -1,13 +1,10 @@
 #include "store/postgres/database.hpp"
 
 #include <fmt/format.h>
-#include <poll.h>
 
 #include <algorithm>
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/io_context.hpp>
-#include <cerrno>
-#include <charconv>
 #include <chrono>
 #include <exception>
 #include <mutex>
@@ -19,9 +16,9 @@
 #include "net/resolver.hpp"
 #include "store/migrations.hpp"
 #include "store/postgres/backend.hpp"
+#include "store/postgres/blocking.hpp"
 #include "store/postgres/client/binary.hpp"
 #include "store/postgres/client/connection.hpp"
-#include "store/postgres/client/handles.hpp"
 #include "store/postgres/sql/statements.hpp"
 
 namespace oncegate::store {
@@ -92,117 +89,6 @@ class BlockingConnector {
     asio::io_context context_{1};
     net::Resolver resolver_{context_.get_executor(), pg_dns_ttl};
 };
-
-/// A blocking connection for startup and migrations. Every call has a timeout, so that an unresponsive database cannot
-/// prevent the process from starting or exiting.
-class BlockingPg {
- public:
-    BlockingPg(StoreResult<PgConn> connected, milliseconds timeout) : timeout_(timeout) {
-        if (connected) handle_ = std::move(*connected);
-        if (!connected) first_error_ = connected.error().detail;
-    }
-
-    /// Returns the first error, including a failure to connect. After an error, all statements are skipped.
-    StoreResult<void> status() const {
-        if (first_error_.empty()) return {};
-        return not_applied(StoreError::Kind::unreachable, first_error_);
-    }
-
-    void run(const std::string& sql) { run(sql, timeout_); }
-    void run(const std::string& sql, milliseconds limit) { query(sql, nullptr, limit); }
-
-    /// Runs a query with one parameter and returns its integer result, or -1 on error or if there is no row.
-    int query_int(const std::string& sql, const std::string& parameter) {
-        const auto result = query(sql, parameter.c_str(), timeout_);
-        if (!result || PQntuples(result.get()) == 0) return -1;
-        const std::string_view text(PQgetvalue(result.get(), 0, 0));
-        int value = -1;
-        std::from_chars(text.data(), text.data() + text.size(), value);
-        return value;
-    }
-
-    /// Runs a query and returns its text result, or an empty string on error or if there is no row.
-    std::string query_text(const std::string& sql) {
-        const auto result = query(sql, nullptr, timeout_);
-        if (!result || PQntuples(result.get()) == 0) return {};
-        return PQgetvalue(result.get(), 0, 0);
-    }
-
-    /// Returns whether the first error was a lock timeout or a deadlock.
-    bool is_lock_error() const { return first_state_ == "55P03" || first_state_ == "40P01"; }
-
-    void clear_error() {
-        first_error_.clear();
-        first_state_.clear();
-    }
-
- private:
-    /// Returns the last result of `sql`, or null on error. `parameter` is bound to $1 unless it is null.
-    PgResult query(const std::string& sql, const char* parameter, milliseconds limit) {
-        if (!first_error_.empty()) return {};
-        const bool sent = parameter == nullptr ? PQsendQuery(handle_.get(), sql.c_str()) == 1
-                                               : PQsendQueryParams(handle_.get(), sql.c_str(), 1, nullptr, &parameter,
-                                                                   nullptr, nullptr, 0) == 1;
-        const auto deadline = base::SteadyClock::now() + limit;
-        PgResult last;
-        bool failed = !sent;
-        while (sent) {
-            if (!wait_for_result(deadline)) return {};
-            PgResult next(PQgetResult(handle_.get()));
-            if (!next) break;
-            const auto status = PQresultStatus(next.get());
-            failed = failed || (status != PGRES_COMMAND_OK && status != PGRES_TUPLES_OK);
-            if (failed) record_error(next);
-            last = std::move(next);
-        }
-        if (failed) record_error(last);
-        return failed ? PgResult() : std::move(last);
-    }
-
-    /// Waits until a result is available. On timeout, closes the connection and returns false.
-    bool wait_for_result(std::chrono::steady_clock::time_point deadline) {
-        while (PQisBusy(handle_.get()) == 1) {
-            const auto remaining = std::chrono::ceil<milliseconds>(deadline - base::SteadyClock::now());
-            pollfd socket{PQsocket(handle_.get()), POLLIN, 0};
-            const int ready = remaining.count() > 0
-                                  ? ::poll(&socket, 1, static_cast<int>(std::min(remaining, poll_timeout_max).count()))
-                                  : 0;
-            if (ready < 0 && errno == EINTR) continue;
-            if (ready == 0 && base::SteadyClock::now() < deadline) continue;
-            if (ready <= 0) {
-                if (first_error_.empty()) first_error_ = "timed out waiting for the database";
-                handle_.reset();
-                return false;
-            }
-            if (PQconsumeInput(handle_.get()) != 1) return true;  // PQgetResult reports the error.
-        }
-        return true;
-    }
-
-    void record_error(const PgResult& result) {
-        if (!first_error_.empty()) return;
-        first_error_ = pg_message(PQerrorMessage(handle_.get()));
-        if (first_error_.empty()) first_error_ = "the statement failed";
-        const char* state = PQresultErrorField(result.get(), PG_DIAG_SQLSTATE);
-        first_state_ = state == nullptr ? "" : state;
-    }
-
-    static constexpr milliseconds poll_timeout_max{1'000'000};  ///< fits in the int parameter of poll()
-
-    milliseconds timeout_;
-    PgConn handle_;  ///< null after a timeout, which makes all further libpq calls fail
-    std::string first_error_;
-    std::string first_state_;
-};
-
-/// Describes the contents of `schema`. The result is meaningless if the connection has an error afterwards.
-FoundSchema read_schema(BlockingPg& database, const std::string& schema) {
-    const int tables = database.query_int(sql_text(Sql::find_tables), schema);
-    if (tables < 2) return {tables > 0, 0};
-    const auto sql =
-        "SELECT coalesce(max(version), 0) FROM " + pg_identifier(schema) + ".schema_migrations WHERE version > $1::int";
-    return {true, std::max(0, database.query_int(sql, "0"))};
-}
 
 StoreResult<void> check_version(FoundSchema found) {
     return check_schema_version(found, postgres_migrations(),
@@ -315,6 +201,11 @@ class PgDatabase final : public Database {
 };
 
 }  // namespace
+
+StoreResult<PgConn> connect_blocking(const DatabaseOptions& options) {
+    PgSetup setup(options.url, options.schema, options.timeout);
+    return BlockingConnector().connect(setup);
+}
 
 std::unique_ptr<Database> open_postgres_database(PostgresOptions options) {
     return std::make_unique<PgDatabase>(std::move(options));

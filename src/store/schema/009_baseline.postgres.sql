@@ -204,6 +204,15 @@ CREATE TABLE log_secret (
 );
 INSERT INTO log_secret VALUES (true, gen_random_uuid()::text || gen_random_uuid()::text);
 
+CREATE TABLE imports (
+    source    text   PRIMARY KEY,
+    contents  text   NOT NULL,
+    conflicts bigint NOT NULL
+);
+COMMENT ON TABLE imports IS 'the stores that `oncegate migrate --from` has copied into this one';
+COMMENT ON COLUMN imports.source IS 'hash of the log secret of the source';
+COMMENT ON COLUMN imports.contents IS 'number of records in the source, and the end of its latest lease';
+
 -- Views. LATERAL with LIMIT forces a primary key lookup for each row. With a plain join, a plan that was made while a
 -- table was nearly empty scans all of it.
 

@@ -84,7 +84,8 @@ CallResult applied(const Changes& changes) { return changes ? CallResult(WriteRe
 /// unchanged if a size limit rejects them.
 class SqliteCall {
  public:
-    SqliteCall(SqliteConnection& connection, std::int64_t now_ms) : db_(connection), now_ms_(now_ms) {}
+    SqliteCall(SqliteConnection& connection, std::int64_t now_ms, bool is_disk_full)
+        : db_(connection), now_ms_(now_ms), is_disk_full_(is_disk_full) {}
 
     CallResult run(const Claim& call) {
         auto found = find(call.id);
@@ -97,6 +98,9 @@ class SqliteCall {
             return record ? CallResult(ClaimOutcome(std::move(*record))) : record.error();
         }
         if (decision == ClaimDecision::repeat) return ClaimOutcome(make_claimed(decision, *previous));
+        // A takeover is allowed, because deliveries and operators need one to finish a record.
+        if (is_disk_full_ && decision != ClaimDecision::take_over)
+            return not_applied(StoreError::Kind::overloaded, "the disk is too full for new keys");
         const auto next = begin_attempt(previous, decision, call, std::move(fingerprint), now_ms_);
         Changes written;
         if (decision == ClaimDecision::after_expiry) written = db_.execute(SqliteSql::delete_record, (*found)->number);
@@ -310,7 +314,7 @@ class SqliteCall {
     CallResult run(const Reap& call) {
         const auto old = db_.execute(SqliteSql::delete_old_invalidations, now_ms_ - invalidation_window.count());
         if (!old) return old.error();
-        auto reaped = reap_records(call.limit, now_ms_ - call.grace.count());
+        auto reaped = reap_records(call.limit, now_ms_ - (is_disk_full_ ? 0 : call.grace.count()));
         if (!reaped) return reaped.error();
         const auto locks = db_.execute(SqliteSql::delete_expired_locks, now_ms_, call.limit);
         if (!locks) return locks.error();
@@ -462,12 +466,13 @@ class SqliteCall {
 
     SqliteConnection& db_;
     std::int64_t now_ms_;
+    bool is_disk_full_;
 };
 
 }  // namespace
 
 CallResult SqliteSession::execute(const Call& call, std::int64_t now_ms) {
-    SqliteCall runner(connection_, now_ms);
+    SqliteCall runner(connection_, now_ms, is_disk_full_);
     return std::visit([&runner](const auto& alternative) { return runner.run(alternative); }, call);
 }
 

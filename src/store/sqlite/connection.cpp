@@ -122,7 +122,23 @@ StoreResult<void> SqliteConnection::set_up(milliseconds busy_timeout) {
     if (mode->step() != SQLITE_ROW || mode->bytes(0) != "wal")
         return sqlite_error(SQLITE_CANTOPEN,
                             fmt::format("cannot use {}: WAL mode is unavailable; use a local file system", path_));
+    page_bytes_ = pragma("page_size");
+    int chunk_bytes = 32 << 10;  // SQLite ignores the size hint of allocate_pages() without a chunk size.
+    sqlite3_file_control(handle_.get(), "main", SQLITE_FCNTL_CHUNK_SIZE, &chunk_bytes);
     return {};
+}
+
+std::int64_t SqliteConnection::pragma(std::string_view name) {
+    auto statement = prepare(fmt::format("PRAGMA {}", name));
+    return statement && statement->step() == SQLITE_ROW ? statement->integer(0) : 0;
+}
+
+StoreResult<void> SqliteConnection::allocate_pages() {
+    sqlite3_int64 size = pragma("page_count") * page_bytes_;
+    const int code = sqlite3_file_control(handle_.get(), "main", SQLITE_FCNTL_SIZE_HINT, &size);
+    if (code == SQLITE_OK) return {};
+    error_class_ = ErrorClass::unwritable;
+    return sqlite_error(code, path_ + ": cannot extend the file; the disk may be full");
 }
 
 StoreResult<SqliteStatement> SqliteConnection::prepare(std::string_view sql) {

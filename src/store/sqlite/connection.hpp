@@ -64,6 +64,10 @@ class SqliteStatement final : public RowReader {
         sqlite3_clear_bindings(statement_.get());
     }
 
+    int column_count() const { return sqlite3_column_count(statement_.get()); }
+    const char* column_name(int column) const { return sqlite3_column_name(statement_.get(), column); }
+    int column_type(int column) const { return sqlite3_column_type(statement_.get(), column); }
+
     std::int64_t integer(int column) const { return sqlite3_column_int64(statement_.get(), column); }
     /// Returns the bytes of a text or blob column. They are valid until the next step() or reset().
     std::string_view bytes(int column) const;
@@ -113,6 +117,13 @@ class SqliteConnection {
     void disable_checkpoint_on_close() {
         sqlite3_db_config(handle_.get(), SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
     }
+
+    /// Returns the value of a pragma, or 0 on error.
+    std::int64_t pragma(std::string_view name);
+
+    /// Extends the database file to hold the pages of the current transaction. A checkpoint then needs no disk space,
+    /// so the WAL can always be emptied and reused.
+    StoreResult<void> allocate_pages();
 
     StoreResult<SqliteStatement> prepare(std::string_view sql);
     /// Prepares each SqliteSql statement. Fails if the schema is missing. The next four functions then accept such a
@@ -192,6 +203,7 @@ class SqliteConnection {
     std::unique_ptr<sqlite3, Close> handle_;
     std::vector<SqliteStatement> named_;  ///< indexed by SqliteSql, and destroyed before `handle_`
     std::string path_;
+    std::int64_t page_bytes_ = 0;
     ErrorClass error_class_ = ErrorClass::none;
 };
 

@@ -6,6 +6,8 @@
 #include <filesystem>
 #include <limits>
 
+#include "store/sqlite/disk_space.hpp"
+
 namespace oncegate::store {
 namespace {
 
@@ -56,6 +58,7 @@ StoreResult<FoundSchema> inspect_file(SqliteFile& file, milliseconds timeout) {
     std::error_code ignored;
     if (!acquired && !std::filesystem::is_regular_file(file.path(), ignored))
         return not_applied(StoreError::Kind::unreachable, acquired.error().message);
+    if (acquired) release_reserve_if_full(file.path());
     // A wrong format is reported first, so that the operator does not change the mode of another application's file.
     auto found = read_file(file.path(), timeout);
     if (!found && found.error().kind == StoreError::Kind::incompatible) return found;

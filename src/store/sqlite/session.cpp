@@ -32,8 +32,9 @@ std::vector<CallResult> SqliteSession::apply(const Batch& batch, std::int64_t no
 }
 
 bool SqliteSession::aborts_transaction(const StoreError& error) const {
-    const bool is_operation_error =
-        error.kind == StoreError::Kind::rejected || error.kind == StoreError::Kind::unreadable;
+    const bool is_operation_error = error.kind == StoreError::Kind::rejected ||
+                                    error.kind == StoreError::Kind::unreadable ||
+                                    error.kind == StoreError::Kind::overloaded;
     return !is_operation_error || !connection_.in_transaction();
 }
 

@@ -32,12 +32,16 @@ class SqliteSession {
     /// Commits the current transaction, or rolls it back if that fails.
     StoreResult<void> commit();
 
+    /// While `is_full` is set, a claim that would create a record fails as `overloaded`.
+    void set_disk_full(bool is_full) { is_disk_full_ = is_full; }
+
     SqliteConnection& connection() { return connection_; }
 
  private:
     explicit SqliteSession(SqliteConnection connection) : connection_(std::move(connection)) {}
 
     SqliteConnection connection_;
+    bool is_disk_full_ = false;
 };
 
 }  // namespace oncegate::store

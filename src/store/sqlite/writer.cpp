@@ -1,5 +1,7 @@
 #include "store/sqlite/writer.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 #include <utility>
 
@@ -12,6 +14,10 @@ namespace {
 /// The number of operations at which a transaction stops accepting jobs. It is large enough to amortize an fsync and
 /// small enough to keep latency low.
 constexpr std::size_t group_operations_max = 512;
+
+/// Above this free space, measuring it once per interval is sufficient. Below it, each transaction measures it.
+constexpr std::int64_t ample_disk_bytes = 1 << 30;
+constexpr milliseconds disk_measurement_interval{100};
 
 struct IsReadOnly {
     bool operator()(const Lookup&) const { return true; }
@@ -36,6 +42,8 @@ bool is_read_only(const WriterJob& job) {
                        [](const Call& operation) { return std::visit(IsReadOnly{}, operation); });
 }
 
+Reap* reap_of(WriterJob& job) { return job.batch.empty() ? nullptr : std::get_if<Reap>(&job.batch.front()); }
+
 void fail(WriterJob& job, const StoreError& error) { job.results.assign(job.batch.size(), CallResult(error)); }
 
 void finish(WriterJob& job) {
@@ -56,6 +64,9 @@ Writer::~Writer() {
     }
     wake_.notify_one();
     thread_.join();
+    if (!session_) return;
+    close();
+    refill_reserve(file_->path());  // The next start needs the space of the WAL, which closing has deleted.
 }
 
 void Writer::submit(std::shared_ptr<WriterJob> job) {
@@ -109,7 +120,7 @@ Writer::Group Writer::take_group() {
     std::size_t operations = 0;
     auto last = waiting_.begin();
     while (last != waiting_.end() && operations < group_operations_max) {
-        const bool runs_alone = !(*last)->batch.empty() && std::holds_alternative<Reap>((*last)->batch.front());
+        const bool runs_alone = reap_of(**last) != nullptr;
         if (runs_alone && last != waiting_.begin()) break;
         operations += (*last++)->batch.size() + 1;
         if (runs_alone) break;
@@ -150,7 +161,23 @@ StoreResult<void> Writer::ensure_open() {
     auto session = SqliteSession::open(std::move(*opened));
     if (!session) return session.error();
     session_ = std::move(*session);
+    update_disk_space();
+    if (space_.capacity == 0) return {};
+    // The WAL must not take a large part of a small disk. Larger disks keep the usual limits.
+    const auto pages = std::min(space_.capacity / 32 / 4096, connection().pragma("wal_autocheckpoint"));
+    const auto bytes = std::min(space_.capacity / 16, connection().pragma("journal_size_limit"));
+    connection().run(
+        fmt::format("PRAGMA wal_autocheckpoint = {}; PRAGMA journal_size_limit = {}", pages, bytes).c_str());
     return {};
+}
+
+void Writer::update_disk_space() {
+    const auto now = base::SteadyClock::now();
+    if (space_.free > ample_disk_bytes && now - measured_at_ < disk_measurement_interval) return;
+    measured_at_ = now;
+    const auto used_pages = connection().pragma("page_count") - connection().pragma("freelist_count");
+    space_ = measure_disk_space(file_->path(), used_pages * connection().pragma("page_size"));
+    session_->set_disk_full(space_.is_full());
 }
 
 /// Closes the connection. Closing the last connection checkpoints the WAL, even if the WAL file has been unlinked.
@@ -185,20 +212,52 @@ StoreResult<void> Writer::run_transaction(Group& group) {
     } else if (auto started = begin_writing(group); !started) {
         return serve_reads(group, started.error()) == Served::none ? started : StoreResult<void>();
     }
+    update_disk_space();
+    auto result = run_and_commit(group, read_only);
+    if (!result && !read_only) result = retry_with_more_space(group, std::move(result));
+    const bool can_read = !result && !read_only && connection().error_class() == ErrorClass::unwritable;
+    return can_read && serve_reads(group, result.error()) != Served::none ? StoreResult<void>() : result;
+}
+
+/// Runs the group in the current transaction, and commits it or rolls it back.
+StoreResult<void> Writer::run_and_commit(Group& group, bool read_only) {
     auto result = check_schema();
     // Read the clock while holding SQLite's write lock, so that timestamps follow the order of transactions.
     if (result) result = run_jobs(group, now_());
+    if (result && !read_only) result = connection().allocate_pages();
     if (result) {
         result = session_->commit();
     } else {
         connection().run("ROLLBACK");
     }
-    if (result) {
-        if (!wal_identity_) wal_identity_ = file_identity(file_->path() + "-wal");
-        return {};
+    if (result && !wal_identity_) wal_identity_ = file_identity(file_->path() + "-wal");
+    return result;
+}
+
+/// Repeats a transaction that failed for lack of space: first with an empty WAL, and then with space from the reserve.
+/// Expiry takes smaller steps before it uses the reserve, and does not overwrite the pages that it frees.
+StoreResult<void> Writer::retry_with_more_space(Group& group, StoreResult<void> result) {
+    const auto lacks_space = [&] {
+        return !result && result.error().kind == StoreError::Kind::unreachable &&
+               connection().error_class() == ErrorClass::unwritable;
+    };
+    if (!lacks_space()) return result;
+    auto* reap = reap_of(*group.front());
+    const auto make_space = [&] {
+        if (reap == nullptr) return release_reserve(file_->path(), ReserveUse::write);
+        if (reap->limit <= 1) return release_reserve(file_->path(), ReserveUse::recovery);
+        reap->limit /= 2;
+        return true;
+    };
+    const auto secure_delete = connection().pragma("secure_delete");
+    if (secure_delete == 1 && reap != nullptr) connection().run("PRAGMA secure_delete = FAST");
+    connection().run("PRAGMA wal_checkpoint");
+    while (connection().execute(SqliteSql::begin_write)) {
+        result = run_and_commit(group, false);
+        if (!lacks_space() || !make_space()) break;
     }
-    const bool can_read = !read_only && connection().error_class() == ErrorClass::unwritable;
-    return can_read && serve_reads(group, result.error()) != Served::none ? StoreResult<void>() : result;
+    if (secure_delete == 1) connection().run("PRAGMA secure_delete = ON");
+    return result;
 }
 
 /// Starts a write transaction. If another process holds the lock, a group that needs no writes, such as replays, is
@@ -258,6 +317,10 @@ StoreResult<void> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {
     job.results.reserve(job.batch.size());
     for (const auto& operation : job.batch) {
         job.results.push_back(session_->execute(operation, now_ms));
+        if (auto* counts = std::get_if<std::optional<RecordCounts>>(&job.results.back()); counts && *counts) {
+            (*counts)->disk_bytes = space_.capacity;
+            (*counts)->free_bytes = space_.free;
+        }
         const auto* error = std::get_if<StoreError>(&job.results.back());
         if (error != nullptr && session_->aborts_transaction(*error)) return *error;
     }

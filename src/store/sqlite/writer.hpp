@@ -20,6 +20,7 @@
 #include <vector>
 
 #include "store/backend.hpp"
+#include "store/sqlite/disk_space.hpp"
 #include "store/sqlite/file_lock.hpp"
 #include "store/sqlite/session.hpp"
 
@@ -95,6 +96,9 @@ class Writer {
     void close();
     StoreResult<void> check_schema();
     StoreResult<void> run_transaction(Group& group);
+    StoreResult<void> run_and_commit(Group& group, bool read_only);
+    StoreResult<void> retry_with_more_space(Group& group, StoreResult<void> result);
+    void update_disk_space();
     StoreResult<void> begin_writing(Group& group);
     StoreResult<void> run_jobs(Group& group, std::int64_t now_ms);
     StoreResult<void> run_batch(WriterJob& job, std::int64_t now_ms);
@@ -112,6 +116,8 @@ class Writer {
     std::unique_ptr<SqliteSession> session_;
     std::optional<std::int64_t> checked_data_version_;
     std::optional<FileIdentity> wal_identity_;  ///< the WAL file that this connection writes to
+    DiskSpace space_;
+    std::chrono::steady_clock::time_point measured_at_;
 
     std::mutex mutex_;
     std::condition_variable wake_;

@@ -228,7 +228,7 @@ TEST_CASE("the upstream's role can access records only through the functions and
 
     for (const char* table :
          {"records", "responses", "record_status", "chunks", "requests", "live_requests", "entity_locks",
-          "invalidations", "maintenance_leader", "log_secret", "pending", "route_settings", "instances"}) {
+          "invalidations", "maintenance_leader", "log_secret", "pending", "route_settings", "instances", "imports"}) {
         CAPTURE(table);
         CHECK(app.run("SELECT * FROM " + fixture.schema + "." + table) == "42501");
         CHECK(app.run("TRUNCATE " + fixture.schema + "." + table) != "");

@@ -1,0 +1,361 @@
+// Rows travel as JSON objects. PostgreSQL converts them to the column types of the target table and ignores unknown
+// members, so this file names only the columns that differ between the two stores.
+
+#include "store/import.hpp"
+
+#include <fmt/format.h>
+
+#include <array>
+#include <boost/json/serialize.hpp>
+#include <boost/json/string_view.hpp>
+#include <charconv>
+#include <filesystem>
+#include <functional>
+#include <map>
+#include <optional>
+#include <span>
+#include <stdexcept>
+#include <string>
+#include <type_traits>
+#include <unordered_set>
+#include <utility>
+
+#include "base/clock.hpp"
+#include "base/crypto/hash.hpp"
+#include "base/text/encoding.hpp"
+#include "core/record/log_id.hpp"
+#include "store/open_database.hpp"
+#include "store/postgres/blocking.hpp"
+#include "store/sqlite/database.hpp"
+#include "store/sqlite/disk_space.hpp"
+#include "store/sqlite/schema.hpp"
+
+namespace oncegate::store {
+namespace {
+
+/// The size of the JSON text at which a batch is sent.
+constexpr std::size_t import_batch_bytes = 1U << 20;
+constexpr std::chrono::minutes import_statement_timeout{5};
+/// A smaller difference between the clocks may be the latency of reading them.
+constexpr std::int64_t clock_difference_min_ms = 2000;
+
+/// The columns that are not null, by name and in PostgreSQL's text format. Of two columns with one name, the last wins.
+using ImportRow = std::map<std::string, std::string>;
+using ImportRowVisitor = std::function<void(ImportRow)>;
+
+struct ImportTable {
+    std::string_view name;
+    std::string_view key;
+    std::string_view sqlite_rows;                 ///< the FROM clause in SQLite
+    std::array<std::string_view, 2> ids{};        ///< the columns that PostgreSQL stores as short IDs
+    std::array<std::string_view, 2> deadlines{};  ///< the times that are adjusted to the target's clock
+    std::string_view merge{};                     ///< how a row changes an existing one, which is named `t`
+};
+
+/// `records` precedes the tables that refer to it. The merged tables come last, because running instances wait for
+/// their row locks. The row of a crashed instance in `instances` stands for the use of routes that it did not report.
+constexpr ImportTable import_tables[] = {
+    {"records", "id", "(SELECT *, id AS full_id FROM records)", {"id"}, {"lease_until_ms", "expires_ms"}},
+    {"responses",
+     "created_ms, id",
+     "(SELECT created_ms, id, head, body FROM responses JOIN records USING (number))",
+     {"id"}},
+    {"chunks", "id, owner, position", "chunks", {"id"}},
+    {"requests", "id", "requests JOIN request_contents USING (id)", {"id"}, {"due_ms"}},
+    {"entity_locks",
+     "entity",
+     "entity_locks",
+     {"entity", "holder"},
+     {"expires_ms"},
+     "sequence = greatest(current_sequence(t.sequence, t.expires_ms, {now}), "
+     "current_sequence(excluded.sequence, excluded.expires_ms, {now})), "
+     "expires_ms = greatest(t.expires_ms, excluded.expires_ms)"},
+    {"route_settings",
+     "id",
+     "route_settings",
+     {},
+     {},
+     "first_used_ms = least(t.first_used_ms, excluded.first_used_ms), "
+     "last_used_ms = greatest(t.last_used_ms, excluded.last_used_ms)"},
+    {"instances", "name", "instances", {}, {}, "renewed_ms = t.renewed_ms"},
+};
+
+template <class T, class E>
+T value_or_throw(Result<T, E> result) {
+    if constexpr (std::is_same_v<E, StoreError>) {
+        if (!result) throw std::runtime_error(result.error().detail);
+    } else {
+        if (!result) throw std::runtime_error(result.error().message);
+    }
+    if constexpr (!std::is_void_v<T>) return std::move(*result);
+}
+
+/// A write transaction on a store. The destructor rolls it back, and all functions throw on error.
+class ImportTransaction {
+ public:
+    virtual ~ImportTransaction() = default;
+    virtual void run(const std::string& sql, const ImportRowVisitor& visit) = 0;
+    virtual std::int64_t now_ms() = 0;
+
+    /// Runs a statement and returns the only column of its last row, or an empty string.
+    std::string text(const std::string& sql) {
+        std::string value;
+        run(sql, [&](const ImportRow& row) { value = row.empty() ? "" : row.begin()->second; });
+        return value;
+    }
+
+    std::int64_t number(const std::string& sql) {
+        const auto digits = text(sql);
+        std::int64_t value = 0;
+        std::from_chars(digits.data(), digits.data() + digits.size(), value);
+        return value;
+    }
+
+    /// Requires exactly the schema of this release, because the columns of a later one would be lost.
+    void check_format(FoundSchema found, std::span<const Migration> migrations) {
+        if (found.version == 0) throw std::runtime_error("the source does not contain an Oncegate store");
+        const auto version =
+            number(fmt::format("SELECT max(version) FROM schema_migrations WHERE version <> {}", moved_schema_version));
+        if (version == migrations.back().version) return;
+        throw std::runtime_error(fmt::format("the source has schema version {}, but this release requires version {}",
+                                             version, migrations.back().version));
+    }
+};
+
+class SqliteImportTransaction final : public ImportTransaction {
+ public:
+    explicit SqliteImportTransaction(const DatabaseOptions& options) : file_(sqlite_path(options.url)) {
+        if (!std::filesystem::exists(file_.path())) throw std::runtime_error(file_.path() + " does not exist");
+        value_or_throw(file_.acquire(options.timeout));
+        connection_ = value_or_throw(SqliteConnection::open_read_only(file_.path(), options.timeout));
+        check_format(value_or_throw(read_schema(*connection_)), sqlite_migrations());
+        connection_.reset();
+        release_reserve_if_full(file_.path());
+        connection_ = value_or_throw(SqliteConnection::open(file_.path(), options.timeout));
+        text("BEGIN IMMEDIATE");
+    }
+
+    void run(const std::string& sql, const ImportRowVisitor& visit) override {
+        const auto read = [&](SqliteStatement& statement) {
+            ImportRow row;
+            for (int column = 0; column < statement.column_count(); ++column) {
+                const int type = statement.column_type(column);
+                if (type == SQLITE_NULL) continue;
+                const auto bytes = statement.bytes(column);
+                const std::span octets(reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size());
+                row[statement.column_name(column)] =
+                    type == SQLITE_BLOB ? "\\x" + base::to_hex(octets) : pg_text(bytes);
+            }
+            visit(std::move(row));
+            return true;
+        };
+        value_or_throw(connection_->query_while(value_or_throw(connection_->prepare(sql)), read));
+    }
+
+    std::int64_t now_ms() override { return host_clock_ms(); }
+
+ private:
+    SqliteFile file_;
+    std::optional<SqliteConnection> connection_;
+};
+
+class PgImportTransaction final : public ImportTransaction {
+ public:
+    explicit PgImportTransaction(const DatabaseOptions& options)
+        : connection_(connect_blocking(options), import_statement_timeout) {
+        text(
+            "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL bytea_output = hex; SET LOCAL client_encoding = UTF8;"
+            "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0; SET LOCAL jit = off;"
+            "SELECT set_config('synchronous_commit', 'on', true) "
+            "WHERE current_setting('synchronous_commit') <> 'remote_apply';"
+            "SET LOCAL search_path = " +
+            pg_identifier(options.schema));
+        const auto found = read_schema(connection_, options.schema);
+        value_or_throw(connection_.status());
+        check_format(found, postgres_migrations());
+    }
+
+    void run(const std::string& sql, const ImportRowVisitor& visit) override { run(sql, nullptr, visit); }
+
+    void run(const std::string& sql, const char* parameter, const ImportRowVisitor& visit) {
+        connection_.for_each_row(sql, parameter, [&](const PgResult& result) {
+            ImportRow row;
+            for (int column = 0; column < PQnfields(result.get()); ++column) {
+                if (PQgetisnull(result.get(), 0, column) == 0)
+                    row[PQfname(result.get(), column)] = pg_bytes(result, 0, column);
+            }
+            visit(std::move(row));
+        });
+        value_or_throw(connection_.status());
+    }
+
+    std::int64_t now_ms() override { return number("SELECT now_ms()"); }
+
+    /// An instance renews its row at least every 10 seconds (server/route_registry).
+    bool has_instances() { return number("SELECT count(*) FROM instances WHERE renewed_ms > now_ms() - 10000") > 0; }
+
+ private:
+    BlockingPg connection_;
+};
+
+/// Opens the source and prevents all other writes to it.
+std::unique_ptr<ImportTransaction> hold_source(const DatabaseOptions& options) {
+    if (options.url.starts_with("sqlite:")) return std::make_unique<SqliteImportTransaction>(options);
+    if (!is_postgres(options.url)) throw std::invalid_argument("the source must start with sqlite: or postgresql://");
+    auto source = std::make_unique<PgImportTransaction>(options);
+    const auto refuse_if_used = [&] {
+        if (!source->has_instances()) return;
+        throw std::runtime_error("the source is in use; stop its instances, or wait 10 seconds after a crash");
+    };
+    refuse_if_used();  // The locks would interrupt running instances.
+    for (const auto& table : import_tables) source->text(fmt::format("LOCK {} IN EXCLUSIVE MODE", table.name));
+    refuse_if_used();
+    return source;
+}
+
+class Import {
+ public:
+    Import(const DatabaseOptions& source, const DatabaseOptions& target, std::ostream& out)
+        : source_(hold_source(source)), is_sqlite_(source.url.starts_with("sqlite:")), target_(target), out_(out) {}
+
+    std::int64_t run() {
+        // The log secret identifies a store, and also its backups.
+        const auto secret = source_->text("SELECT secret FROM log_secret");
+        base::Sha256 hash;
+        hash.update(secret);
+        const auto id = base::to_hex(hash.finish());
+        const auto contents = fmt::format("{} {}", source_->number("SELECT count(*) FROM records"),
+                                          source_->number("SELECT max(lease_until_ms) FROM records"));
+        if (target_.number(fmt::format("INSERT INTO imports VALUES ('{}', '{}', 0) ON CONFLICT DO NOTHING RETURNING 1",
+                                       id, contents)) == 0)
+            return report_earlier_import(id, contents);
+        target_secret_ = target_.text("SELECT secret FROM log_secret");
+        if (target_secret_ == secret) throw std::runtime_error("the source is the configured store, or a copy of it");
+
+        if (!target_.has_instances() && target_.text("SELECT 1 FROM records LIMIT 1").empty()) {
+            target_.run("UPDATE log_secret SET secret = $1", secret.c_str(), [](const ImportRow&) {});
+        } else {
+            out_ << "the target is already in use, so the copied records get new IDs in logs and error responses\n";
+        }
+        compare_clocks();
+        // Without these settings, the verification of each batch could scan the whole table.
+        target_.text(
+            "SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; SET LOCAL enable_seqscan = off");
+        for (const auto& table : import_tables) copy(table);
+        // The conversion from JSON cannot distinguish the JSON value null from a missing value.
+        target_.text(
+            "UPDATE records SET checkpoint_state = 'null' "
+            "WHERE checkpoint_name IS NOT NULL AND checkpoint_state IS NULL");
+        target_.text(fmt::format("UPDATE imports SET conflicts = {} WHERE source = '{}'", conflicts_.size(), id));
+
+        // The source commits first, so that no failure leaves a queued request deliverable from both stores.
+        source_->text(fmt::format("INSERT INTO schema_migrations VALUES ({}, 'moved', {}) ON CONFLICT DO NOTHING",
+                                  moved_schema_version, is_sqlite_ ? std::to_string(source_->now_ms()) : "now()"));
+        source_->text("COMMIT");
+        target_.text("COMMIT");
+        out_ << "the copy is committed; instances now refuse the source\n";
+        return std::ssize(conflicts_);
+    }
+
+ private:
+    /// A second copy would restore the records that were released and the requests that were delivered since the first.
+    std::int64_t report_earlier_import(const std::string& id, const std::string& contents) {
+        if (target_.text(fmt::format("SELECT contents FROM imports WHERE source = '{}'", id)) != contents)
+            throw std::runtime_error("the target has a different version of this source; use an empty target");
+        out_ << "the source was copied earlier; nothing was changed\n";
+        return target_.number(fmt::format("SELECT conflicts FROM imports WHERE source = '{}'", id));
+    }
+
+    /// Deadlines are only ever postponed, which is safe whichever clock is wrong. Creation times must not change,
+    /// because ciphertexts and derived keys depend on them.
+    void compare_clocks() {
+        now_ms_ = target_.now_ms();
+        const auto ahead_ms = now_ms_ - source_->now_ms();
+        if (ahead_ms >= clock_difference_min_ms) {
+            delay_ms_ = ahead_ms;
+            out_ << fmt::format("the target's clock is {} s ahead; deadlines move by that time\n", ahead_ms / 1000);
+        } else if (-ahead_ms >= clock_difference_min_ms) {
+            out_ << fmt::format("the target's clock is {} s behind; expiry and deliveries are late by that time\n",
+                                -ahead_ms / 1000);
+        }
+    }
+
+    std::string select_sql(const ImportTable& table) const {
+        std::string sql = "SELECT *";
+        for (const auto id : table.ids) {
+            if (is_sqlite_ && !id.empty())
+                sql += fmt::format(", CAST(substr({0}, 1, 3) || substr({0}, 9, 12) AS BLOB) AS {0}", id);
+        }
+        for (const auto deadline : table.deadlines) {
+            if (!deadline.empty()) sql += fmt::format(", {0} + {1} AS {0}", deadline, delay_ms_);
+        }
+        return fmt::format("{} FROM {}", sql, is_sqlite_ ? table.sqlite_rows : table.name);
+    }
+
+    void copy(const ImportTable& table) {
+        const auto total = source_->number(fmt::format("SELECT count(*) FROM {}", table.name));
+        std::int64_t done = 0;
+        auto reported_at = base::SteadyClock::now();
+        std::string batch;
+        source_->run(select_sql(table), [&](const ImportRow& row) {
+            ++done;
+            if (const auto id = row.find("id"); id != row.end() && conflicts_.contains(id->second)) return;
+            batch += batch.empty() ? "[" : ",";
+            char separator = '{';
+            for (const auto& [name, value] : row) {
+                batch += fmt::format("{}\"{}\":", std::exchange(separator, ','), name);
+                batch += name == "checkpoint_state" ? value : boost::json::serialize(boost::json::string_view(value));
+            }
+            batch += '}';
+            if (batch.size() < import_batch_bytes) return;
+            write(table, std::exchange(batch, {}) + ']');
+            if (base::SteadyClock::now() - reported_at < std::chrono::seconds(1)) return;
+            reported_at = base::SteadyClock::now();
+            out_ << fmt::format("{}: {} of {}", table.name, done, total) << std::endl;
+        });
+        if (!batch.empty()) write(table, batch + ']');
+        if (done != total)
+            throw std::runtime_error(fmt::format("the source is damaged: read {} of {} {}", done, total, table.name));
+        out_ << fmt::format("{}: {} of {}, verified", table.name, done, total) << std::endl;
+    }
+
+    /// Inserts a JSON array of rows and compares the table with them. Of a merged table, only the keys are compared.
+    void write(const ImportTable& table, const std::string& rows) {
+        const auto given = fmt::format("json_populate_recordset(NULL::{}, $1)", table.name);
+        const auto on_conflict = table.merge.empty()
+                                     ? "NOTHING"
+                                     : "UPDATE SET " + fmt::format(fmt::runtime(table.merge), fmt::arg("now", now_ms_));
+        target_.run(fmt::format("INSERT INTO {} AS t SELECT * FROM {} ON CONFLICT ({}) DO {}", table.name, given,
+                                table.key, on_conflict),
+                    rows.c_str(), [](const ImportRow&) {});
+        const auto differences = fmt::format(
+            "WITH given AS MATERIALIZED (SELECT * FROM {0}) SELECT {1} FROM given "
+            "EXCEPT SELECT {1} FROM {2} WHERE ({3}) IN (SELECT {3} FROM given)",
+            given, table.merge.empty() ? "*" : table.key, table.name, table.key);
+        target_.run(differences, rows.c_str(), [&](ImportRow row) {
+            if (table.name != "records")
+                throw std::runtime_error(fmt::format("verification of the table {} failed", table.name));
+            conflicts_.insert(row["id"]);
+            const auto id = base::from_hex<RecordId>(row["full_id"].substr(2)).value_or(RecordId());
+            out_ << fmt::format("conflict: the target keeps its record {} of route '{}'; the source's state is {}\n",
+                                core::LogIdCodec(target_secret_).encode_record(id), row["route"], row["state"]);
+        });
+    }
+
+    const std::unique_ptr<ImportTransaction> source_;
+    const bool is_sqlite_;
+    PgImportTransaction target_;
+    std::ostream& out_;
+    std::string target_secret_;
+    std::int64_t now_ms_ = 0;
+    std::int64_t delay_ms_ = 0;
+    std::unordered_set<std::string> conflicts_;  ///< short IDs, whose responses, chunks and requests are left out too
+};
+
+}  // namespace
+
+std::int64_t import_store(const DatabaseOptions& source, const DatabaseOptions& target, std::ostream& out) {
+    return Import(source, target, out).run();
+}
+
+}  // namespace oncegate::store

@@ -1,0 +1,223 @@
+"""Tests `oncegate migrate --from`, which moves the records of an SQLite or PostgreSQL store into the configured one."""
+
+import base64
+import json
+import os
+import pathlib
+import re
+import subprocess
+import unittest
+
+from harness.cases import OnPostgres, SystemCase
+from harness.http import response_bytes
+from harness.offset_clock import OffsetClock
+from harness.postgres import bin_directory
+from harness.processes import spawn
+from harness.proxy import binary, run_command
+from harness.upstream import CLOSE, Gate
+from harness.waiting import wait_until
+
+BODY = b'{"amount":100}'
+LARGE = bytes(range(256)) * 5000  # It is stored in chunks, and needs more than one batch.
+ASYNC = {"delivery": "async", "unknown_outcome": "retry", "order": {"entity": "json:/id", "sequence": "json:/n"},
+         "completer": {"after": "1s", "attempts": 1000, "backoff": "100ms..200ms"}}
+
+
+class Migration:
+    """The current store of the test is the target. `self.source` is the `store` section of the source."""
+
+    def setUp(self):
+        super().setUp()
+        self.source = self.new_source()
+        self.app = self.upstream(response_bytes(201, b"done"))
+
+    def on_source(self, policy=None, until="ready", environment=None, **store):
+        return self.proxy(self.config(self.app, policy, store={**self.source, **store}), until=until,
+                          environment=environment)
+
+    def on_target(self, policy=None, until="ready", **store):
+        return self.proxy(self.config(self.app, policy, store=store), until=until)
+
+    def arguments(self):
+        path = pathlib.Path(self.directory, "target.yaml")
+        config = self.config(self.app, store={"timeout": "1s"})
+        path.write_text(json.dumps({**config, "server": {"listeners": [{"bind": "127.0.0.1:1"}]}}), encoding="utf-8")
+        schema = ["--from-schema", self.source["schema"]] if "schema" in self.source else []
+        return ["migrate", "-c", str(path), "--from", self.source["url"], *schema]
+
+    def copy(self, exit_code=0, env=None):
+        result = run_command(*self.arguments(), env=env, seconds=120)
+        self.assertEqual(result.returncode, exit_code, result)
+        return result.stdout + result.stderr
+
+    def record(self, *keys):
+        """Records a response for each key in the source, and returns the responses."""
+        old = self.on_source()
+        responses = [old.post(key, BODY) for key in keys]
+        self.assertIsNone(old.stop())
+        return responses
+
+    def test_encrypted_records_behave_as_before(self):
+        keys = pathlib.Path(self.directory, "keys")
+        keys.write_text(f"k1:{base64.b64encode(bytes(32)).decode()}\n", encoding="ascii")
+        policy, store = {"expose_token": True}, {"encryption_key_file": str(keys)}
+        old = self.on_source(policy, **store)
+        small = old.post('"small"', BODY)
+        self.app.respond_once(response_bytes(201, LARGE))
+        large = old.post('"large"', BODY)
+        checkpoints = {}
+        for number, state in enumerate(({"charge": ["é", 1]}, "text", None)):
+            self.app.respond_once(CLOSE)
+            old.post(f'"unknown-{number}"', BODY)
+            path = "/v1/attempts/" + self.app.requests[-1].get("Idempotency-Token")
+            checkpoints[path] = {"name": "step", "state": state}
+            self.assertEqual(old.admin_request("PUT", path + "/checkpoint", checkpoints[path]).status, 200)
+        log_id = old.access_log(1)[0]["key_hash"]
+        self.assertIsNone(old.stop())
+
+        self.assertIn("records: 5 of 5, verified", self.copy())
+        changed = self.on_target({**policy, "scope": ["route", "header:Tenant"]}, until="spawned", **store)
+        wait_until(lambda: "has unexpired keys" in changed.stderr_text(), "a change of the scope is refused")
+        new = self.on_target(policy, **store)
+        self.assert_replay_of(small, new.post('"small"', BODY))
+        self.assert_replay_of(large, new.post('"large"', BODY))
+        self.assert_problem(new.post('"unknown-0"', BODY), "outcome-unknown")
+        for path, checkpoint in checkpoints.items():
+            self.assertEqual(new.admin_request("GET", path).json()["recovery_point"], checkpoint)
+        self.assertEqual(new.keys("show", log_id).returncode, 0)
+        self.assertEqual(self.app.hits(), 5)
+        changed.kill()
+
+    def test_queue_continues_and_a_second_run_restores_nothing(self):
+        old = self.on_source(ASYNC)
+        self.app.respond_with(lambda request: response_bytes({'"new"': 200, '"dead"': 422}.get(request.key, 503)))
+        for key, entity in (('"new"', 1), ('"dead"', 2), ('"queued"', 3)):
+            self.assertEqual(old.post(key, b'{"id":%d,"n":5}' % entity).status, 202)
+        for result in ("delivered", "undelivered"):
+            self.assert_metric(old, 1, "oncegate_deliveries_total", route="pay", result=result)
+        self.assertIsNone(old.stop())
+        self.copy()
+
+        self.app.respond_with(response_bytes(200))
+        refused = self.on_source(ASYNC, until="alive")
+        self.assertIn(b"has moved the records", refused.admin("/readyz").body)
+        self.assert_problem(refused.post('"other"', b'{"id":4,"n":1}'), "store-unavailable")
+        self.assertIsNone(refused.stop())
+
+        new = self.on_target(ASYNC)
+        self.assert_metric(new, 1, "oncegate_deliveries_total", route="pay", result="delivered")
+        self.assertEqual(self.app.requests[-1].body, b'{"id":3,"n":5}')
+        new.post('"older"', b'{"id":1,"n":4}')
+        self.assert_metric(new, 1, "oncegate_deliveries_total", route="pay", result="superseded")
+        [dead] = re.findall(r"^\w{32}", new.keys("list", "--state", "undelivered").stdout, re.M)
+        self.assertEqual(new.keys("release", dead, "--reason", "test").returncode, 0)
+        self.assertIn("nothing was changed", self.copy())
+        self.assertEqual(self.sql("SELECT count(*) FROM records", "SELECT count(*) FROM requests"), "3\n0")
+
+    def test_conflicts_are_reported_and_other_records_are_copied(self):
+        self.app.respond_once(response_bytes(201, LARGE))
+        _, only_in_source = self.record('"both"', '"source"')
+        new = self.on_target(cache={"size": 0})
+        kept = new.post('"both"', BODY)
+        self.assertIn(f"conflict: the target keeps its record {new.access_log(1)[0]['key_hash']}", self.copy(2))
+        self.assert_replay_of(kept, new.post('"both"', BODY))
+        self.assert_replay_of(only_in_source, new.post('"source"', BODY))
+        self.assertEqual(self.sql("SELECT count(*) FROM responses", "SELECT count(*) FROM chunks"), "2\n0")
+        self.assertIn("conflicts: 1", self.copy(2))
+
+    def test_source_in_use_is_refused(self):
+        old = self.on_source()
+        self.assertIn("is in use", self.copy(2))
+        self.assertEqual(old.post('"k"', BODY).status, 201)
+
+    def test_killed_copy_leaves_nothing_and_can_be_repeated(self):
+        self.require_own_server()
+        [first] = self.record('"k"')
+        self.migrate()
+        with spawn([os.path.join(bin_directory(), "psql"), "-qX", self.store_url()], stdin=subprocess.PIPE) as lock:
+            lock.stdin.write(b"BEGIN; LOCK oncegate.responses IN EXCLUSIVE MODE;\n")
+            lock.stdin.flush()
+            locks = "SELECT count(*) FROM pg_locks WHERE relation = 'responses'::regclass AND "
+            wait_until(lambda: self.sql(locks + "mode = 'ExclusiveLock'") == "1", "the table is locked")
+            with spawn([binary(), *self.arguments()], stdout=subprocess.DEVNULL) as copy:
+                try:
+                    wait_until(lambda: self.sql(locks + "NOT granted") == "1", "the copy reaches the responses")
+                    self.assertEqual(self.sql("SELECT count(*) FROM records"), "0")
+                    old = self.on_source(until="alive", timeout="200ms")
+                    self.assert_problem(old.post('"during"', BODY), "store-unavailable")
+                    old.kill()
+                finally:
+                    copy.kill()
+        wait_until(lambda: run_command(*self.arguments()).returncode == 0, "the second copy succeeds")
+        self.assert_replay_of(first, self.on_target().post('"k"', BODY))
+
+    def test_failed_verification_leaves_the_source_usable(self):
+        self.require_own_server()
+        [first] = self.record('"k"')
+        self.migrate()
+        self.sql("CREATE FUNCTION damage() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.body = 0; RETURN NEW; END'",
+                 "CREATE TRIGGER damage BEFORE INSERT ON responses FOR EACH ROW EXECUTE FUNCTION damage()")
+        self.assertIn("verification of the table responses failed", self.copy(2))
+        self.assertEqual(self.sql("SELECT count(*) FROM records"), "0")
+        self.assert_replay_of(first, self.on_source().post('"k"', BODY))
+
+
+class FromPostgres(Migration, OnPostgres, SystemCase):
+    def new_source(self):
+        source = self.store_config()
+        self.use_new_store()
+        return source
+
+    def test_target_is_not_its_own_source(self):
+        self.source = self.store_config()
+        self.assertIn("the source is the configured store", self.copy(2))
+
+
+class FromSqlite(Migration, OnPostgres, SystemCase):
+    def new_source(self):
+        self.file = pathlib.Path(self.directory, "old.db")
+        return {"url": f"sqlite:{self.file}"}
+
+    def test_missing_or_foreign_source_is_refused_and_unchanged(self):
+        self.assertIn("does not exist", self.copy(2))
+        self.assertEqual(list(self.file.parent.glob("old.db*")), [])
+        self.file.touch(0o600)
+        for contents, message in ((b"", "does not contain an Oncegate store"), (b"text\n" * 100, "not a database")):
+            self.file.write_bytes(contents)
+            self.assertIn(message, self.copy(2))
+            self.assertEqual(self.file.read_bytes(), contents)
+
+    def test_earlier_backup_of_a_copied_source_is_refused(self):
+        self.record('"first"')
+        backup = self.file.read_bytes()
+        self.record('"second"')
+        self.copy()
+        self.file.write_bytes(backup)
+        self.assertIn("a different version of this source", self.copy(2))
+
+    def test_records_of_a_killed_host_with_a_slow_clock_keep_their_lifetime(self):
+        clock = OffsetClock(self.directory, "slow")
+        clock.set_offset(-7200)  # The TTL is one hour.
+        old = self.on_source(environment=clock.environment)
+        first = old.post('"k"', BODY)
+        self.app.respond_once(Gate())
+        with old.connect() as connection:
+            connection.send(b'POST /pay HTTP/1.1\r\nHost: a\r\nIdempotency-Key: "open"\r\nContent-Length: 0\r\n\r\n')
+            self.app.wait_for(2)
+            old.kill()
+        self.assertIn("s ahead", self.copy(env=clock.environment))
+        self.assert_replay_of(first, self.on_target().post('"k"', BODY))
+        self.assertEqual(self.sql("SELECT effective_state FROM record_status ORDER BY 1"), "in_flight\ncompleted")
+
+    def test_name_selects_the_schema_of_the_proxy_command(self):
+        self.require_own_server()
+        self.record('"k"')
+        arguments, environment = ("migrate", "--from", self.source["url"]), {"ONCEGATE_STORE": self.store_url()}
+        self.assertEqual(run_command(*arguments).returncode, 1)
+        self.assertIn("--name (ONCEGATE_NAME) is required", run_command(*arguments, env=environment).stderr)
+        self.assertEqual(run_command(*arguments, "--name", "my-orders", env=environment).returncode, 0)
+        self.assertEqual(self.sql("SELECT count(*) FROM oncegate_my_orders.records"), "1")
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
