@@ -230,6 +230,7 @@ Clock::time_point next_work_at(const Core& core) { return std::min(next_batch_at
 struct PoolState {
     Connection* idle = nullptr;    ///< the first idle open connection, so that a light load uses few connections
     Connection* closed = nullptr;  ///< the first idle backend that has to connect
+    Connection* spare = nullptr;   ///< of those, the one that was tried least recently
     bool has_open = false;
     bool is_connecting = false;
 };
@@ -240,6 +241,8 @@ PoolState pool_state(Core& core) {
         const bool is_open = connection.backend->is_connected();
         auto*& first = is_open ? pool.idle : pool.closed;
         if (!connection.is_busy && first == nullptr) first = &connection;
+        const bool is_older = pool.spare == nullptr || connection.idle_since < pool.spare->idle_since;
+        if (!connection.is_busy && !is_open && is_older) pool.spare = &connection;
         pool.has_open = pool.has_open || is_open;
         pool.is_connecting = pool.is_connecting || (connection.is_busy && !is_open);
     }
@@ -285,16 +288,17 @@ void wake_at(const std::shared_ptr<Core>& core, Clock::time_point time) {
 void wake_backend(const std::shared_ptr<Core>& core) {
     if (core->worker_starting) return;
     const auto pool = pool_state(*core);
-    const bool can_grow = pool.closed != nullptr || core->connections.size() < core->connections_max();
-    if (pool.idle == nullptr && (pool.is_connecting || !can_grow)) return;
+    const bool can_add = core->connections.size() < core->connections_max();
+    if (pool.idle == nullptr && (pool.is_connecting || (pool.closed == nullptr && !can_add))) return;
+    const bool grows = pool.idle == nullptr && pool.has_open;
     auto start_at = next_work_at(*core);
-    if (pool.idle == nullptr && pool.has_open) start_at = std::max(start_at, core->next_connect_at);
+    if (grows) start_at = std::max(start_at, core->next_connect_at);
     if (start_at > Clock::now()) return wake_at(core, start_at);
 
     auto* connection = pool.idle != nullptr ? pool.idle : pool.closed;
-    if (connection == nullptr) connection = &core->add_connection();
+    if (grows) connection = can_add ? &core->add_connection() : pool.spare;
     connection->is_busy = true;
-    const bool runs_calls = !pool.has_open || connection->backend->is_connected();
+    const bool runs_calls = !grows || connection->backend->is_connected();
     core->worker_starting = runs_calls;
     // The completion handler keeps `core` alive until the task ends. The task handles its own exceptions.
     asio::co_spawn(core->executor, runs_calls ? run_worker(core, *connection) : open_connection(core, *connection),

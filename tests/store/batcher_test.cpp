@@ -298,6 +298,67 @@ TEST_CASE("an operation does not wait for a backlog of slow commands") {
     run_until(client, [&] { return commands.size() == 100; });
 }
 
+TEST_CASE("commands leave one connection for operations") {
+    MemoryDatabase database;
+    store::BatcherLimits limits = Client::relaxed_limits();
+    limits.connections = 3;
+    Client client(database, limits);
+    std::vector<store::StoreResult<store::ClaimOutcome>> claims;
+    CommandResults commands;
+    database.pause();
+    start_commands(client, 10, commands);
+    poll(client);
+    CHECK(database.blocked_calls() == 2);
+    start_claims(client, 0, 1, claims);
+    poll(client);
+    CHECK(database.blocked_calls() == 3);
+    database.resume();
+    run_until(client, [&] { return claims.size() == 1 && commands.size() == 10; });
+}
+
+TEST_CASE("the next batch starts on another connection while a slow one is running") {
+    MemoryDatabase database;
+    store::BatcherLimits limits = Client::relaxed_limits();
+    limits.connections = 2;
+    Client client(database, limits);
+    std::vector<store::StoreResult<store::ClaimOutcome>> claims;
+    database.pause();
+    start_claims(client, 0, 20, claims);
+    poll(client);
+    start_claims(client, 20, 20, claims);
+    run_until(client, [&] { return database.blocked_calls() == 2; });
+    database.resume();
+    run_until(client, [&] { return claims.size() == 40; });
+    CHECK(database.batches() == 2);
+}
+
+TEST_CASE("a locked call is retried, and later calls for its record wait for it") {
+    MemoryDatabase database;
+    Client client(database);
+    const auto claim = make_claim(make_id(1));
+    database.fail_next(make_error(StoreError::Kind::locked, StoreError::Certainty::not_applied), When::before_applying,
+                       "claim", 3);
+    boost::asio::co_spawn(client.io, client.store->execute(claim), [](const std::exception_ptr&, const auto&) {});
+    CHECK(write_status(client.complete(make_completion(make_token(claim), "x"))) == WriteResult::applied);
+    CHECK(database.call_count("claim") == 4);
+    CHECK(client.observer.errors == 0);
+}
+
+TEST_CASE("calls for a record that stays locked do not report an outage") {
+    MemoryDatabase database;
+    store::BatcherLimits limits;
+    limits.operation_timeout = 1s;
+    Client client(database, limits);
+    database.fail_always(make_error(StoreError::Kind::locked, StoreError::Certainty::not_applied));
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
+    for (int copy = 0; copy < 3; ++copy) start_claims(client, 0, 1, results);
+    run_until(client, [&] { return results.size() == 3; });
+    for (const auto& result : results) CHECK(result.error().kind == StoreError::Kind::locked);
+    CHECK(client.store->reachable());
+    database.recover();
+    require_claimed(client.claim(make_claim(make_id(0))));
+}
+
 TEST_CASE("a database that turns out to be distributed gets one operation per call on more connections") {
     MemoryDatabase database;
     store::BatcherLimits limits = Client::relaxed_limits();

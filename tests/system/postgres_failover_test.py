@@ -14,7 +14,7 @@ from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
 MAX_RECOVERY_SECONDS = 5
-MAX_SESSIONS = 2 * 2 * 5  # Two instances with two threads each. A thread has one active and four stalled sessions.
+MAX_SESSIONS = 2 * 2 * 5  # Two instances with two threads each. A thread leaves at most five sessions waiting.
 
 
 class StandbyCase(SystemCase):

@@ -58,7 +58,7 @@ class StalledConnections {
 
  private:
     /// This is more than one, because a new session may reach another server or another Citus worker.
-    static constexpr std::size_t sessions_max = 4;
+    static constexpr std::size_t sessions_max = 2;
 
     std::vector<PgConnection> connections_;
 };
@@ -75,9 +75,9 @@ class PgBackend final : public Backend, private QueryRunner {
 
     bool is_connected() const override { return connection_.has_value(); }
 
-    /// Does nothing while a timed-out query is still running, because another session would probably stall as well.
+    /// Does nothing while a timed-out query is still running on a single server, where another would stall as well.
     Task<void> connect() override {
-        if (stalled_.count() == 0) co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
+        if (is_distributed() || stalled_.count() == 0) co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
     }
 
     void disconnect() override { connection_.reset(); }
