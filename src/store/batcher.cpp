@@ -27,7 +27,8 @@ constexpr milliseconds command_time_min{5};
 /// waits for a lock or a standby, gets several batches at once.
 std::chrono::microseconds wait_per_running_operation{std::getenv("OG_C") ? std::atoi(std::getenv("OG_C")) : 150};
 
-/// The pool grows slowly, so that a brief stall of the database does not make all instances open all connections.
+/// The pool grows slowly, and only while batches succeed, so that a stall of the database does not make all instances
+/// open all connections.
 constexpr milliseconds connect_interval{500};
 constexpr std::chrono::seconds idle_connection_timeout{30};
 
@@ -87,6 +88,7 @@ struct Core {
     Database& database;
     std::deque<Connection> connections;  ///< a deque keeps references valid when it grows
     Clock::time_point next_connect_at{};
+    bool may_grow = true;  ///< a batch has ended normally since the last additional connection
     BatcherLimits limits;
     StoreObserver* observer;  ///< null after the batcher is destroyed
     /// The queued calls of each kind, oldest first. The queue limits apply to these and `retries` together.
@@ -268,6 +270,7 @@ void release(const std::shared_ptr<Core>& core, Connection& connection, bool was
 Task<void> open_connection(std::shared_ptr<Core> core, Connection& connection) {
     co_await connection.backend->connect();
     const bool is_urgent = core->is_distributed() && connection.backend->is_connected();
+    core->may_grow = core->is_distributed();
     core->next_connect_at = Clock::now() + (is_urgent ? milliseconds(0) : connect_interval);
     release(core, connection, false);
 }
@@ -292,7 +295,7 @@ void wake_backend(const std::shared_ptr<Core>& core) {
     if (pool.idle == nullptr && (pool.is_connecting || (pool.closed == nullptr && !can_add))) return;
     const bool grows = pool.idle == nullptr && pool.has_open;
     auto start_at = next_work_at(*core);
-    if (grows) start_at = std::max(start_at, core->next_connect_at);
+    if (grows) start_at = core->may_grow ? std::max(start_at, core->next_connect_at) : never;
     if (start_at > Clock::now()) return wake_at(core, start_at);
 
     auto* connection = pool.idle != nullptr ? pool.idle : pool.closed;
@@ -398,6 +401,7 @@ Task<void> run_worker(std::shared_ptr<Core> core, Connection& connection) {
             core->last_batch_at = start;
             co_await run_batch(core, connection, std::move(items), start);
             core->running_operations -= count;
+            core->may_grow = core->may_grow || backend.is_connected();
             now = Clock::now();
         }
         const auto until = now + std::max<Clock::duration>(now - start, command_time_min);

@@ -14,7 +14,8 @@ from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
 MAX_RECOVERY_SECONDS = 5
-MAX_SESSIONS = 2 * 2 * 5  # Two instances with two threads each. A thread leaves at most five sessions waiting.
+# Each of the two instances has two threads with at most five sessions, and two each for maintenance and the admin API.
+MAX_SESSIONS = 2 * (2 * 5 + 2 * 2)
 
 
 class StandbyCase(SystemCase):
