@@ -25,7 +25,7 @@ constexpr milliseconds command_time_min{5};
 /// The next batch does not wait for the running ones for longer than this, multiplied by their operations. A database
 /// that is merely busy responds sooner, and more batches would only cost it more CPU time. One that is distant, or
 /// waits for a lock or a standby, gets several batches at once.
-std::chrono::microseconds wait_per_running_operation{std::getenv("OG_C") ? std::atoi(std::getenv("OG_C")) : 150};
+constexpr std::chrono::microseconds wait_per_running_operation{150};
 
 /// The pool grows slowly, and only while batches succeed, so that a stall of the database does not make all instances
 /// open all connections.

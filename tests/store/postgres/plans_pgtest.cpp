@@ -101,6 +101,7 @@ class Planner {
         PostgresServer::shared().query(database->migration_sql());
         execute("PREPARE settings (text, bool, bool) AS " + store::sql_text(Sql::apply_settings));
         execute("EXECUTE settings ('plans', false, false)");
+        execute("SET lock_timeout = 0");  // VACUUM may have to wait for autovacuum.
     }
 
     std::string generic_plan(Sql statement) {
