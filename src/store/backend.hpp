@@ -44,6 +44,8 @@ class Backend {
     virtual bool is_connected() const { return true; }
     /// Tries to connect without running a call. Never throws.
     virtual Task<void> connect() { co_return; }
+    /// Returns the network round-trip time of the open connection.
+    virtual std::chrono::microseconds latency() const { return {}; }
     /// Closes the connection. No batch may be running.
     virtual void disconnect() {}
 

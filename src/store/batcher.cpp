@@ -22,10 +22,14 @@ using Clock = base::SteadyClock;
 /// interrupted, so the last one may exceed the time.
 constexpr milliseconds command_time_min{5};
 
-/// The next batch does not wait for the running ones for longer than this, multiplied by their operations. A database
-/// that is merely busy responds sooner, and more batches would only cost it more CPU time. One that is distant, or
-/// waits for a lock or a standby, gets several batches at once.
-constexpr std::chrono::microseconds wait_per_running_operation{150};
+/// Returns how long the next batch waits for `running` operations before it starts on another connection. Smaller
+/// batches cost the database more CPU time, so they are worthwhile only if the network causes much of the wait, or if a
+/// batch has stalled. The constants were chosen with tests/bench/shared_database.py.
+Clock::duration overlap_delay(std::size_t running, std::chrono::microseconds latency) {
+    using namespace std::chrono_literals;
+    const auto nearness = 1ms / std::clamp<std::chrono::microseconds>(latency, 100us, 1ms);
+    return std::min<Clock::duration>(static_cast<int>(running) * nearness * 150us, 20ms);
+}
 
 /// The pool grows slowly, and only while batches succeed, so that a stall of the database does not make all instances
 /// open all connections.
@@ -100,7 +104,8 @@ struct Core {
     RecordIdSet busy;                    ///< IDs in the running batches and in `retries`
     std::size_t running_operations = 0;  ///< in batches other than retries
     Clock::time_point last_batch_at{};
-    std::size_t running_background = 0;  ///< the connections that are running a command or a retry
+    std::chrono::microseconds latency{};  ///< the lowest of the open connections when the last batch started
+    std::size_t running_background = 0;   ///< the connections that are running a command or a retry
     bool is_retry_running = false;
     bool worker_starting = false;  ///< a worker is scheduled but has not read the queue yet
     bool reachable = false;
@@ -212,8 +217,7 @@ constexpr auto never = Clock::time_point::max();
 Clock::time_point next_batch_at(const Core& core) {
     const auto is_runnable = [&](const auto& item) { return !core.busy.contains(item->id); };
     if (std::ranges::none_of(core.operations, is_runnable)) return never;
-    const auto running = core.is_distributed() ? 0 : static_cast<int>(core.running_operations);
-    return core.last_batch_at + running * wait_per_running_operation;
+    return core.last_batch_at + overlap_delay(core.is_distributed() ? 0 : core.running_operations, core.latency);
 }
 
 Clock::time_point next_retry_at(const Core& core) {
@@ -235,6 +239,7 @@ struct PoolState {
     Connection* spare = nullptr;   ///< of those, the one that was tried least recently
     bool has_open = false;
     bool is_connecting = false;
+    std::chrono::microseconds latency = std::chrono::microseconds::max();  ///< the lowest of the open connections
 };
 
 PoolState pool_state(Core& core) {
@@ -245,6 +250,7 @@ PoolState pool_state(Core& core) {
         if (!connection.is_busy && first == nullptr) first = &connection;
         const bool is_older = pool.spare == nullptr || connection.idle_since < pool.spare->idle_since;
         if (!connection.is_busy && !is_open && is_older) pool.spare = &connection;
+        if (is_open) pool.latency = std::min(pool.latency, connection.backend->latency());
         pool.has_open = pool.has_open || is_open;
         pool.is_connecting = pool.is_connecting || (connection.is_busy && !is_open);
     }
@@ -399,6 +405,7 @@ Task<void> run_worker(std::shared_ptr<Core> core, Connection& connection) {
             const auto count = items.size();
             core->running_operations += count;
             core->last_batch_at = start;
+            core->latency = pool_state(*core).latency;
             co_await run_batch(core, connection, std::move(items), start);
             core->running_operations -= count;
             core->may_grow = core->may_grow || backend.is_connected();

@@ -77,8 +77,11 @@ class PgBackend final : public Backend, private QueryRunner {
 
     /// Does nothing while a timed-out query is still running on a single server, where another would stall as well.
     Task<void> connect() override {
-        if (is_distributed() || stalled_.count() == 0) co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
+        if (is_distributed() || stalled_.count() == 0)
+            co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
     }
+
+    std::chrono::microseconds latency() const override { return latency_; }
 
     void disconnect() override { connection_.reset(); }
 
@@ -218,7 +221,14 @@ class PgBackend final : public Backend, private QueryRunner {
     Task<StoreResult<void>> check_schema(PgDeadline deadline) {
         std::vector<PgTransaction> transactions;
         transactions.push_back(make_transaction(make_query(Sql::check_schema)));
-        const auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
+        auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
+        if (!first_error(replies)) {
+            // An empty transaction measures the network alone.
+            transactions.front().queries.clear();
+            const auto sent_at = base::SteadyClock::now();
+            replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
+            latency_ = std::chrono::ceil<std::chrono::microseconds>(base::SteadyClock::now() - sent_at);
+        }
         const auto error = first_error(replies);
         if (!error) {
             failures_ = 0;
@@ -241,6 +251,7 @@ class PgBackend final : public Backend, private QueryRunner {
     std::optional<PgConnection> connection_;
     StalledConnections stalled_;
     BackendWork work_;
+    std::chrono::microseconds latency_{};
     RecordId probe_id_ = random_id();                       ///< replaced after a failed probe, to try another shard
     ClaimStrategy strategy_ = ClaimStrategy::insert_first;  ///< for the next batch
     unsigned failures_ = 0;                                 ///< consecutive failures
