@@ -96,7 +96,9 @@ ConfigReloader::ConfigReloader(Executor executor, ConfigLoader load, config::Con
         throw UnusableFile(result.error().message);
 }
 
-void ConfigReloader::start(async::Services& services, std::function<void()> on_change) {
+void ConfigReloader::start(async::Services& services, std::function<void()> on_change,
+                           std::function<void(const std::string&)> on_store_url) {
+    on_store_url_ = std::move(on_store_url);
     on_change_ = std::move(on_change);
     on_failure_ = services.on_failure();
     services.every("file check", file_poll_interval, [this] { reload_changed_files(); });
@@ -189,6 +191,7 @@ void ConfigReloader::reload_changed_files() {
     auto settings = config::reread_url_file(next.store);
     if (settings && store::same_database(next.store.url, settings->url)) {
         next.store = std::move(*settings);
+        on_store_url_(next.store.url);  // An invalid certificate must not prevent the rotation of the password.
     } else {
         reject("store.url_file: " +
                (settings ? "changes other than the password require a restart" : settings.error().message));

@@ -32,8 +32,9 @@ class ConfigReloader {
                    telemetry::Logger& log);
 
     /// Starts the health checks, the refresh of JWT keys, and the check of certificate and key files. Calls `on_change`
-    /// whenever snapshot() changes.
-    void start(async::Services& services, std::function<void()> on_change);
+    /// whenever snapshot() changes, and `on_store_url` when store.url_file has a new password.
+    void start(async::Services& services, std::function<void()> on_change,
+               std::function<void(const std::string&)> on_store_url);
     /// Loads the configuration again. On failure, logs the errors and keeps the active configuration. The caller must
     /// call start() first, and must not run two reloads at once. `registry` must accept the new routes.
     Task<void> reload(RouteRegistry& registry);
@@ -62,6 +63,7 @@ class ConfigReloader {
     telemetry::Metrics& metrics_;
     telemetry::Logger& log_;
     std::function<void()> on_change_;
+    std::function<void(const std::string&)> on_store_url_;
     async::Services::OnFailure on_failure_;
     FileStamps stamps_;
     std::shared_ptr<const proxy::ConfigSnapshot> snapshot_;

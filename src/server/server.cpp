@@ -152,7 +152,8 @@ bool Server::run() {
     constexpr auto sample_interval = admin::TrafficHistory::interval;
     services_.every("traffic history", sample_interval, sample, {.first_delay = sample_interval});
     registry_->start(services_, [this] { return store_->status().has_value(); });
-    reloader_.start(services_, [this] { apply_config(); });
+    reloader_.start(
+        services_, [this] { apply_config(); }, [this](const std::string& url) { store_->set_url(url); });
     exporter_.start(exporting_);
     main_context_.run();
     access_log_.flush();

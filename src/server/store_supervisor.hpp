@@ -51,6 +51,8 @@ class StoreSupervisor {
     void start(WorkerThread& thread, async::BlockingThread& blocking);
     /// Applies the encryption keys, database credentials and TTLs of a reloaded configuration.
     void apply_config(const proxy::ConfigSnapshot& snapshot);
+    /// Sets the URL for new connections. Only its password may differ from the current one.
+    void set_url(const std::string& url) { database_->set_url(url); }
     /// Returns an error if the constructor could not prepare the schema.
     const Result<void, Error>& startup_status() const { return startup_status_; }
     /// Returns an error until the first probe has succeeded, and whenever the latest probe has failed.

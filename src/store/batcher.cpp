@@ -36,8 +36,9 @@ Clock::duration overlap_delay(std::size_t running, std::chrono::microseconds lat
 constexpr milliseconds connect_interval{500};
 constexpr std::chrono::seconds idle_connection_timeout{30};
 
-/// The delay before a locked call is retried equals the age of the call, up to this limit.
-constexpr milliseconds retry_delay_max{250};
+/// The delay before a locked call is retried is twice the age of the call, up to this limit. The database logs each
+/// try.
+constexpr milliseconds retry_delay_max{500};
 
 /// A submitted call. The queue and the waiting coroutine share ownership, because either may be destroyed first.
 struct Pending {
@@ -187,7 +188,7 @@ bool retry_later(Core& core, const std::shared_ptr<Pending>& item, Call& call) {
         for (const auto& queued : core.operations) queued->met_lock = queued->met_lock || queued->id == item->id;
     }
     const auto now = Clock::now();
-    const auto retry_at = now + std::min<Clock::duration>(now - item->queued_at, retry_delay_max);
+    const auto retry_at = now + std::min<Clock::duration>(2 * (now - item->queued_at), retry_delay_max);
     if (core.observer == nullptr || retry_at >= item->queued_at + core.limits.operation_timeout) return false;
     item->call = std::move(call);
     core.queued_bytes += item->bytes;

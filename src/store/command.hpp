@@ -103,8 +103,6 @@ struct DeliveryStatus {
 
 struct FindRequest {
     RecordId id{};
-    /// If true, the call succeeds only when its result would survive a failover. This costs a commit on PostgreSQL.
-    bool must_be_durable = false;
     using Output = std::optional<DeliveryStatus>;
     static constexpr std::string_view name = "find_request";
     static constexpr bool is_batched = false;

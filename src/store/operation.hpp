@@ -218,6 +218,9 @@ struct PutChunk {
 /// expired.
 struct Lookup {
     RecordId id{};
+    /// If true, the call succeeds only when its result, and everything that was read about the key before, would
+    /// survive a failover. On PostgreSQL, such calls share a commit.
+    bool must_be_durable = false;
     using Output = std::optional<Record>;
     static constexpr std::string_view name = "lookup";
     static constexpr bool is_batched = true;

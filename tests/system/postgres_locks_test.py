@@ -78,6 +78,21 @@ class Locks(OnPostgres, SystemCase):
         self.assertTrue(proxy.post("k").replayed)
         self.assertEqual(upstream.hits(), 1)
 
+    def test_locked_table_is_not_an_outage_for_a_new_connection(self):
+        """The lock makes the check of the schema, or the preparation of a statement, fail."""
+        upstream = self.upstream()
+        proxy = self.proxy(self.config(upstream, {"store_down": "pass"}, store={"timeout": "1s", "cache": {"size": 0}}))
+        keys = [f"k{number}" for number in range(30)]
+        self.assert_serves(proxy, "k", len(keys))
+        for table in ("schema_migrations", "responses"):
+            self.sql("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity "
+                     "WHERE datname = current_database() AND application_name = 'oncegate'")
+            holder = self.hold(f"LOCK {table}")
+            with ThreadPoolExecutor(len(keys)) as pool:
+                list(pool.map(proxy.post, keys))
+            holder.rollback()
+        self.assertEqual(upstream.hits(), len(keys))
+
     def test_refused_additional_connections_cause_no_error(self):
         role = f"limited_{id(self)}"
         self.postgres.sql("postgres", f"CREATE ROLE {role} LOGIN")

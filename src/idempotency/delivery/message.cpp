@@ -58,15 +58,17 @@ Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext
     // Only a durable claim can finish a record, so a failover cannot lose this message even if it loses the result.
     if (is_finished(record)) co_return false;
     const auto& policy = *request.route.policy;
-    const store::FindRequest find{id, true};
+    const store::FindRequest find{id};
     const auto status = co_await call_store(request, store, find);
     if (!status) co_return core::ProblemKind::store_unavailable;
+    // The stored copy can be visible although the synchronous standby never confirmed its commit.
+    const store::Lookup durable{id, true};
+    const auto current = co_await call_store(request, store, durable);
+    if (!current) co_return core::ProblemKind::store_unavailable;
 
     const auto action = core::decide_resend(policy, record.state, stored_copy(*status));
     if (action == core::ResendAction::reject) {
         // The copy is also absent if the delivery has finished since the record was read.
-        const auto current = co_await lookup(request, store, id);
-        if (!current) co_return core::ProblemKind::store_unavailable;
         if (*current && is_finished(**current)) co_return false;
         if (record.state == core::State::unknown) co_return core::ProblemKind::outcome_unknown;
         co_return core::ProblemKind::in_flight;

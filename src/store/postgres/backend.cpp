@@ -139,7 +139,7 @@ class PgBackend final : public Backend, private QueryRunner {
         }
     }
 
-    /// Runs a transaction of a command. It gets only half of store.timeout, because claims wait behind it. A timeout
+    /// Runs a transaction of a command. It gets half of store.timeout, because claims may wait behind it. A timeout
     /// does not cause a failover; if the server is unresponsive, the next batch or probe detects that.
     Task<StoreResult<std::vector<PgResult>>> execute(PgTransaction transaction) override {
         const auto connected = co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
@@ -235,7 +235,7 @@ class PgBackend final : public Backend, private QueryRunner {
             co_return StoreResult<void>();
         }
         connection_.reset();
-        if (error->kind == StoreError::Kind::incompatible) co_return *error;
+        if (error->kind == StoreError::Kind::incompatible || error->kind == StoreError::Kind::locked) co_return *error;
         record_failure(*error);
         co_return last_error_;
     }

@@ -113,6 +113,8 @@ PgBatch::PgBatch(const Batch& batch, ClaimStrategy strategy, Grouping grouping)
         const bool is_likely_retry =
             strategy == ClaimStrategy::lookup_first && std::holds_alternative<Claim>(batch[index]);
         if (is_likely_retry || std::holds_alternative<Delete>(batch[index])) progress_[index].step = Step::inspect;
+        const auto* lookup = std::get_if<Lookup>(&batch[index]);
+        if (lookup != nullptr && lookup->must_be_durable) progress_[index].step = Step::confirm;
         progress_[index].id = masked_id(record_id(batch[index]));
         pending_.push_back(index);
     }
@@ -359,7 +361,7 @@ void PgBatch::handle_error(std::span<const Job> jobs, const PgReply& reply) {
             if (action == RecoveryAction::retry && progress.retries++ < transaction_retries_max) {
                 pending_.push_back(index);
             } else if (action == RecoveryAction::find_locked && is_shared &&
-                       progress.retries++ < transaction_retries_max) {
+                       progress.trials++ < transaction_retries_max) {
                 progress.is_trial = true;
                 pending_.push_back(index);
             } else if (is_unaffected || (action == RecoveryAction::run_individually && is_shared)) {

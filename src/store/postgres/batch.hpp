@@ -69,6 +69,7 @@ class PgBatch {
         std::int64_t found_expires_ms = 0;
         unsigned restarts = 0;
         unsigned retries = 0;
+        unsigned trials = 0;
         bool isolated = false;  ///< set after a shared transaction failed; the operation then has its own
         /// Set after a shared transaction timed out on a lock. The step then runs alone and is rolled back, which shows
         /// whether it needs that lock and costs no commit.

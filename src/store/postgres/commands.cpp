@@ -90,10 +90,7 @@ class PgCommand {
     }
 
     Reply run(const FindRequest& command) {
-        auto transaction = make_transaction(make_query(Sql::find_request, command.id));
-        if (command.must_be_durable) add_replication_check(command.id, transaction.queries);
-        return convert(database_.execute(std::move(transaction)),
-                       [](const std::vector<PgResult>& results) { return first_row<read_status>(results.front()); });
+        return convert(database_.query(Sql::find_request, command.id), first_row<read_status>);
     }
 
     Reply run(const ListDeadLetters& command) {

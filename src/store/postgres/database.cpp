@@ -91,8 +91,9 @@ class BlockingConnector {
 };
 
 StoreResult<void> check_version(FoundSchema found) {
-    return check_schema_version(found, postgres_migrations(),
-                                "set store.url to a new database, or store.schema to an unused name");
+    return check_schema_version(
+        found, postgres_migrations(),
+        "unless a restore is running, set store.url to a new database, or store.schema to an unused name");
 }
 
 /// Refuses a Citus cluster with a worker that acknowledges commits before they are durable.

@@ -266,19 +266,23 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_step(QueryRunn
     const auto estimates = co_await sample_records(database, state);
     if (!estimates) co_return estimates.error();
     auto counts = *estimates;
+    bool is_exact = false;
     if (counts.in_flight + counts.unknown <= exact_count_max) {
         const auto open = co_await count_open_records(database, state);
         if (!open) co_return open.error();
+        is_exact = open->has_value();
         const auto exact = open->value_or(counts);
         counts.in_flight = exact.in_flight;
         counts.unknown = exact.unknown;
         counts.queued = exact.queued;
     }
-    if (counts.unknown > 0) {
+    if (counts.unknown > 0 || !is_exact) {
         const auto found =
             co_await database.query_within(count_timeout, make_query(Sql::count_dead_letters, exact_count_max));
         if (!found && !is_timeout(found)) co_return found.error();
         if (found) state.dead_letters = static_cast<std::uint64_t>(PgRow(*found).integer());
+        // A sample usually misses the few `unknown` records.
+        if (!is_exact) counts.unknown = std::max(counts.unknown, state.dead_letters);
         counts.dead_letters = std::min(counts.unknown, state.dead_letters);
     }
     co_return std::optional(counts);

@@ -39,6 +39,7 @@ Task<StoreResult<bool>> ScanCursor::step(QueryRunner& database, const Scan& scan
     if (!page) co_return page.error();
     // After a timeout, the range is left to the sweep, so that it does not delay the rows that follow it.
     if (!page->more) head_ = latest;
+    is_sweep_urgent_ = is_sweep_urgent_ || page->timed_out;
     co_return page->more;
 }
 
@@ -62,8 +63,9 @@ Task<StoreResult<ScanCursor::Page>> ScanCursor::sweep(QueryRunner& database, con
     } while (!is_complete && page.rows == 0 && time_since(started) < sweep_time);
     swept_ms_ = scan.now_ms;
     const bool has_backlog = page.more && !page.has_locked_rows;
-    sweep_pause_ = has_backlog ? milliseconds(0) : sweep_pause_factor * time_since(started);
+    sweep_pause_ = has_backlog ? milliseconds(0) : (is_sweep_urgent_ ? 1 : sweep_pause_factor) * time_since(started);
     if (is_complete) {
+        is_sweep_urgent_ = false;
         sweep_ = Position();
         sweep_range_ms_ = unlimited;
         sweep_pause_ = std::max(sweep_pause_, pause_between_sweeps);

@@ -49,7 +49,7 @@ struct Scan {
 /// The progress of a periodic scan. Not thread-safe.
 ///
 /// The *head* resumes where the previous step stopped. The *sweep* repeatedly reads the range before the head, in
-/// pieces and for at most 5% of the time unless it finds a backlog. It finds the rows that the head skipped and those
+/// pieces and for at most 5% of the time unless rows are overdue. It finds the rows that the head skipped and those
 /// that appeared behind it, for example after a late commit or a restore. No row is therefore lost, whatever the
 /// position of the head.
 class ScanCursor {
@@ -75,6 +75,7 @@ class ScanCursor {
     std::int64_t sweep_range_ms_ = unlimited;  ///< the length of the sweep's next piece
     std::int64_t swept_ms_ = 0;                ///< the store's time at the last sweep
     milliseconds sweep_pause_{0};
+    bool is_sweep_urgent_ = false;                ///< the head has skipped a range that it could not read in time
     milliseconds latency_ = milliseconds::max();  ///< the shortest duration of a search
 };
 

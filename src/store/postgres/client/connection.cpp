@@ -108,6 +108,7 @@ bool PgConnection::is_query_pending() {
 
 Task<PgReplies> PgConnection::exchange(const std::vector<PgTransaction>& transactions, PgDeadline deadline) {
     PgReplies replies;
+    preparing_.clear();
     if (!std::ranges::all_of(transactions, [this](const auto& transaction) { return send(transaction); })) {
         replies.connection_error = connection_error(StoreError::Kind::unreachable);
         co_return replies;
@@ -170,7 +171,7 @@ bool PgConnection::send_query(const PgQuery& query, Sent::Kind kind) {
     }
     const auto count = static_cast<int>(query.parameters.size());
     auto* handle = handle_.get();
-    if (session_switches_ >= session_switches_max) {
+    if (session_switches_ >= session_switches_max || std::ranges::count(preparing_, query.statement) > 0) {
         sent_.push_back({kind});
         return PQsendQueryParams(handle, sql_text(query.statement).c_str(), count, types.data(), values.data(),
                                  lengths.data(), formats.data(), 1) == 1;
@@ -181,6 +182,7 @@ bool PgConnection::send_query(const PgQuery& query, Sent::Kind kind) {
         // session. The client and backend PIDs make name collisions in a pooled session unlikely.
         name = fmt::format("oncegate_{}_{}_{}", ::getpid(), PQbackendPID(handle), ++name_counter_);
         sent_.push_back({Sent::Kind::prepare, query.statement});
+        preparing_.push_back(query.statement);
         if (PQsendPrepare(handle, name.c_str(), sql_text(query.statement).c_str(), count, types.data()) != 1)
             return false;
     }

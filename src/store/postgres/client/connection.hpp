@@ -107,7 +107,8 @@ class PgConnection {
     // This member order closes the duplicate descriptor before libpq closes the original.
     PgConn handle_;
     PgSocket socket_;
-    std::map<Sql, std::string> prepared_;          ///< the names of the prepared statements
+    std::vector<Sql> preparing_;           ///< the statements that the current pipeline prepares, which can still fail
+    std::map<Sql, std::string> prepared_;  ///< the names of the prepared statements
     std::optional<PgQuery> transaction_settings_;  ///< set if the connection goes through a pooler
     bool is_distributed_ = false;
     std::deque<Sent> sent_;

@@ -63,10 +63,17 @@ bool is_permanent_connection_error(std::string_view message) {
                                                         "private key",
                                                         "SSL was required",
                                                         "invalid "};
-    return std::ranges::any_of(signs, [&](auto sign) { return message.find(sign) != std::string_view::npos; });
+    std::string unquoted;  // The names of hosts, users and databases are quoted, and can contain any of the signs.
+    bool is_quoted = false;
+    for (const char character : message) {
+        if (character == '"') is_quoted = !is_quoted;
+        if (!is_quoted) unquoted.push_back(character);
+    }
+    return std::ranges::any_of(signs, [&](auto sign) { return unquoted.find(sign) != std::string::npos; });
 }
 
 StoreError to_store_error(const PgError& error) {
+    const auto action = recovery_action(error);
     StoreError result;
     result.certainty = error.maybe_committed ? StoreError::Certainty::uncertain : StoreError::Certainty::not_applied;
     result.detail = error.message;
@@ -74,7 +81,8 @@ StoreError to_store_error(const PgError& error) {
     if (is_one_of(error.sqlstate, format_states)) {
         result.kind = StoreError::Kind::incompatible;
         result.detail += "; run `oncegate migrate` to create the schema, or restore it if it is incomplete";
-    } else if (recovery_action(error) == RecoveryAction::find_locked) {
+    } else if (action == RecoveryAction::find_locked || action == RecoveryAction::retry) {
+        // A conflict with another session is not an outage, however often it recurs.
         result.kind = StoreError::Kind::locked;
     } else if (is_one_of(error.sqlstate, timeout_states)) {
         result.kind = StoreError::Kind::timeout;

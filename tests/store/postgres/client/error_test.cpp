@@ -14,10 +14,10 @@ struct Case {
 
 TEST_CASE("each SQLSTATE maps to a recovery action and a store error kind") {
     const Case cases[] = {
-        {"40001", RecoveryAction::retry, StoreError::Kind::unreachable},
-        {"40P01", RecoveryAction::retry, StoreError::Kind::unreachable},
-        {"26000", RecoveryAction::retry, StoreError::Kind::unreachable},
-        {"42P05", RecoveryAction::retry, StoreError::Kind::unreachable},
+        {"40001", RecoveryAction::retry, StoreError::Kind::locked},
+        {"40P01", RecoveryAction::retry, StoreError::Kind::locked},
+        {"26000", RecoveryAction::retry, StoreError::Kind::locked},
+        {"42P05", RecoveryAction::retry, StoreError::Kind::locked},
         {"57P01", RecoveryAction::reconnect, StoreError::Kind::unreachable},
         {"57P03", RecoveryAction::reconnect, StoreError::Kind::unreachable},
         {"25006", RecoveryAction::reconnect, StoreError::Kind::unreachable},
