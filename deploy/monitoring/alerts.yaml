@@ -23,7 +23,7 @@ groups:
 
       - alert: OncegateStoreDiskLow
         # Only an instance with an SQLite store has these metrics.
-        expr: oncegate_store_free_bytes / oncegate_store_disk_bytes < 0.1
+        expr: oncegate_store_free_bytes / oncegate_store_disk_bytes < 0.1 and oncegate_store_free_bytes < 2 ^ 30
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -26,6 +26,8 @@ constexpr int startup_wait_timeouts = 15;
 constexpr auto startup_retry_delay = 500ms;
 constexpr auto record_counts_max_age = 2min;
 constexpr auto disk_warning_interval = 10min;
+/// Above this free space, a disk is not nearly full, whatever its size. The OncegateStoreDiskLow alert has this value.
+constexpr std::int64_t disk_warning_bytes_max = 1 << 30;
 /// A failed expiry step may have burdened the database until it timed out, so it is not repeated soon. The delay also
 /// keeps these errors below the rate that triggers the OncegateStoreDown alert.
 constexpr auto reap_retry_delay = 15s;
@@ -202,14 +204,15 @@ Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
 
 /// Warns when the disk of an SQLite store becomes nearly full or full, and repeats the warning while it is.
 void StoreSupervisor::report_disk_space(const store::RecordCounts& counts) {
-    if (counts.free_bytes >= counts.disk_bytes / 10) return;
+    if (counts.free_bytes >= std::min<std::int64_t>(counts.disk_bytes / 10, disk_warning_bytes_max)) return;
     const bool is_full = counts.free_bytes == 0;
     auto& warned_at = disk_warned_at_[is_full ? 1 : 0];
     if (warned_at && Clock::now() - *warned_at < disk_warning_interval) return;
     warned_at = Clock::now();
     if (is_full)
         return log_.error("store: the disk is full; new keys are refused until records expire or space is freed");
-    log_.warning(fmt::format("store: the disk is nearly full; {} KiB remain for new keys", counts.free_bytes / 1024));
+    log_.warning(fmt::format("store: the disk is nearly full; {:.1f} MiB remain for new keys",
+                             static_cast<double>(counts.free_bytes) / (1 << 20)));
 }
 
 Task<async::NextStep> StoreSupervisor::expire_records(store::Store& store) {

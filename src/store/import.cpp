@@ -17,8 +17,9 @@
 #include <stdexcept>
 #include <string>
 #include <type_traits>
-#include <unordered_set>
+#include <unordered_map>
 #include <utility>
+#include <vector>
 
 #include "base/clock.hpp"
 #include "base/crypto/hash.hpp"
@@ -52,8 +53,8 @@ struct ImportTable {
     std::string_view merge{};                     ///< how a row changes an existing one, which is named `t`
 };
 
-/// `records` precedes the tables that refer to it. The merged tables come last, because running instances wait for
-/// their row locks. The row of a crashed instance in `instances` stands for the use of routes that it did not report.
+/// `records` precedes the tables that refer to it. The row of a crashed instance in `instances` stands for the use of
+/// routes that it did not report.
 constexpr ImportTable import_tables[] = {
     {"records", "id", "(SELECT *, id AS full_id FROM records)", {"id"}, {"lease_until_ms", "expires_ms"}},
     {"responses",
@@ -90,12 +91,29 @@ T value_or_throw(Result<T, E> result) {
     if constexpr (!std::is_void_v<T>) return std::move(*result);
 }
 
+/// Returns whether a JSON text contains the character U+0000, which PostgreSQL cannot store.
+bool has_json_nul(std::string_view json) {
+    for (auto at = json.find('\\'); at != std::string_view::npos; at = json.find('\\', at + 2)) {
+        if (json.substr(at + 1, 5) == "u0000") return true;
+    }
+    return false;
+}
+
+/// Returns the ID that the store with the log secret `secret` shows for a row of `records`.
+std::string imported_log_id(const ImportRow& record, const std::string& secret) {
+    const auto id = base::from_hex<RecordId>(record.at("full_id").substr(2)).value_or(RecordId());
+    return fmt::format("{}", core::LogIdCodec(secret).encode_record(id));
+}
+
 /// A write transaction on a store. The destructor rolls it back, and all functions throw on error.
 class ImportTransaction {
  public:
     virtual ~ImportTransaction() = default;
     virtual void run(const std::string& sql, const ImportRowVisitor& visit) = 0;
     virtual std::int64_t now_ms() = 0;
+    /// Returns a description that distinguishes this store from all others. The log secret is unsuitable, because an
+    /// empty target adopts that of its source.
+    virtual std::string identity() = 0;
 
     /// Runs a statement and returns the only column of its last row, or an empty string.
     std::string text(const std::string& sql) {
@@ -153,6 +171,7 @@ class SqliteImportTransaction final : public ImportTransaction {
     }
 
     std::int64_t now_ms() override { return host_clock_ms(); }
+    std::string identity() override { return file_.path(); }
 
  private:
     SqliteFile file_;
@@ -191,6 +210,14 @@ class PgImportTransaction final : public ImportTransaction {
 
     std::int64_t now_ms() override { return number("SELECT now_ms()"); }
 
+    /// The result needs no escaping in an SQL string.
+    std::string identity() override {
+        return text(
+            "SELECT regexp_replace(format('schema %s of database %s (created %s UTC)', current_schema(), "
+            "current_database(), to_char(applied_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS.US')), "
+            "'[^ ().:0-9A-Z_a-z-]', '?', 'g') FROM schema_migrations ORDER BY version LIMIT 1");
+    }
+
     /// An instance renews its row at least every 10 seconds (server/route_registry).
     bool has_instances() { return number("SELECT count(*) FROM instances WHERE renewed_ms > now_ms() - 10000") > 0; }
 
@@ -219,10 +246,20 @@ class Import {
         : source_(hold_source(source)), is_sqlite_(source.url.starts_with("sqlite:")), target_(target), out_(out) {}
 
     std::int64_t run() {
-        // The log secret identifies a store, and also its backups.
-        const auto secret = source_->text("SELECT secret FROM log_secret");
+        const auto target = target_.identity();
+        if (source_->identity() == target) throw std::runtime_error("the source is the configured store");
+        out_ << "the target is " << target << '\n';
+        marker_ = "moved to " + target;
+        const auto marker =
+            source_->text(fmt::format("SELECT name FROM schema_migrations WHERE version = {}", moved_schema_version));
+        if (!marker.empty() && marker != marker_) {
+            throw std::runtime_error(fmt::format(
+                "the source was already {}; a second target would deliver its queued requests again", marker));
+        }
+        // The log secret identifies a source, and also its backups.
+        source_secret_ = source_->text("SELECT secret FROM log_secret");
         base::Sha256 hash;
-        hash.update(secret);
+        hash.update(source_secret_);
         const auto id = base::to_hex(hash.finish());
         const auto contents = fmt::format("{} {}", source_->number("SELECT count(*) FROM records"),
                                           source_->number("SELECT max(lease_until_ms) FROM records"));
@@ -230,18 +267,23 @@ class Import {
                                        id, contents)) == 0)
             return report_earlier_import(id, contents);
         target_secret_ = target_.text("SELECT secret FROM log_secret");
-        if (target_secret_ == secret) throw std::runtime_error("the source is the configured store, or a copy of it");
+        if (target_secret_ == source_secret_) throw std::runtime_error("the source is a copy of the configured store");
+        require_stopped_target();
 
-        if (!target_.has_instances() && target_.text("SELECT 1 FROM records LIMIT 1").empty()) {
-            target_.run("UPDATE log_secret SET secret = $1", secret.c_str(), [](const ImportRow&) {});
+        if (target_.text("SELECT 1 FROM records LIMIT 1").empty()) {
+            target_.run("UPDATE log_secret SET secret = $1", source_secret_.c_str(), [](const ImportRow&) {});
         } else {
-            out_ << "the target is already in use, so the copied records get new IDs in logs and error responses\n";
+            out_ << "the target already has records, so the copied records get new IDs in logs and error responses\n";
         }
         compare_clocks();
         // Without these settings, the verification of each batch could scan the whole table.
         target_.text(
             "SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; SET LOCAL enable_seqscan = off");
-        for (const auto& table : import_tables) copy(table);
+        for (const auto& table : import_tables) {
+            // An instance may have started since. Afterwards, the table also contains the source's crashed instances.
+            if (table.name == "instances") require_stopped_target();
+            copy(table);
+        }
         // The conversion from JSON cannot distinguish the JSON value null from a missing value.
         target_.text(
             "UPDATE records SET checkpoint_state = 'null' "
@@ -249,20 +291,39 @@ class Import {
         target_.text(fmt::format("UPDATE imports SET conflicts = {} WHERE source = '{}'", conflicts_.size(), id));
 
         // The source commits first, so that no failure leaves a queued request deliverable from both stores.
-        source_->text(fmt::format("INSERT INTO schema_migrations VALUES ({}, 'moved', {}) ON CONFLICT DO NOTHING",
-                                  moved_schema_version, is_sqlite_ ? std::to_string(source_->now_ms()) : "now()"));
-        source_->text("COMMIT");
-        target_.text("COMMIT");
-        out_ << "the copy is committed; instances now refuse the source\n";
+        try {
+            commit_marker();
+            target_.text("COMMIT");
+        } catch (const std::runtime_error& error) {
+            throw std::runtime_error(fmt::format(
+                "the copy may not be committed; run this command again before any instance starts: {}", error.what()));
+        }
+        out_ << "the copy is verified and committed; instances now refuse the source\n";
         return std::ssize(conflicts_);
     }
 
  private:
+    /// Instances compare their routes with the stored settings when they start or reload. A running instance with
+    /// another scope would not find the copied records, and would execute their retries again.
+    void require_stopped_target() {
+        if (!target_.has_instances()) return;
+        throw std::runtime_error("the target is in use; stop its instances, or wait 10 seconds after a crash");
+    }
+
+    /// Makes instances refuse the source, and makes this command refuse any other target for it.
+    void commit_marker() {
+        source_->text(fmt::format("INSERT INTO schema_migrations VALUES ({}, '{}', {}) ON CONFLICT DO NOTHING",
+                                  moved_schema_version, marker_,
+                                  is_sqlite_ ? std::to_string(source_->now_ms()) : "now()"));
+        source_->text("COMMIT");
+    }
+
     /// A second copy would restore the records that were released and the requests that were delivered since the first.
     std::int64_t report_earlier_import(const std::string& id, const std::string& contents) {
         if (target_.text(fmt::format("SELECT contents FROM imports WHERE source = '{}'", id)) != contents)
             throw std::runtime_error("the target has a different version of this source; use an empty target");
-        out_ << "the source was copied earlier; nothing was changed\n";
+        commit_marker();  // The earlier import may have read a backup of this source.
+        out_ << "the copy was committed earlier, so the target is unchanged; instances now refuse the source\n";
         return target_.number(fmt::format("SELECT conflicts FROM imports WHERE source = '{}'", id));
     }
 
@@ -292,6 +353,25 @@ class Import {
         return fmt::format("{} FROM {}", sql, is_sqlite_ ? table.sqlite_rows : table.name);
     }
 
+    /// Returns false for a row that belongs to a conflicting record. Throws if the target cannot store the row.
+    bool admit(const ImportTable& table, const ImportRow& row) {
+        if (const auto state = row.find("checkpoint_state"); state != row.end() && has_json_nul(state->second)) {
+            throw std::runtime_error(
+                fmt::format("the checkpoint of record {} of route '{}' contains U+0000, which PostgreSQL cannot store; "
+                            "replace the checkpoint, or let the record expire",
+                            imported_log_id(row, source_secret_), row.at("route")));
+        }
+        const auto id = row.find("id");
+        const auto conflict = id == row.end() ? conflicts_.end() : conflicts_.find(id->second);
+        if (conflict == conflicts_.end()) return true;
+        if (table.name == "requests") {
+            const bool is_dead_letter = row.at("dead_letter") == (is_sqlite_ ? "1" : "t");
+            out_ << fmt::format("conflict: the source's {} for record {} is not copied and will not be delivered\n",
+                                is_dead_letter ? "dead letter" : "queued request", conflict->second);
+        }
+        return false;
+    }
+
     void copy(const ImportTable& table) {
         const auto total = source_->number(fmt::format("SELECT count(*) FROM {}", table.name));
         std::int64_t done = 0;
@@ -299,7 +379,7 @@ class Import {
         std::string batch;
         source_->run(select_sql(table), [&](const ImportRow& row) {
             ++done;
-            if (const auto id = row.find("id"); id != row.end() && conflicts_.contains(id->second)) return;
+            if (!admit(table, row)) return;
             batch += batch.empty() ? "[" : ",";
             char separator = '{';
             for (const auto& [name, value] : row) {
@@ -316,11 +396,31 @@ class Import {
         if (!batch.empty()) write(table, batch + ']');
         if (done != total)
             throw std::runtime_error(fmt::format("the source is damaged: read {} of {} {}", done, total, table.name));
-        out_ << fmt::format("{}: {} of {}, verified", table.name, done, total) << std::endl;
+        out_ << fmt::format("{}: {} of {}", table.name, done, total) << std::endl;
+    }
+
+    /// Deletes the expired records of the target that have the keys of `rows`, a JSON array of records. A tombstone
+    /// stays if the source's record has expired too.
+    void delete_expired(const std::string& rows) {
+        std::vector<ImportRow> expired;
+        target_.run(
+            "SELECT encode(t.id, 'hex') AS id, t.created_ms "
+            "FROM json_to_recordset($1) AS given (id bytea, state text, expires_ms bigint) "
+            "JOIN record_status t ON t.id = given.id WHERE t.effective_state IS NULL OR "
+            "(t.effective_state = 'tombstone' AND (given.state IN ('in_flight', 'unknown') OR "
+            "given.expires_ms > now_ms()))",
+            rows.c_str(), [&](ImportRow row) { expired.push_back(std::move(row)); });
+        for (const auto& row : expired) {
+            target_.text(
+                fmt::format("DELETE FROM records WHERE {0}; DELETE FROM responses WHERE {0} AND created_ms = {1};"
+                            "DELETE FROM chunks WHERE {0}; DELETE FROM requests WHERE {0}",
+                            fmt::format("id = decode('{}', 'hex')", row.at("id")), row.at("created_ms")));
+        }
     }
 
     /// Inserts a JSON array of rows and compares the table with them. Of a merged table, only the keys are compared.
     void write(const ImportTable& table, const std::string& rows) {
+        if (table.name == "records") delete_expired(rows);
         const auto given = fmt::format("json_populate_recordset(NULL::{}, $1)", table.name);
         const auto on_conflict = table.merge.empty()
                                      ? "NOTHING"
@@ -335,10 +435,9 @@ class Import {
         target_.run(differences, rows.c_str(), [&](ImportRow row) {
             if (table.name != "records")
                 throw std::runtime_error(fmt::format("verification of the table {} failed", table.name));
-            conflicts_.insert(row["id"]);
-            const auto id = base::from_hex<RecordId>(row["full_id"].substr(2)).value_or(RecordId());
+            const auto& log_id = conflicts_[row["id"]] = imported_log_id(row, target_secret_);
             out_ << fmt::format("conflict: the target keeps its record {} of route '{}'; the source's state is {}\n",
-                                core::LogIdCodec(target_secret_).encode_record(id), row["route"], row["state"]);
+                                log_id, row["route"], row["state"]);
         });
     }
 
@@ -346,10 +445,13 @@ class Import {
     const bool is_sqlite_;
     PgImportTransaction target_;
     std::ostream& out_;
+    std::string marker_;  ///< the name of the source's row with moved_schema_version
+    std::string source_secret_;
     std::string target_secret_;
     std::int64_t now_ms_ = 0;
     std::int64_t delay_ms_ = 0;
-    std::unordered_set<std::string> conflicts_;  ///< short IDs, whose responses, chunks and requests are left out too
+    /// The target's log IDs by short ID. The responses, chunks and requests of these records are left out too.
+    std::unordered_map<std::string, std::string> conflicts_;
 };
 
 }  // namespace

@@ -12,8 +12,9 @@ namespace oncegate::store {
 /// and writes its progress to `out`. The copy is one transaction, and a source is copied into a target only once.
 /// Afterwards, instances refuse the source.
 ///
-/// Returns the number of conflicts: source records that were left out because the target has another record for their
-/// key. Throws std::exception if the source is missing, in use or in another format, or if the copy fails.
+/// Returns the number of conflicts: source records that were left out because the target has an unexpired record for
+/// their key. Throws std::exception if either store is in use, if the source is missing, in another format or was moved
+/// to another target, or if the copy fails.
 std::int64_t import_store(const DatabaseOptions& source, const DatabaseOptions& target, std::ostream& out);
 
 }  // namespace oncegate::store

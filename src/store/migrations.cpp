@@ -17,8 +17,11 @@ StoreResult<void> check_schema_version(FoundSchema found, std::span<const Migrat
     const int known = migrations.back().version;
     if (found.version == known || found.version == known + 1) return {};
     if (!found.has_tables) return refuse("the store has no schema yet: run `oncegate migrate`");
-    if (found.version == moved_schema_version)
-        return refuse("`oncegate migrate --from` has moved the records of this store: set store.url to the new store");
+    if (found.version == moved_schema_version) {
+        return refuse(
+            "`oncegate migrate --from` has moved the records of this store: set store.url to the new store, but first "
+            "run that command again if it did not report the commit");
+    }
     if (found.version == 0)
         return refuse(fmt::format("the store has another application's data or an unknown format: {}", new_store));
     if (found.version < migrations.front().version) {

@@ -57,6 +57,14 @@ class Migration:
         self.assertIsNone(old.stop())
         return responses
 
+    def enqueue(self, proxy, *keys):
+        """Leaves a queued request for each key in the store of `proxy`, and stops it."""
+        self.app.respond_with(response_bytes(503))
+        for number, key in enumerate(keys):
+            self.assertEqual(proxy.post(key, b'{"id":%d,"n":1}' % number).status, 202)
+        self.assertIsNone(proxy.stop())
+        self.app.respond_with(response_bytes(200))
+
     def test_encrypted_records_behave_as_before(self):
         keys = pathlib.Path(self.directory, "keys")
         keys.write_text(f"k1:{base64.b64encode(bytes(32)).decode()}\n", encoding="ascii")
@@ -75,7 +83,7 @@ class Migration:
         log_id = old.access_log(1)[0]["key_hash"]
         self.assertIsNone(old.stop())
 
-        self.assertIn("records: 5 of 5, verified", self.copy())
+        self.assertIn("records: 5 of 5", self.copy())
         changed = self.on_target({**policy, "scope": ["route", "header:Tenant"]}, until="spawned", **store)
         wait_until(lambda: "has unexpired keys" in changed.stderr_text(), "a change of the scope is refused")
         new = self.on_target(policy, **store)
@@ -111,7 +119,7 @@ class Migration:
         self.assert_metric(new, 1, "oncegate_deliveries_total", route="pay", result="superseded")
         [dead] = re.findall(r"^\w{32}", new.keys("list", "--state", "undelivered").stdout, re.M)
         self.assertEqual(new.keys("release", dead, "--reason", "test").returncode, 0)
-        self.assertIn("nothing was changed", self.copy())
+        self.assertIn("the target is unchanged", self.copy())
         self.assertEqual(self.sql("SELECT count(*) FROM records", "SELECT count(*) FROM requests"), "3\n0")
 
     def test_conflicts_are_reported_and_other_records_are_copied(self):
@@ -119,11 +127,65 @@ class Migration:
         _, only_in_source = self.record('"both"', '"source"')
         new = self.on_target(cache={"size": 0})
         kept = new.post('"both"', BODY)
-        self.assertIn(f"conflict: the target keeps its record {new.access_log(1)[0]['key_hash']}", self.copy(2))
+        log_id = new.access_log(1)[0]["key_hash"]
+        self.assertIsNone(new.stop())
+        self.assertIn(f"conflict: the target keeps its record {log_id}", self.copy(2))
+        new = self.on_target()
         self.assert_replay_of(kept, new.post('"both"', BODY))
         self.assert_replay_of(only_in_source, new.post('"source"', BODY))
         self.assertEqual(self.sql("SELECT count(*) FROM responses", "SELECT count(*) FROM chunks"), "2\n0")
         self.assertIn("conflicts: 1", self.copy(2))
+
+    def test_expired_records_of_the_target_are_replaced(self):
+        keys = ('"expired"', '"tombstone"')
+        new = self.on_target()
+        self.app.respond_once(response_bytes(201, LARGE))
+        for key in keys:
+            new.post(key, BODY)
+        self.assertIsNone(new.stop())
+        self.sql("UPDATE records SET expires_ms = now_ms() - 1, tombstone_ms = 3600000 * (chunks = 0)::integer")
+        responses = self.record(*keys)
+        self.copy()
+        self.assertEqual(self.sql("SELECT count(*) FROM responses", "SELECT count(*) FROM chunks"), "2\n0")
+        new = self.on_target()
+        for key, response in zip(keys, responses):
+            self.assert_replay_of(response, new.post(key, BODY))
+
+    def test_queued_request_replaces_a_dead_letter_that_expired_or_is_reported(self):
+        self.enqueue(self.on_target(ASYNC), '"k"')
+        self.enqueue(self.on_source(ASYNC), '"k"')
+        self.assertRegex(self.copy(2), r"queued request for record \w{32} is not copied")
+        self.sql("DELETE FROM imports", "UPDATE requests SET dead_letter = true", "UPDATE records SET expires_ms = 0",
+                 "UPDATE records SET lease_until_ms = 0")
+        self.copy()
+        self.assert_metric(self.on_target(ASYNC), 1, "oncegate_deliveries_total", route="pay", result="delivered")
+
+    def test_second_target_is_refused(self):
+        self.record('"k"')
+        [target] = re.findall(r"the target is (schema .*)", self.copy()) or [""]
+        self.use_new_store()
+        self.assertIn(f"the source was already moved to {target};", self.copy(2))
+        self.assertEqual(self.sql("SELECT count(*) FROM records"), "0")
+
+    def test_failed_commit_is_explained_and_can_be_repeated(self):
+        self.require_own_server()
+        [first] = self.record('"k"')
+        self.migrate()
+        self.sql("CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE division_by_zero; END'",
+                 "CREATE CONSTRAINT TRIGGER fail AFTER INSERT ON imports INITIALLY DEFERRED "
+                 "FOR EACH ROW EXECUTE FUNCTION fail()")
+        output = self.copy(2)
+        self.assertIn("may not be committed; run this command again before any instance starts", output)
+        self.assertNotIn("verified", output)
+        self.sql("DROP TRIGGER fail ON imports")
+        self.assertIn("verified and committed", self.copy())
+        self.assert_replay_of(first, self.on_target().post('"k"', BODY))
+
+    def test_target_in_use_is_refused(self):
+        [first] = self.record('"k"')
+        self.on_target({"scope": ["route", "header:Tenant"]})
+        self.assertIn("the target is in use", self.copy(2))
+        self.assert_replay_of(first, self.on_source().post('"k"', BODY))
 
     def test_source_in_use_is_refused(self):
         old = self.on_source()
@@ -169,6 +231,8 @@ class FromPostgres(Migration, OnPostgres, SystemCase):
         return source
 
     def test_target_is_not_its_own_source(self):
+        self.record('"k"')
+        self.copy()
         self.source = self.store_config()
         self.assertIn("the source is the configured store", self.copy(2))
 
@@ -194,6 +258,27 @@ class FromSqlite(Migration, OnPostgres, SystemCase):
         self.copy()
         self.file.write_bytes(backup)
         self.assertIn("a different version of this source", self.copy(2))
+
+    def test_original_is_refused_by_instances_after_its_backup_was_copied(self):
+        self.record('"k"')
+        original = self.file.read_bytes()
+        self.copy()
+        self.file.write_bytes(original)
+        self.copy()
+        self.assert_problem(self.on_source(until="alive").post('"other"', BODY), "store-unavailable")
+
+    def test_checkpoint_that_postgresql_cannot_store_names_its_record(self):
+        old = self.on_source({"expose_token": True})
+        for key, state in (('"escaped"', "\\u0000"), ('"nul"', "private\0")):
+            self.app.respond_once(CLOSE)
+            old.post(key, BODY)
+            path = f"/v1/attempts/{self.app.requests[-1].get('Idempotency-Token')}/checkpoint"
+            self.assertEqual(old.admin_request("PUT", path, {"name": "step", "state": state}).status, 200)
+        log_id = old.access_log(2)[1]["key_hash"]
+        self.assertIsNone(old.stop())
+        output = self.copy(2)
+        self.assertIn(f"the checkpoint of record {log_id}", output)
+        self.assertNotIn("private", output)
 
     def test_records_of_a_killed_host_with_a_slow_clock_keep_their_lifetime(self):
         clock = OffsetClock(self.directory, "slow")

@@ -13,7 +13,7 @@ namespace {
 
 constexpr std::int64_t reserve_bytes_max = 16 << 20;
 /// The limit on the space that a large disk keeps for the responses of attempts in flight.
-constexpr std::int64_t headroom_bytes_max = 256 << 20;
+constexpr std::int64_t headroom_bytes_max = 64 << 20;
 /// The WAL index has 32 KiB.
 constexpr std::int64_t open_bytes = 64 << 10;
 
@@ -50,17 +50,26 @@ struct Disk {
     std::int64_t available = 0;
 };
 
-}  // namespace
+enum class Margin : std::uint8_t { kept, none };
 
-void refill_reserve(const std::string& path) {
+/// The margin is more than one step, so that the space that a write has just needed is not taken back.
+void refill_reserve(const std::string& path, Margin margin) {
     const Disk disk(path);
-    // More than one step stays available, so that the space that a write has just needed is not taken back.
-    const auto size = std::min(disk.full_reserve(), disk.reserve + disk.available - disk.full_reserve() / 8);
+    const auto kept = margin == Margin::kept ? disk.full_reserve() / 8 : 0;
+    const auto size = std::min(disk.full_reserve(), disk.reserve + disk.available - kept);
     if (size > disk.reserve) disk.resize_reserve(size);
 }
 
+}  // namespace
+
+void reclaim_reserve(const std::string& path) {
+    // Some file systems need space for metadata and reject the second allocation, so the first one leaves a margin.
+    refill_reserve(path, Margin::kept);
+    refill_reserve(path, Margin::none);
+}
+
 DiskSpace measure_disk_space(const std::string& path, std::int64_t used_bytes) {
-    refill_reserve(path);
+    refill_reserve(path, Margin::kept);
     const Disk disk(path);
     // The WAL is reused, but a large one does not help the database file to grow.
     const auto wal = std::min(size_of_file(path + "-wal"), disk.full_reserve() / 4);

@@ -20,8 +20,8 @@ struct DiskSpace {
 /// size of its pages that hold data. The other pages count as free, so expiry frees space although no file shrinks.
 DiskSpace measure_disk_space(const std::string& path, std::int64_t used_bytes);
 
-/// Refills the reserve as far as the disk allows.
-void refill_reserve(const std::string& path);
+/// Refills the reserve after the database has closed. It leaves no margin, which another program could take.
+void reclaim_reserve(const std::string& path);
 
 /// The last part of the reserve is released only for `recovery`: opening the database and deleting expired records.
 enum class ReserveUse : std::uint8_t { write, recovery };

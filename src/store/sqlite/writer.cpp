@@ -66,7 +66,7 @@ Writer::~Writer() {
     thread_.join();
     if (!session_) return;
     close();
-    refill_reserve(file_->path());  // The next start needs the space of the WAL, which closing has deleted.
+    reclaim_reserve(file_->path());  // The next start needs the space of the WAL, which closing has deleted.
 }
 
 void Writer::submit(std::shared_ptr<WriterJob> job) {
