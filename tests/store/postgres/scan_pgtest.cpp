@@ -60,8 +60,7 @@ struct Fixture {
     /// Returns the number of entries that scans have read from an index. A session reports its share when it ends.
     int entries_read(const std::string& index) {
         client.reset();
-        while (count("pg_stat_activity WHERE backend_type = 'client backend' AND xact_start IS NULL") > 0)
-            continue;
+        while (count("pg_stat_activity WHERE backend_type = 'client backend' AND xact_start IS NULL") > 0) continue;
         client = std::make_unique<Client>(sut->database());
         return std::stoi(sql(fmt::format("SELECT pg_stat_get_tuples_returned('{}'::regclass)", index)));
     }
