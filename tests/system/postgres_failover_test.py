@@ -73,6 +73,22 @@ class Failover(StandbyCase):
         report(self, seconds_from_promotion_to_success=round(seconds, 3), unknown=len(unknown), keys=len(load.results),
                memory_growth_kib=monitor.memory_growth >> 10, descriptors=monitor.descriptors)
 
+    def test_refused_additional_connection_does_not_cause_a_failover(self):
+        """Both hosts accept writes, as after a promotion without fencing. The current one is at its limit."""
+        self.set_primary("synchronous_standby_names", "")
+        self.primary.sql("postgres", "CREATE ROLE app LOGIN")
+        self.primary.sql("postgres", f"ALTER DATABASE {self._name} OWNER TO app")
+        upstream = self.upstream(unique_response())
+        url = self.store_url().replace("postgres@", "app@")
+        proxy = self.proxy(self.config(upstream, server={"threads": 1}, store={"timeout": "20s", "url": url}))
+        wait_until(lambda: self.standby.sql(self._name, "SELECT to_regclass('oncegate.records')"), "the schema arrives")
+        self.standby.promote()
+        self.primary.sql("postgres", "ALTER ROLE app CONNECTION LIMIT 0")
+        with Load(upstream, [proxy]) as load:
+            wait_until(lambda: "too many connections" in self.primary.log_text(), "a connection is refused")
+            load.wait_for(100)
+        self.assertEqual(self.standby.sql(self._name, "SELECT count(*) FROM oncegate.records"), "0")
+
     def test_hung_primary_is_replaced(self):
         """[R57][R70] The primary hangs with its connections open and resumes after the standby is promoted."""
         upstream, proxies = self.start_proxies(timeout="500ms")

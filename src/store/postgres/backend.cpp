@@ -78,7 +78,7 @@ class PgBackend final : public Backend, private QueryRunner {
     /// Does nothing while a timed-out query is still running on a single server, where another would stall as well.
     Task<void> connect() override {
         if (is_distributed() || stalled_.count() == 0)
-            co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
+            co_await ensure_connected(base::SteadyClock::now() + setup_->timeout, OnOtherServer::fail);
     }
 
     std::chrono::microseconds latency() const override { return latency_; }
@@ -92,6 +92,9 @@ class PgBackend final : public Backend, private QueryRunner {
  private:
     /// Whether a statement timeout counts as a failure of the server.
     enum class OnTimeout : std::uint8_t { fail_over, keep_server };
+    /// Whether all backends follow a new connection to another host. A server that only refuses an additional
+    /// connection is still the primary, and the other host may be a former one.
+    enum class OnOtherServer : std::uint8_t { fail_over, fail };
 
     Task<std::vector<CallResult>> apply_operations(const Batch& batch) {
         const auto deadline = base::SteadyClock::now() + setup_->timeout;
@@ -190,7 +193,7 @@ class PgBackend final : public Backend, private QueryRunner {
     }
 
     /// Connects if there is no usable connection. Returns an error if the database is currently unavailable.
-    Task<StoreResult<void>> ensure_connected(PgDeadline deadline) {
+    Task<StoreResult<void>> ensure_connected(PgDeadline deadline, OnOtherServer on_other = OnOtherServer::fail_over) {
         const bool server_changed = connection_ && connection_->server() != setup_->server;
         if (connection_ && (server_changed || !connection_->is_alive())) connection_.reset();
         if (connection_) co_return StoreResult<void>();
@@ -210,6 +213,8 @@ class PgBackend final : public Backend, private QueryRunner {
             record_failure(connected.error());
             co_return last_error_;
         }
+        if (on_other == OnOtherServer::fail && connected->server() != setup_->server)
+            co_return not_applied(StoreError::Kind::unreachable, "the current server refused another connection");
         connection_.emplace(std::move(*connected));
         setup_->server = connection_->server();
         if (connection_->is_distributed()) setup_->is_distributed = true;

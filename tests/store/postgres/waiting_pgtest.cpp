@@ -77,7 +77,7 @@ TEST_CASE("the number of abandoned sessions that are still waiting in PostgreSQL
     for (const auto until = Clock::now() + 1s; Clock::now() < until; ++number)
         REQUIRE(client.claim(make_claim(make_id(number))).has_error());
     const auto waiting = std::stoi(server.query("SELECT count(*) " + waiting_sessions_sql()));
-    CHECK(waiting == 4);
+    CHECK(waiting == 2);
     set_synchronous_standby(server, "");
     wait_until_available(client, 100'000);
 }

@@ -302,6 +302,9 @@ Task<StoreResult<PgConnection>> PgConnection::connect(net::Resolver& resolver, c
         for (std::size_t index = 0; targets && index < targets->size(); ++index) {
             const auto address_deadline = end_of_part(server_deadline, targets->size() - index);
             auto connected = co_await connect_one((*targets)[index], schema, address_deadline);
+            // Another host may be a former primary, so one terminated session is no reason to leave the current one.
+            if (!connected && position == 0 && order.size() > 1 && connected.error().kind != StoreError::Kind::timeout)
+                connected = co_await connect_one((*targets)[index], schema, address_deadline);
             if (connected) {
                 connected->server_ = order[position];
                 co_return connected;
