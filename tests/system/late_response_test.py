@@ -113,7 +113,7 @@ class LateOutcomes(TimeoutCase):
             with self.subTest(status):
                 _, proxy, gate = self.time_out(response_bytes(status, bytes(5000))[:-1], CLOSE, policy=policy)
                 gate.set()
-                self.assert_metric(proxy, 0, "oncegate_connections", side="upstream")
+                wait_until(lambda: proxy.metric("oncegate_connections", side="upstream") == 0, "the response ends")
                 self.assert_problem(proxy.post('"k"'), "outcome-unknown")
 
     def test_truncated_late_response_is_not_recorded(self):
