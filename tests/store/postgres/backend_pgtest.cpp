@@ -451,7 +451,9 @@ TEST_CASE("an expiry cleanup step that times out does not cause claims to fail",
     const auto schema = new_schema();
     const auto database = open(server, 4s, schema);
     REQUIRE(database->migrate().has_value());
-    Client client(*database);
+    store::BatcherLimits limits;
+    limits.operation_timeout = 4s;  // The locked step is retried for this long.
+    Client client(*database, limits);
     require_claimed(client.claim(make_claim(make_id(1))));
     const store::PgConn other(PQconnectdb(server.url().c_str()));
     const auto lock = "BEGIN; LOCK TABLE " + schema + ".chunks";
