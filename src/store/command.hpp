@@ -224,7 +224,7 @@ struct ListRecords {
 };
 
 /// Limits on what one Reap deletes: the number of body chunks, and the total bytes of bodies that are not split into
-/// chunks. The last body may exceed the byte limit. Claims queue behind a Reap, so it must finish well within
+/// chunks. The last body may exceed the byte limit. On SQLite, claims wait for a Reap, so it must end within
 /// store.timeout even on a slow database.
 inline constexpr std::size_t reap_chunks_max = 64;
 inline constexpr std::size_t reap_bytes_max = 16U << 20;
