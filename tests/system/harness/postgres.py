@@ -72,10 +72,16 @@ def child_processes(parent):
 
 class Postgres:
     """A PostgreSQL server. `settings` lists name=value strings for `postgres -c`. `standby_of` makes it a streaming
-    replica of a running server. `disk_size` puts the data directory on a SmallDisk of that size."""
+    replica of a running server. `disk_size` puts the data directory on a SmallDisk of that size. `programs` is the
+    directory of another PostgreSQL installation.
 
-    def __init__(self, settings=(), standby_of=None, disk_size=None):
-        self._bin = bin_directory()
+    The attribute `environment` holds additional variables for the next start. `password` is the superuser's password,
+    if pg_hba.conf requires one."""
+
+    def __init__(self, settings=(), standby_of=None, disk_size=None, programs=None):
+        self._bin = programs or bin_directory()
+        self.environment = {}
+        self.password = None
         self._directory = tempfile.mkdtemp(prefix="oncegate-pg-")
         self.disk = SmallDisk(self._directory, disk_size) if disk_size else None
         self._data = os.path.join(self._directory, "data")
@@ -88,7 +94,7 @@ class Postgres:
         if self._identity:
             os.chown(self._directory, self._identity["user"], self._identity["group"])
         # Debian's initdb created the template, so another version cannot use it.
-        template = None if disk_size or CHOSEN_BIN else os.environ.get("ONCEGATE_EMPTY_CLUSTER")
+        template = None if disk_size or programs or CHOSEN_BIN else os.environ.get("ONCEGATE_EMPTY_CLUSTER")
         if standby_of is None and template and os.path.exists(template):
             run_to_completion(["cp", "-a", template, self._data], **self._identity)
         elif standby_of is None:
@@ -157,7 +163,7 @@ class Postgres:
                                               "listen_addresses=127.0.0.1", "-c", "unix_socket_directories=", *settings)
             self._process = spawn(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
                                   cwd=self._directory, stop_signal=signal.SIGQUIT,
-                                  **identity)
+                                  env={**os.environ, **self.environment}, **identity)
 
     def is_ready(self):
         result = subprocess.run([f"{self._bin}/pg_isready", "-h", "127.0.0.1", "-p", str(self.port), "-q"], check=False)
@@ -234,7 +240,8 @@ class Postgres:
 
     def sql(self, database, text, port=None):
         """Runs a statement with psql and returns the unaligned output. Pass `port` to connect through a pooler."""
-        return psql(f"postgresql://postgres@127.0.0.1:{port or self.port}/{database}", text)
+        user = f"postgres:{self.password}" if self.password else "postgres"
+        return psql(f"postgresql://{user}@127.0.0.1:{port or self.port}/{database}", text)
 
     def remove(self):
         self.crash()
