@@ -1,149 +1,234 @@
-"""Measures an external Citus cluster: a single-key pgbench baseline, and the work that each node does."""
+#!/usr/bin/env python3
+"""Compares Oncegate on Citus clusters with Oncegate on one PostgreSQL server. See tests/bench/README.md."""
 
-import json
+import argparse
+import contextlib
+import itertools
+import math
 import os
-import secrets
-import subprocess
+import statistics
+import sys
+import tempfile
 
-from cases import Case
-from cluster import pgbench
-from cpu import cpu_seconds
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
 
-COORDINATOR = "coordinator"
+from cases import wrk  # noqa: E402
+from cpu import cpu_seconds  # noqa: E402
+from harness.citus import CITUS_BINDIR, CitusCluster  # noqa: E402
+from harness.postgres import Postgres  # noqa: E402
+from nginx import Nginx  # noqa: E402
+from open_loop import open_loop  # noqa: E402
+from proxies import Proxy  # noqa: E402
+from report import Figure, median, print_figures, progress  # noqa: E402
 
-BASELINE_SCHEMA = """
-CREATE SCHEMA {schema};
-CREATE TABLE {schema}.records (id bytea PRIMARY KEY, state smallint NOT NULL, owner bytea NOT NULL,
-    fingerprint bytea NOT NULL, created_at timestamptz NOT NULL, lease_until timestamptz NOT NULL,
-    expires_at timestamptz NOT NULL);
-CREATE TABLE {schema}.responses (id bytea PRIMARY KEY, head bytea NOT NULL, body bytea NOT NULL);
-ALTER TABLE {schema}.responses ALTER COLUMN body SET STORAGE EXTERNAL;
-SELECT create_distributed_table('{schema}.records', 'id');
-SELECT create_distributed_table('{schema}.responses', 'id', colocate_with => '{schema}.records');
-"""
-# The key is a bare parameter, because an expression would keep Citus from using its fast-path planner. The server reads
-# the 19 digits as a bytea value.
-BASELINE_SCRIPT = """\\set id random(1000000000000000000, 9000000000000000000)
-INSERT INTO {schema}.records VALUES (:id, 0, :id, :id, now(), now() + interval '60 s', now() + interval '1 h');
-BEGIN;
-UPDATE {schema}.records SET state = 2 WHERE id = :id AND state = 0;
-INSERT INTO {schema}.responses VALUES (:id, repeat('h', 160)::bytea, repeat('x', 1024)::bytea);
-COMMIT;
-"""
-BASELINE_WRITES = 3  # The number of INSERT and UPDATE statements in BASELINE_SCRIPT.
-CALLS = ("SELECT coalesce(sum(calls), 0) FROM pg_stat_statements "
-         "WHERE dbid = (SELECT oid FROM pg_database WHERE datname = current_database())")
+CLIENTS = 64
+FIXED_RATE = 200
+REPLAYED_KEYS = 2_000
+SETTINGS = ["max_connections=300", "shared_buffers=128MB"]  # All servers keep the default durability settings.
 
 
-class Citus:
-    """Two new schemas on the cluster whose coordinator is at `url`: one for Oncegate and one for pgbench.
+class Store(contextlib.ExitStack):
+    """A plain server or, with `workers`, a cluster, for one binary. The servers stop with the `with` block.
 
-    The user must be a superuser, and every node needs the pg_stat_statements extension. stop() drops the schemas.
-    """
+    The servers are suspended outside proxy(), so that their background work does not disturb another case."""
 
-    def __init__(self, url):
-        self.url = url
-        self.schema = f"bench_{secrets.token_hex(4)}"
-        self.baseline_schema = f"{self.schema}_pgbench"
-        pid_files = self._on_all_nodes("SELECT pg_read_file('postmaster.pid')")
-        self._pids = {node: pid for node, text in pid_files.items() if (pid := _local_pid(text))}
-        self.nodes = list(pid_files)
-        self._sql(BASELINE_SCHEMA.format(schema=self.baseline_schema))
+    def __init__(self, options, binary, workers=0):
+        super().__init__()
+        self.name = f"{workers} workers" if workers else "plain"
+        self.binary, self._options, self._workers = binary, options, workers
+        self._numbers = itertools.count()
 
-    def stop(self):
-        self._sql(f"DROP SCHEMA IF EXISTS {self.schema}, {self.baseline_schema} CASCADE")
+    def __enter__(self):
+        with contextlib.ExitStack() as on_error:
+            on_error.callback(self.close)
+            self._directory = self.enter_context(tempfile.TemporaryDirectory(prefix="oncegate-bench-"))
+            self._upstream = Nginx(self._directory, "upstream")
+            self.callback(self._upstream.stop)
+            self._url, self.nodes = self._start_cluster() if self._workers else self._start_server()
+            self._suspend()
+            on_error.pop_all()
+        return self
 
-    def statements(self):
-        """Returns {node: statements executed so far}, as counted by pg_stat_statements."""
-        return {node: int(calls) for node, calls in self._on_all_nodes(CALLS).items()}
+    def _start_server(self):
+        server = Postgres(SETTINGS, programs=CITUS_BINDIR and os.path.abspath(CITUS_BINDIR))
+        self.callback(server.remove)
+        return server.start().new_database(), {"server": server}
 
-    def baseline_writes(self):
-        """Returns the number of statements that the workers have executed on the shards of the baseline tables."""
-        pattern = f"^(INSERT INTO|UPDATE) {self.baseline_schema}[.]"
-        return sum(map(int, self._on_workers(f"{CALLS} AND query ~ '{pattern}'").values()))
+    def _start_cluster(self):
+        cluster = CitusCluster(self._workers, self._options.shard_count, SETTINGS)
+        self.callback(cluster.stop)
+        cluster.start()
+        workers = {f"worker {number}": worker for number, worker in enumerate(cluster.workers, 1)}
+        return cluster.url, {"coordinator": cluster.coordinator, **workers}
 
-    def cpu_seconds(self):
-        """Returns {node: CPU time} for the nodes that run on this host."""
-        return {node: cpu_seconds(pid) for node, pid in self._pids.items()}
+    def _suspend(self):
+        for node in self.nodes.values():
+            node.pause()
 
-    def records(self, schema):
-        """Returns {node: rows of the `records` table in `schema`} for the nodes that hold shards."""
-        counts = {}
-        for node, count in self._results(f"run_command_on_placements('{schema}.records', 'SELECT count(*) FROM %s')"):
-            counts[node] = counts.get(node, 0) + int(count)
-        return counts
+    @contextlib.contextmanager
+    def proxy(self, **settings):
+        """Resumes the servers and runs a new proxy during a `with` block. `settings` are members of `store`."""
+        for node in self.nodes.values():
+            node.resume()
+        os.environ["ONCEGATE_BIN"] = os.path.abspath(self.binary)
+        proxy = Proxy(self._directory, self._upstream, f"proxy-{next(self._numbers)}", {"url": self._url, **settings},
+                      handoff="auto")
+        try:
+            yield proxy
+        finally:
+            proxy.stop()
+        self._suspend()
 
-    def _on_all_nodes(self, query):
-        return {COORDINATOR: self._sql(query), **self._on_workers(query)}
+    def new_keys(self):
+        """Returns the arguments of load.lua for keys that this store has not seen."""
+        return ["first", f"k{next(self._numbers)}"]
 
-    def _on_workers(self, query):
-        return dict(self._results(f"run_command_on_workers($query${query}$query$)"))
-
-    def _results(self, call):
-        """Returns the (node, result) pairs of a call to one of Citus's run_command_on functions."""
-        rows = json.loads(self._sql(f"SELECT coalesce(json_agg(r ORDER BY nodename, nodeport), '[]') FROM {call} r"))
-        if not rows or not all(row["success"] for row in rows):
-            raise SystemExit(f"{call} failed: {rows}")
-        return [(f"{row['nodename']}:{row['nodeport']}", row["result"]) for row in rows]
-
-    def _sql(self, text):
-        result = subprocess.run(["psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-d", self.url, "-c", text],
-                                capture_output=True, text=True, check=False)
-        if result.returncode != 0:
-            raise SystemExit(f"Citus coordinator: {result.stderr}")
-        return result.stdout.strip()
-
-
-def _local_pid(pid_file):
-    """Takes the text of a node's postmaster.pid. Returns the process ID, or None if this host has no such file."""
-    pid, data_directory = pid_file.splitlines()[:2]
-    try:
-        with open(os.path.join(data_directory, "postmaster.pid"), encoding="utf-8") as file:
-            return int(pid) if file.read().strip() == pid_file.strip() else None
-    except OSError:
-        return None
-
-
-class SingleKeyPgBench(Case):
-    """Runs BASELINE_SCRIPT with prepared statements. Aborts the benchmark unless each write reaches one shard."""
-
-    def __init__(self, name, citus, directory, clients):
-        super().__init__(name)
-        self._citus, self._directory, self._clients = citus, directory, clients
-
-    def measure(self, seconds, round_index):
-        script, before = BASELINE_SCRIPT.format(schema=self._citus.baseline_schema), self._citus.baseline_writes()
-        run = pgbench(self._citus.url, self._directory, script, self._clients, "-T", seconds)
-        writes = self._citus.baseline_writes() - before
-        if writes != BASELINE_WRITES * run["requests"]:
-            raise SystemExit(f"{self.name}: {run['requests']} requests caused {writes} statements on shards; "
-                             f"expected {BASELINE_WRITES} for each request")
-        return run
+    def measure(self, clients, replays=False):
+        """Runs a warm-up and a measured load. Returns `rate`, `errors`, and the CPU microseconds per request of the
+        `proxy`, of each node by its name, of all nodes (`database`) and of the `busiest` node."""
+        with self.proxy(**({"cache": {"size": 0}} if replays else {})) as proxy:
+            if replays:
+                proxy.record_keys("replayed", REPLAYED_KEYS)
+            warm_up, script = (["replay", "replayed", REPLAYED_KEYS] if replays else self.new_keys() for _ in range(2))
+            # Each connection caches a plan only after several executions of the statement in each partition.
+            wrk(proxy.port, clients, self._options.warm_up, warm_up)
+            pids = {"proxy": proxy.pid, **{name: node.pid for name, node in self.nodes.items()}}
+            earlier_errors = proxy.store_errors()
+            before = {name: cpu_seconds(pid) for name, pid in pids.items()}
+            load = wrk(proxy.port, clients, self._options.seconds, script)
+            used = {name: cpu_seconds(pid) - before[name] for name, pid in pids.items()}
+            errors = load["failed"] + load["refused"] + proxy.store_errors() - earlier_errors
+        if not (served := load["requests"] - load["refused"]):
+            raise SystemExit(f"{self.binary}, {self.name}: no request succeeded")
+        cpu = {name: seconds * 1e6 / served for name, seconds in used.items()}
+        nodes = [cpu[name] for name in self.nodes]
+        return {"rate": served / load["seconds"], **cpu, "database": sum(nodes), "busiest": max(nodes),
+                "errors": errors}
 
 
-class PerNode(Case):
-    """Runs `case` and adds the columns ("statements", NODE) and ("cpu", NODE), both per request.
+def interleave(options, stores, clients, replays=False):
+    """Measures each store once per round. Returns one list of runs for each store."""
+    results = [[] for _ in stores]
+    for index, (store, runs) in itertools.product(range(options.rounds), zip(stores, results)):
+        runs.append(store.measure(clients, replays))
+        progress(f"{store.binary}, {store.name}, round {index + 1}", runs[-1])
+    return results
 
-    `schema` contains the case's records. The `store` column is the CPU time of all nodes, if all run on this host.
-    """
 
-    def __init__(self, case, citus, schema):
-        super().__init__(case.name)
-        self._case, self._citus, self._schema = case, citus, schema
+def ratio(runs, name, baseline, baseline_name):
+    """Returns the median of the ratios of the rounds, or NaN if the baseline was too small to measure."""
+    ratios = [run[name] / other[baseline_name] for run, other in zip(runs, baseline) if other[baseline_name]]
+    return statistics.median(ratios) if ratios else math.nan
 
-    def measure(self, seconds, round_index):
-        statements, cpu = self._citus.statements(), self._citus.cpu_seconds()
-        run = self._case.measure(seconds, round_index)
-        for node, total in self._citus.cpu_seconds().items():
-            run["cpu", node] = 1e6 * (total - cpu[node]) / run["requests"]
-        for node, total in self._citus.statements().items():
-            run["statements", node] = (total - statements[node]) / run["requests"]
-        if len(cpu) == len(statements):
-            run["store"] = sum(run["cpu", node] for node in cpu)
-        return run
 
-    def node_rows(self):
-        """Returns a (node, statements per request, CPU us per request, records) tuple for each node."""
-        records = self._citus.records(self._schema)
-        return [(node, self.median(("statements", node)), self.median(("cpu", node)), records.get(node))
-                for node in self._citus.nodes]
+def details(title, store, runs):
+    parts = [*store.nodes, *(["database"] if len(store.nodes) > 1 else []), "proxy"]
+    return [Figure(f"{title}: requests/s", median(runs, "rate")),
+            *(Figure(f"{title}: {part} CPU per request, us", median(runs, part)) for part in parts),
+            Figure(f"{title}: errors", sum(run["errors"] for run in runs), at_most=0)]
+
+
+# --- Capacity
+
+
+def capacity(options, binary, replays):
+    with contextlib.ExitStack() as stack:
+        stores = [stack.enter_context(Store(options, binary, workers)) for workers in (0, 2, 4)]
+        plain, two, four = results = interleave(options, stores, CLIENTS, replays)
+
+    def relative(title, runs, name, at_most, goal):
+        bounds = {} if replays else {"at_most": at_most, "goal": goal}
+        return Figure(f"{title} / plain", ratio(runs, name, plain, "database"), **bounds)
+
+    return [relative("2 workers: coordinator CPU", two, "coordinator", 0.2, 0.02),
+            relative("4 workers: coordinator CPU", four, "coordinator", 0.2, 0.02),
+            relative("2 workers: database CPU", two, "database", 3, 1.5),
+            relative("4 workers: CPU of the busiest node", four, "busiest", 0.9, 0.5),
+            *(figure for store, runs in zip(stores, results) for figure in details(store.name, store, runs))]
+
+
+def keys(options):
+    return [capacity(options, binary, replays=False) for binary in options.binaries]
+
+
+def replays(options):
+    return [capacity(options, binary, replays=True) for binary in options.binaries]
+
+
+# --- A hung worker
+
+
+@contextlib.contextmanager
+def proxy_with_hung_worker(options, store):
+    """Yields a proxy whose worker has just been suspended, so that a load includes the time to detect the fault."""
+    with store.proxy() as proxy:
+        wrk(proxy.port, CLIENTS, options.warm_up, store.new_keys())
+        store.nodes["worker 1"].pause()
+        try:
+            yield proxy
+        finally:
+            store.nodes["worker 1"].resume()
+
+
+def hung(options):
+    seconds = 3 * options.seconds
+    for binary in options.binaries:
+        with Store(options, binary, workers=2) as store:
+            with proxy_with_hung_worker(options, store) as proxy:
+                load = wrk(proxy.port, CLIENTS, seconds, store.new_keys())
+            with proxy_with_hung_worker(options, store) as proxy:
+                fixed = open_loop(proxy.port, FIXED_RATE, seconds, "fixed")
+        served, total = load["requests"] - load["refused"], load["requests"] + load["failed"]
+        yield [Figure(f"{CLIENTS} clients: failed requests, %", 100 * (1 - served / max(1, total)), at_most=55,
+                      goal=50),
+               Figure(f"{CLIENTS} clients: successful requests/s", served / load["seconds"]),
+               Figure(f"{FIXED_RATE} requests/s: failed requests, %", 100 * fixed["errors"] / fixed["requests"],
+                      at_most=55, goal=50),
+               Figure(f"{FIXED_RATE} requests/s: median, ms", fixed["p50"]),
+               Figure(f"{FIXED_RATE} requests/s: p99, ms", fixed["p99"])]
+
+
+# --- One server
+
+
+def plain(options):
+    with contextlib.ExitStack() as stack:
+        stores = [stack.enter_context(Store(options, binary)) for binary in options.binaries]
+        loads = {"1 client": interleave(options, stores, 1), f"{CLIENTS} clients": interleave(options, stores, CLIENTS)}
+    comparisons = [("rate", "rate", {"at_least": 0.95}), ("database CPU", "database", {"at_most": 1.05}),
+                   ("proxy CPU", "proxy", {"at_most": 1.05})]
+    for index, store in enumerate(stores):
+        figures = []
+        for title, results in loads.items():
+            figures += [Figure(f"{title}: {label} / first binary",
+                               ratio(results[index], name, results[0], name) if index else math.nan, **bounds)
+                        for label, name, bounds in comparisons]
+            figures += details(title, store, results[index])
+        yield figures
+
+
+# A condition produces one list of figures for each binary.
+CONDITIONS = {condition.__name__: condition for condition in (keys, replays, hung, plain)}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binaries", nargs="+", help="paths to oncegate; the first is the baseline for plain")
+    parser.add_argument("--only", nargs="+", choices=CONDITIONS, default=list(CONDITIONS), help="conditions to run")
+    parser.add_argument("--shard-count", type=int, default=32, help="citus.shard_count (default: 32, as in Citus)")
+    parser.add_argument("--seconds", type=int, default=4, help="duration of each run; hung takes three times as long")
+    parser.add_argument("--warm-up", type=int, default=3, help="seconds of load before each run")
+    parser.add_argument("--rounds", type=int, default=3, help="number of runs of each case, except for hung")
+    parser.add_argument("--smoke", action="store_true", help="run each case for one second, to test this script")
+    options = parser.parse_args()
+    if options.smoke:
+        options.seconds = options.warm_up = options.rounds = 1
+    if not CITUS_BINDIR and options.only != ["plain"]:
+        parser.error("all conditions except plain require ONCEGATE_TEST_CITUS_BINDIR")
+    for name in options.only:
+        print_figures(name, options.binaries, list(CONDITIONS[name](options)))
+
+
+if __name__ == "__main__":
+    main()

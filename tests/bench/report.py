@@ -5,6 +5,7 @@ import math
 import os
 import platform
 import statistics
+import sys
 
 COLUMNS = [("requests/s", "rate", ".0f"), ("proxy CPU us", "proxy", ".1f"), ("database CPU us", "store", ".1f"),
            ("load and upstream CPU us", "harness", ".1f"),
@@ -52,19 +53,20 @@ def print_cases(cases):
         print(f"| {case.name} | " + " | ".join(_cell(case.median(column), spec) for _, column, spec in COLUMNS) + " |")
 
 
-def print_nodes(cases):
-    """Prints the work of each Citus node for the given PerNode cases."""
-    print("\n| case | node | statements per request | CPU us per request | records at the end |")
-    print("|---|---|---:|---:|---:|")
-    for case in cases:
-        for node, statements, cpu, records in case.node_rows():
-            print(f"| {case.name} | {node} | {statements:.2f} | {_cell(cpu, '.0f')} | {_cell(records, 'd')} |")
-
-
 def print_targets(targets):
     print("\n| measurement | baseline | target | result | | default handoff |\n|---|---|---:|---:|---|---:|")
     for target in targets:
         print(target.row())
+
+
+def median(runs, name):
+    """Returns the median of one entry of the dicts `runs`, or NaN if the run was too short to have any."""
+    return statistics.median(run[name] for run in runs) if runs else math.nan
+
+
+def progress(title, values):
+    print(f"{title}: " + ", ".join(f"{name} {value:.{0 if value >= 100 else 2}f}" for name, value in values.items()),
+          file=sys.stderr, flush=True)
 
 
 @dataclasses.dataclass

@@ -15,20 +15,17 @@ sys.path.append(os.path.join(os.path.dirname(HERE), "peers"))
 import redis_peer  # noqa: E402
 import size  # noqa: E402
 from cases import Http2Load, Load, Recorded, Storm  # noqa: E402
-from citus import Citus, PerNode, SingleKeyPgBench  # noqa: E402
 from cluster import CLAIM_AND_COMPLETE, READ, Cluster  # noqa: E402
 from harness.certificates import CertificateAuthority  # noqa: E402
 from proxies import Proxy  # noqa: E402
 from nginx import BARE, CACHE, SAME_WORK, SAME_WORK_TO_HTTP2, UPSTREAM, Nginx, with_http2  # noqa: E402
-from report import Target, print_cases, print_nodes, print_targets  # noqa: E402
+from report import Target, print_cases, print_targets  # noqa: E402
 from baselines import PgBench, SqliteNaive  # noqa: E402
 
 HOT_KEYS = 200
 COLD_KEYS = 2_000
 REDIS_CLIENTS = 32
-CITUS_CLIENTS = 16
-CITUS_URL = os.environ.get("ONCEGATE_TEST_STORE_URL")
-GROUPS = ("plain", "http2", "postgres", "replay", "latency", "redis", "sqlite", "handoff", "citus")
+GROUPS = ("plain", "http2", "postgres", "replay", "latency", "redis", "sqlite", "handoff")
 
 
 class Bench:
@@ -66,9 +63,6 @@ class Bench:
     def nginx_lua(self):
         return self._get_or_start(
             "lua", lambda: redis_peer.NginxLua(self.directory, self.upstream().port, self.redis().port))
-
-    def citus(self):
-        return self._get_or_start("citus", lambda: Citus(CITUS_URL))
 
     def proxy(self, name, store, upstream=None, **settings):
         upstream = upstream or self.upstream()
@@ -191,23 +185,6 @@ def handoff(bench):
         bench.first_seen(1, mode)
 
 
-def citus(bench):
-    """Adds first-seen keys on the Citus cluster at ONCEGATE_TEST_STORE_URL."""
-    cluster, clients = bench.citus(), count(CITUS_CLIENTS)
-
-    def first_seen(mode):
-        proxy = bench.proxy(f"citus-{mode}", {"url": cluster.url, "schema": cluster.schema}, handoff=mode)
-        case = Recorded(f"first seen, Citus, {clients}, handoff {mode}", proxy, ["first", mode + "{}"], CITUS_CLIENTS,
-                        bench.upstream())
-        return bench.add(PerNode(case, cluster, cluster.schema))
-
-    single_key = SingleKeyPgBench(f"pgbench, single key, Citus, {clients}", cluster, bench.directory, CITUS_CLIENTS)
-    baseline = bench.add(PerNode(single_key, cluster, cluster.baseline_schema))
-    first, default = first_seen("reuse"), first_seen("auto")
-    bench.target(f"Citus, {clients}: requests/s, no errors", first, "rate", baseline, 0.6, at_least=True,
-                 default=default)
-
-
 def measure(options, bench):
     for group in GROUPS:
         if group in options.only:
@@ -217,8 +194,6 @@ def measure(options, bench):
             case.run(options.seconds, round_index)
             print(f"round {round_index + 1}/{options.rounds}: {case.name}: {case.runs[-1]['rate']:.0f} requests/s", file=sys.stderr)
     print_cases(bench.cases)
-    if on_citus := [case for case in bench.cases if isinstance(case, PerNode)]:
-        print_nodes(on_citus)
     print_targets(bench.targets)
 
 
@@ -229,8 +204,6 @@ def select_groups(parser, requested):
         unavailable["redis"] = f"the redis group requires the packages {redis_peer.PACKAGES}"
     if not shutil.which("h2load"):
         unavailable["http2"] = "the http2 group requires the package nghttp2-client"
-    if not CITUS_URL:
-        unavailable["citus"] = "the citus group requires ONCEGATE_TEST_STORE_URL"
     for group, reason in unavailable.items():
         if not requested:
             print(f"skipped: {reason}", file=sys.stderr)

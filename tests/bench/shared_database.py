@@ -29,7 +29,7 @@ from harness.upstream import Gate, RecordingUpstream  # noqa: E402
 from nginx import Nginx  # noqa: E402
 from open_loop import open_loop  # noqa: E402
 from proxies import Proxy  # noqa: E402
-from report import Figure, print_figures  # noqa: E402
+from report import Figure, median, print_figures, progress  # noqa: E402
 
 CLIENTS = 32
 TTL_SECONDS = 10
@@ -58,16 +58,6 @@ class Servers(contextlib.ExitStack):
         os.environ["ONCEGATE_BIN"] = os.path.abspath(binary)
         return self.keep(Proxy(self.directory, self.upstream, f"proxy-{next(self._numbers)}", {"url": url},
                                handoff=handoff, **settings))
-
-
-def median(runs, name):
-    """Returns the median of one entry of the dicts `runs`, or NaN if the run was too short to have any."""
-    return statistics.median(run[name] for run in runs) if runs else math.nan
-
-
-def progress(title, values):
-    print(f"{title}: " + ", ".join(f"{name} {value:.{0 if value >= 100 else 2}f}" for name, value in values.items()),
-          file=sys.stderr, flush=True)
 
 
 # --- Expiry
