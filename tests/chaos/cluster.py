@@ -10,6 +10,7 @@ import tempfile
 import plan as plans
 from harness.blocked import locked_sqlite
 from harness.cases import SANITIZER_MARKERS
+from harness.citus import CitusCluster
 from harness.external_postgres import external_address, external_url_through, new_external_schema
 from harness.http import protocol_errors
 from harness.offset_clock import OffsetClock
@@ -34,6 +35,7 @@ class Cluster:
         self._crashes = []
         self._removed_by_earlier_processes = 0
         self.skipped_faults = []
+        self.citus = None
         try:
             self.upstream = PlannedUpstream(plan, history)
             self._cleanup.callback(self.upstream.stop)
@@ -52,6 +54,12 @@ class Cluster:
     def _make_databases(self, plan):
         if plan.store in ("sqlite", "external"):
             return []
+        if plan.store == "citus":
+            # The nodes share one clock, and the rules expect leases of the configured length.
+            self.citus = CitusCluster(shard_count=plans.PARTITIONS, settings=[*NO_FSYNC, "oncegate.clock_skew_ms=0"])
+            self._cleanup.callback(self.citus.stop)
+            self._database_name = self.citus.start().url.rpartition("/")[2]
+            return [self.citus.coordinator]
         if plan.store == "postgres" and "disk full" not in plan.kinds():
             primary = shared_postgres()
         else:

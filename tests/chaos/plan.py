@@ -26,6 +26,11 @@ POSTGRES_FAULTS = {"store killed": (0.0, 0.5), "store paused": (0.2, 2.5), "sess
                    "disk full": (0.5, 2.0)}
 SQLITE_FAULTS = {"store locked": (0.2, 2.5)}
 FAILOVER = {"primary replaced": (0.0, 0.0)}  # At most once per run.
+CITUS_FAULTS = {"worker killed": (0.0, 2.0), "worker paused": (2.0, 6.0), "coordinator killed": (0.0, 3.0),
+                "node sessions ended": (0.0, 0.0), "partition moved": (0.0, 1.5)}
+CITUS_GROWTH = {"worker added": (0.0, 0.0)}  # Once per run.
+CITUS_ROUND_SECONDS = 20  # Each of CITUS_FAULTS occurs once for each such part of the run.
+PARTITIONS = 6
 
 # The transactions of other database sessions: the range of the pause before each one, and that of its duration.
 TRANSACTIONS = {"lock": ((0.5, 3.0), (0.2, 2.5)), "snapshot": ((0.5, 3.0), (2.0, 30.0))}
@@ -86,7 +91,7 @@ class Plan(NamedTuple):
     seed: int
     mode: str = "mixed"
     seconds: float = 20.0
-    store: str = "postgres"  # or sqlite, failover, external
+    store: str = "postgres"  # or sqlite, failover, citus, external
     instances: int = 3
     clients: int = 8
     client_protocol: str = "http1"
@@ -104,7 +109,7 @@ class Plan(NamedTuple):
         proxy_faults = {**PROXY_FAULTS, "stop": MODES[self.mode].stop_seconds}
         links = {kind: duration for kind, duration in LINK_FAULTS.items()
                  if self.store != "sqlite" or not kind.startswith("store")}
-        if self.store in ("failover", "external"):
+        if self.store in ("failover", "citus", "external"):
             store_faults = {}
         if self.store == "sqlite":
             proxy_faults.pop("clock")  # SQLite uses the proxy's clock, so an offset would shift every lease and TTL.
@@ -129,6 +134,15 @@ class Plan(NamedTuple):
                 schedule.append(Fault(round(at, 3), kind, target, round(seconds, 3)))
             at += rng.uniform(*MODES[self.mode].pause_seconds)
         return sorted(schedule)
+
+    def citus_faults(self):
+        """Returns the faults of the Citus cluster in order. Each has no fixed time, and a partition as its target."""
+        if self.store != "citus":
+            return []
+        rng, durations = self.rng("citus"), {**CITUS_FAULTS, **CITUS_GROWTH}
+        kinds = [*CITUS_GROWTH, *list(CITUS_FAULTS) * max(1, int(self.seconds / CITUS_ROUND_SECONDS))]
+        rng.shuffle(kinds)
+        return [Fault(0.0, kind, rng.randrange(PARTITIONS), round(rng.uniform(*durations[kind]), 3)) for kind in kinds]
 
     def has_other_sessions(self):
         return MODES[self.mode].shared and self.store in ("postgres", "failover")

@@ -10,6 +10,7 @@ The same --seed and options produce the same plan of faults, requests and upstre
 import argparse
 import collections
 import concurrent.futures
+import functools
 import heapq
 import itertools
 import os
@@ -24,11 +25,13 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 sys.path.insert(0, HERE)
 
+import citus_faults
 import history as histories
 import plan as plans
 import rules
 from clients import Clients
 from harness.cases import PROTOCOL_PAIRS, PROTOCOLS
+from harness.citus import CITUS_BINDIR
 from harness.external_postgres import EXTERNAL_URL
 from harness.proxy import is_sanitized_build
 from cluster import Cluster
@@ -39,7 +42,7 @@ MEMORY_MAX = 200 << 20  # Sanitizer builds get a higher limit.
 DESCRIPTORS_MAX, DESCRIPTORS_PER_CLIENT = 100, 2  # Allows for connections that clients have abandoned.
 SAMPLE_SECONDS = 0.5
 MAX_RUN_SECONDS = 120
-EXTENSION_SECONDS = 5  # The length of each additional plan while a --store-fault command is unfinished.
+EXTENSION_SECONDS = 5  # The length of each additional plan while a store fault is unfinished.
 MAX_EXTENSION_SECONDS = 30
 DELIVERY_SECONDS = 75  # A message dequeued by a killed proxy is hidden from the others for a minute.
 
@@ -67,16 +70,24 @@ def inject_faults(plan, cluster, history):
             history.record("fault", **{"from": started}, to=history.now(), kind=fault.kind, target=fault.target)
 
 
-def run_store_faults(plan, commands, history):
-    """Runs the shell commands in order and records each as a fault. Equal pauses before, between and after the commands
-    add up to plan.seconds. Raises CalledProcessError if a command fails."""
-    pause_seconds = plan.seconds / (len(commands) + 1)
-    for command in commands:
+def store_actions(plan, cluster, commands):
+    """Returns (kind, function) for each of the shell commands and each fault of a Citus cluster."""
+    run = functools.partial(subprocess.run, shell=True, check=True, stdin=subprocess.DEVNULL)
+    return [*(("store command", functools.partial(run, command)) for command in commands),
+            *((fault.kind, functools.partial(citus_faults.ACTIONS[fault.kind], cluster.citus, fault))
+              for fault in plan.citus_faults())]
+
+
+def run_store_faults(plan, actions, history):
+    """Runs the store_actions() in order and records each as a fault. Equal pauses before, between and after the actions
+    add up to plan.seconds. Raises the error of an action that fails."""
+    pause_seconds = plan.seconds / (len(actions) + 1)
+    for kind, action in actions:
         threading.Event().wait(pause_seconds)
         started = history.now()
-        subprocess.run(command, shell=True, check=True, stdin=subprocess.DEVNULL)
-        history.record("fault", **{"from": started}, to=history.now(), kind="store command", target=0)
-    if commands:
+        action()
+        history.record("fault", **{"from": started}, to=history.now(), kind=kind, target=0)
+    if actions:
         threading.Event().wait(pause_seconds)
 
 
@@ -101,12 +112,14 @@ def run_plan(plan, path, environment=None, until=None, store_faults=()):
     """Runs the plan and writes its history to `path`. Returns the proxies' logs and the faults that were unavailable.
 
     If `until` is given, the run continues until `until(events)` is true, for at most MAX_RUN_SECONDS. The run also
-    continues until the shell commands in `store_faults` have finished."""
+    continues until the shell commands in `store_faults` and the faults of a Citus cluster have finished."""
     history = histories.History(path)
     # `grace` is how many seconds beyond its lease a key may stay in flight before rules.py reports a violation. It
     # covers the longest backoff between store retries plus the store timeout.
-    grace = 5.0 if plan.faults() or store_faults or plan.has_other_sessions() else 1.0
+    grace = 5.0 if plan.faults() or store_faults or plan.citus_faults() or plan.has_other_sessions() else 1.0
     cluster = Cluster(plan, history, environment)
+    # A server stops when the thread that started it ends, so this thread must last for the whole run.
+    executor = concurrent.futures.ThreadPoolExecutor(1)
     try:
         history.record("run", **plan._asdict(), lease=plans.LEASE_SECONDS, grace=grace, ttl=plans.TTL_SECONDS,
                        expires=plans.MODES[plan.mode].shared, other_sessions=plan.has_other_sessions(),
@@ -115,8 +128,8 @@ def run_plan(plan, path, environment=None, until=None, store_faults=()):
         clients = Clients(plan, history, cluster.proxies)
         operator = Operator(plan, history, cluster) if plans.MODES[plan.mode].operator else None
         seeds = itertools.count(plan.seed + 1)
-        with OtherSessions(plan, history, cluster), concurrent.futures.ThreadPoolExecutor(1) as executor:
-            commands = executor.submit(run_store_faults, plan, store_faults, history)
+        with OtherSessions(plan, history, cluster):
+            commands = executor.submit(run_store_faults, plan, store_actions(plan, cluster, store_faults), history)
             inject_faults(plan, cluster, history)
             while not commands.done():
                 inject_faults(plan._replace(seed=next(seeds), seconds=EXTENSION_SECONDS), cluster, history)
@@ -140,6 +153,7 @@ def run_plan(plan, path, environment=None, until=None, store_faults=()):
         history.record("end", at=history.now())
         return cluster.logs(), cluster.skipped_faults
     finally:
+        executor.shutdown()
         cluster.close()
         history.close()
 
@@ -169,7 +183,7 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
     parser.add_argument("--mode", choices=plans.MODES, default="mixed", help="workload profile")
     parser.add_argument("--seconds", type=float, default=60)
-    parser.add_argument("--store", choices=["postgres", "sqlite", "failover"], default="postgres",
+    parser.add_argument("--store", choices=["postgres", "sqlite", "failover", "citus"], default="postgres",
                         help="postgres uses the database in ONCEGATE_TEST_STORE_URL if that variable is set")
     parser.add_argument("--store-fault", action="append", default=[], metavar="COMMAND",
                         help="a shell command that disrupts the external database and returns after it has recovered; "
@@ -186,6 +200,8 @@ def main():
     store = "external" if EXTERNAL_URL and options.store == "postgres" else options.store
     if options.store_fault and store != "external":
         parser.error("--store-fault requires ONCEGATE_TEST_STORE_URL and --store postgres")
+    if store == "citus" and not CITUS_BINDIR:
+        parser.error("--store citus requires ONCEGATE_TEST_CITUS_BINDIR")
     instances = 1 if store == "sqlite" else options.instances
     plan = plans.Plan(options.seed, options.mode, options.seconds, store, instances, options.clients,
                       *options.protocols.split("-"))
