@@ -1,128 +1,149 @@
-"""Tests the Citus cluster whose coordinator ONCEGATE_TEST_STORE_URL names. See tests/README.md."""
+"""Tests a store on a healthy Citus cluster. See tests/README.md."""
 
-import collections
-import concurrent.futures
-import re
+import json
+import pathlib
 import unittest
 
-from harness.cases import OnPostgres, SystemCase
+from harness.citus import DATABASE
+from harness.citus_case import DIRECTLY, NO_CACHE, CitusCase, new_keys, post_all
 from harness.client import keyed
-from harness.external_postgres import EXTERNAL_URL, external_address, external_url_through
-from harness.http import request_bytes
-from harness.load import BODY, report, unique_response
-from harness.postgres import psql
-from harness.transaction_recorder import TransactionRecorder
+from harness.http import request_bytes, response_bytes
+from harness.load import BODY
+from harness.open_transaction import open_transaction
+from harness.postgres import shared_postgres
+from harness.proxy import run_command
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
-HAS_CITUS = bool(EXTERNAL_URL and psql(EXTERNAL_URL, "SELECT extversion FROM pg_extension WHERE extname = 'citus'"))
-DISTRIBUTED_TABLES = ("records", "responses", "chunks", "requests", "entity_locks", "invalidations")
-SHARD_NAME = re.compile(rf"\b(?:{'|'.join(DISTRIBUTED_TABLES)})_(\d+)\b")
-WRITE = re.compile(r"\b(INSERT INTO|UPDATE|DELETE FROM) ")
-CLIENTS = 16
-NO_CACHE = {"cache": {"size": 0}}  # Every replay must read the database.
-ASYNC_POLICY = {"delivery": "async", "unknown_outcome": "retry"}
-
-needs_citus = unittest.skipUnless(HAS_CITUS, "ONCEGATE_TEST_STORE_URL does not name a database with Citus")
+LARGE = bytes(range(256)) * 5000  # It is stored in chunks.
 
 
-@needs_citus
-class Distribution(OnPostgres, SystemCase):
-    def start_proxies(self, **store):
-        """Starts two proxies. The route /inbox delivers asynchronously, and /ordered also orders the messages."""
-        self.migrate()
-        upstream = self.upstream(unique_response())
-        config = self.config(upstream, store={**NO_CACHE, **store})
-        order = {"order": {"entity": "json:/id", "sequence": "json:/created"}}
-        for name, policy in (("inbox", ASYNC_POLICY), ("ordered", {**ASYNC_POLICY, **order})):
-            route = self.config(upstream, policy)["routes"][0]
-            config["routes"].insert(0, {**route, "name": name, "match": {"methods": ["POST"], "path": f"/{name}"}})
-        return upstream, [self.proxy(config) for _ in range(2)]
+def single_server():
+    """Returns the `store` section for a new database without Citus."""
+    return {"url": shared_postgres().new_database(), "schema": "oncegate"}
 
-    def run_clients(self, upstream, proxies, rounds):
-        """Each client repeatedly sends a new key, a retry to the other proxy, and two asynchronous messages. Asserts
-        that no request fails and that each key reaches the upstream once. Returns the number of keys."""
-        def send(number):
-            proxy, other = proxies[number % 2], proxies[1 - number % 2]
-            first = proxy.post(f'"pay-{number}"', BODY)
-            self.assertEqual((first.status, first.all("Idempotency-Recorded")), (201, []), first)
-            self.assert_replay_of(first, other.post(f'"pay-{number}"', BODY))
-            for route in ("inbox", "ordered"):
-                response = proxy.post(f'"{route}-{number}"', b'{"id":%d,"created":1}' % number, f"/{route}")
-                self.assertEqual(response.status, 202, response)
 
-        with concurrent.futures.ThreadPoolExecutor(CLIENTS) as clients:
-            list(clients.map(send, range(CLIENTS * rounds)))
-        keys = 3 * CLIENTS * rounds
-        wait_until(lambda: self.sql("SELECT count(*) FROM records WHERE state = 'completed'") == str(keys),
-                   "all messages are delivered", 90, 0.5)
-        hits = collections.Counter(request.key for request in upstream.requests)
-        self.assertEqual((len(hits), set(hits.values())), (keys, {1}))
-        return keys
+class Placement(CitusCase):
+    cluster_options = {"settings": ["log_statement=all"]}
 
-    def test_migrate_distributes_the_tables(self):
+    def test_migrate_spreads_the_partitions_over_the_workers(self):
         """A second migration changes nothing."""
-        for _ in range(2):
-            self.migrate()
-            tables = self.sql("SELECT logicalrelid FROM pg_dist_partition JOIN pg_class ON oid = logicalrelid "
-                              f"WHERE relnamespace = '{self.schema}'::regnamespace AND partmethod = 'h'")
-            self.assertCountEqual(tables.split(), DISTRIBUTED_TABLES)
-        workers = self.sql("SELECT count(DISTINCT (nodename, nodeport)) FROM citus_shards "
-                           "WHERE table_name = 'records'::regclass")
-        self.assertGreaterEqual(int(workers), 2)
+        self.migrate()
+        placed = {name: worker.port for worker in self.cluster.workers for name in self.partitions_on(worker)}
+        self.assertEqual(sorted(placed), [f"{self.schema}_p{number}" for number in range(4)])
+        self.assertEqual([len(self.partitions_on(worker)) for worker in self.cluster.workers], [2, 2])
+        self.assertEqual(self.sql("SELECT * FROM partition_nodes()").split(),
+                         [f"{name}|127.0.0.1|{port}|{DATABASE}" for name, port in sorted(placed.items())])
 
-    def test_sixteen_clients_get_no_error(self):
-        """[R56] Concurrent requests neither deadlock nor time out."""
-        upstream, proxies = self.start_proxies()
-        self.run_clients(upstream, proxies, rounds=20)
-        errors = [line for proxy in proxies for line in proxy.admin("/metrics").body.decode().splitlines()
-                  if line.startswith("oncegate_store_errors_total") and float(line.split()[-1])]
-        self.assertEqual(errors, [])
+    def test_each_key_reaches_one_worker_without_the_coordinator_or_two_phase_commit(self):
+        """[R56] The servers log each statement with its parameters, which include the record ID."""
+        first, second = self.start_proxy(), self.start_proxy()
+        for worker in self.cluster.workers:
+            for proxy in (first, second):
+                self.wait_for_state(proxy, worker, DIRECTLY)
+        starts = {node: len(node.log_text()) for node in self.cluster.nodes}
+        self.assert_replays(second, self.record(first, new_keys("pay", 160)))
+        self.deliver(first, "message")
+        logs = {node: node.log_text()[start:] for node, start in starts.items()}
 
-    def test_each_key_reaches_one_shard_without_two_phase_commit(self):
-        """With citus.log_remote_commands, the coordinator reports each command that it sends to a worker as a notice.
-        A transaction is per-key if its parameters contain a record ID or if it writes. The others, such as the search
-        for due messages, may read all shards."""
-        recorder = TransactionRecorder(external_address())
-        self.addCleanup(recorder.stop)
-        url = external_url_through(recorder.port, "sslmode=disable", "gssencmode=disable",
-                                   "options=-c%20citus.log_remote_commands%3Don")
-        upstream, proxies = self.start_proxies(url=url)
-        # A write to all shards confirms that the notices reveal both kinds of violation.
-        psql(url, f"DELETE FROM {self.schema}.chunks WHERE bytes = 'control'")
-        control, = ("\n".join(found.notices) for found in recorder.transactions if b"'control'" in found.sent)
-        self.assertIn("PREPARE TRANSACTION", control)
-        self.assertGreater(len(set(SHARD_NAME.findall(control))), 1)
+        for worker in self.cluster.workers:
+            ids = self.sql(*(f"SELECT encode(id, 'hex') FROM {name}.records WHERE route = 'pay'"
+                             for name in self.partitions_on(worker))).split()
+            self.assertGreater(len(ids), 40)
+            reached = {node.port for node, log in logs.items() for name in ids if name in log}
+            self.assertEqual(reached, {worker.port})
+            self.assertFalse("PREPARE TRANSACTION" in logs[worker], "a transaction used two-phase commit")
+        self.assertEqual(self.store_errors(first) + self.store_errors(second), [])
+        self.assertEqual(self.app.hits(), 160 + 32)
 
-        start = len(recorder.transactions)
-        keys = self.run_clients(upstream, proxies, rounds=4)
-        transactions = recorder.transactions[start:]
+        # A write to all partitions confirms that the log would show a two-phase commit.
+        self.sql("SELECT in_each_partition('UPDATE records SET reason = reason')")
+        worker = self.cluster.workers[0]
+        self.assertTrue("PREPARE TRANSACTION" in worker.log_text()[starts[worker]:])
 
-        # Colocated shards have the same hash range and are stored on the same worker.
-        ranges = dict(row.split("|") for row in self.sql("SELECT shardid, shardminvalue FROM pg_dist_shard").split())
-        ids = self.sql("SELECT encode(id, 'hex') FROM records").split()
-        observed = collections.Counter()
-        for transaction in transactions:
-            commands = "\n".join(transaction.notices)
-            self.assertNotIn("PREPARE TRANSACTION", commands)
-            reached = {ranges[shard] for shard in SHARD_NAME.findall(commands)}
-            named = [name for name in ids if bytes.fromhex(name) in transaction.sent]
-            if named or WRITE.search(commands):
-                self.assertLessEqual(len(reached), 1, commands)
-            if reached:
-                observed.update(named)
-        self.assertEqual(len(observed), keys)
-        self.assertGreaterEqual(min(observed.values()), 2, "the claim and the completion of each key are observed")
-        report(self, keys=keys, per_key_transactions=sum(observed.values()), transactions=len(transactions))
+    def test_locked_row_affects_only_its_key(self):
+        gate, proxy = Gate(), self.start_proxy()
+        self.app.respond_once(gate, response_bytes(201, b"locked"))
+        with proxy.connect() as client:
+            client.send(request_bytes("POST", "/pay", keyed("locked"), BODY))
+            self.app.wait_for(1)
+            partition, = (name for name in self.sql("SELECT unnest(partition_schemas())").split()
+                          if self.sql(f"SELECT id FROM {name}.records"))
+            with open_transaction(self.store_url(), f"SELECT 1 FROM {partition}.records FOR UPDATE") as row:
+                self.assertEqual(row, "1")
+                gate.set()
+                worker, = (node for node in self.cluster.workers if partition in self.partitions_on(node))
+                wait_until(lambda: "due to lock timeout" in worker.log_text(), "the completion is blocked")
+                self.assert_replays(proxy, self.record(proxy, new_keys("other")))
+            first = client.receive()
+        self.assertEqual(first.body, b"locked")
+        self.assert_replay_of(first, self.retry_while_in_flight(lambda: proxy.post("locked", BODY)))
 
 
-@needs_citus
-class SqlFunctions(OnPostgres, SystemCase):
+class Passwords(CitusCase):
+    cluster_options = {"passwords": True}
+
+    def test_ordinary_role_with_scram_uses_the_workers_directly(self):
+        self.assertEqual(self.sql("SHOW is_superuser"), "off")
+        proxy = self.start_proxy()
+        for worker in self.cluster.workers:
+            self.wait_for_state(proxy, worker, DIRECTLY)
+        responses = self.record(proxy, new_keys("pay"))
+        self.deliver(proxy, "message")
+        self.assertEqual(proxy.keys("list").returncode, 0)
+        self.assertEqual(self.store_errors(proxy), [])
+
+        added = self.cluster.add_worker()
+        self.cluster.rebalance()
+        self.wait_for_state(proxy, added, DIRECTLY)
+        self.assert_replays(proxy, responses)
+        self.sql("SELECT in_each_partition('UPDATE records SET expires_ms = 1')")
+        wait_until(lambda: self.sql("SELECT count(*) FROM records") == "0", "the records are deleted", 90, 0.5)
+
+
+class MigrateFrom(CitusCase):
+    def copy(self, source, target):
+        path = pathlib.Path(self.directory, "target.yaml")
+        config = {**self.config(self.app), "store": target, "server": {"listeners": [{"bind": "127.0.0.1:1"}]}}
+        path.write_text(json.dumps(config), encoding="utf-8")
+        schema = ["--from-schema", source["schema"]] if "schema" in source else []
+        result = run_command("migrate", "-c", path, "--from", source["url"], *schema, seconds=120)
+        self.assertEqual(result.returncode, 0, result)
+
+    def check_round_trip(self, source):
+        """Copies records and queued messages from `source` to the cluster, and from there to a single server."""
+        def start(store):
+            return self.start_proxy(**{"schema": None, **store})
+
+        def queue(proxy, keys):
+            self.app.respond_with(response_bytes(503, b""))
+            self.assertEqual({response.status for response in post_all(proxy, keys, "/inbox").values()}, {202})
+            self.assertIsNone(proxy.stop())
+            self.app.respond_with(lambda request: delivered.add(request.key) or response_bytes(200, b""))
+
+        delivered, proxy = set(), start(source)
+        self.app.respond_once(response_bytes(201, LARGE))
+        responses = self.record(proxy, new_keys("pay"))
+        for number, target in enumerate((self.store_config(), single_server())):
+            messages = new_keys(f"message{number}", 12)
+            queue(proxy, messages)
+            self.copy(source, target)
+            source, proxy = target, start(target)
+            self.assert_replays(proxy, responses)
+            wait_until(lambda messages=messages: delivered >= set(messages), "the queued messages are delivered")
+
+    def test_records_of_a_single_server_move_to_the_cluster_and_back(self):
+        self.check_round_trip(single_server())
+
+    def test_records_of_sqlite_move_to_the_cluster_and_to_a_single_server(self):
+        self.check_round_trip({"url": f"sqlite:{self.directory}/records.db"})
+
+
+class SqlFunctions(CitusCase):
     """The upstream calls the functions in a transaction that also writes to one of its own distributed tables."""
 
     def setUp(self):
         super().setUp()
-        self.migrate()
         self.sql("CREATE TABLE payments (id int)", "SELECT create_distributed_table('payments', 'id')")
         self.server = self.upstream()
         self.oncegate = self.proxy(self.config(self.server, {"expose_token": True, "unknown_outcome": "retry"},

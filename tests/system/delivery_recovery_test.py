@@ -213,7 +213,8 @@ class EntityLock(OnPostgres, DeliveryCase):
         for version in (1, 2, 3):
             self.send(proxy, version)
             upstream.wait_for(1)
-        self.sql("UPDATE entity_locks SET holder = (SELECT id FROM records ORDER BY created_ms DESC LIMIT 1)")
+        latest = self.sql("SELECT id FROM records ORDER BY created_ms DESC LIMIT 1")
+        self.sql_in_partitions(f"UPDATE entity_locks SET holder = '{latest}'")
         gate.set()
         self.assert_deliveries(proxy, "delivered", 2)
         self.assert_deliveries(proxy, "superseded")
@@ -246,14 +247,14 @@ class QueuedRows(OnPostgres, DeliveryCase):
         self.assert_deliveries(self.oncegate, "rescheduled")
 
     def test_corrupt_request_becomes_a_dead_letter(self):
-        self.sql("UPDATE requests SET head = 'corrupt', due_ms = 1")
+        self.sql_in_partitions("UPDATE requests SET head = 'corrupt', due_ms = 1")
         self.assert_deliveries(self.oncegate, "undelivered")
         self.assertIn("t|the stored request cannot be decoded", self.sql("SELECT dead_letter, reason FROM requests"))
         self.assertEqual(len(self.receiver.requests), 1)
 
     def test_postponed_request_keeps_the_reason_of_its_last_failure(self):
-        self.sql("UPDATE records SET state = 'in_flight', lease_until_ms = now_ms() + 3600000",
-                 "UPDATE requests SET due_ms = 1, tries = 0, missing_route_count = 1")
+        self.sql_in_partitions("UPDATE records SET state = 'in_flight', lease_until_ms = now_ms() + 3600000",
+                               "UPDATE requests SET due_ms = 1, tries = 0, missing_route_count = 1")
         # Dequeuing leaves the count unchanged, and rescheduling resets it.
         wait_until(lambda: "postponed" in self.sql("SELECT 'postponed' FROM requests WHERE missing_route_count = 0"),
                    "the request is postponed")

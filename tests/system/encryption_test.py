@@ -186,7 +186,8 @@ class EncryptedStoreOnSqlite(EncryptedStore):
 class EncryptedStoreOnPostgres(OnPostgres, EncryptedStore):
     def dump_store(self):
         """Returns all rows of all tables as text, with hex-encoded occurrences of SECRET decoded."""
-        tables = self.sql(f"SELECT quote_ident(tablename) FROM pg_tables WHERE schemaname = '{self.schema}'").split()
+        tables = self.sql("SELECT format('%I.%I', schemaname, tablename) FROM pg_tables "
+                          f"WHERE schemaname ~ '^{self.schema}(_p[0-9]+)?$'").split()
         rows = self.sql(*(f"SELECT t::text FROM {table} t" for table in tables))
         self.assertTrue(rows)
         return rows.replace(SECRET.hex(), SECRET.decode()).encode()

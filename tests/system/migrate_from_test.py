@@ -143,7 +143,8 @@ class Migration:
         for key in keys:
             new.post(key, BODY)
         self.assertIsNone(new.stop())
-        self.sql("UPDATE records SET expires_ms = now_ms() - 1, tombstone_ms = 3600000 * (chunks = 0)::integer")
+        self.sql_in_partitions("UPDATE records SET expires_ms = now_ms() - 1, "
+                               "tombstone_ms = 3600000 * (chunks = 0)::integer")
         responses = self.record(*keys)
         self.copy()
         self.assertEqual(self.sql("SELECT count(*) FROM responses", "SELECT count(*) FROM chunks"), "2\n0")
@@ -155,8 +156,9 @@ class Migration:
         self.enqueue(self.on_target(ASYNC), '"k"')
         self.enqueue(self.on_source(ASYNC), '"k"')
         self.assertRegex(self.copy(2), r"queued request for record \w{32} is not copied")
-        self.sql("DELETE FROM imports", "UPDATE requests SET dead_letter = true", "UPDATE records SET expires_ms = 0",
-                 "UPDATE records SET lease_until_ms = 0")
+        self.sql("DELETE FROM imports")
+        self.sql_in_partitions("UPDATE requests SET dead_letter = true",
+                               "UPDATE records SET expires_ms = 0, lease_until_ms = 0")
         self.copy()
         self.assert_metric(self.on_target(ASYNC), 1, "oncegate_deliveries_total", route="pay", result="delivered")
 

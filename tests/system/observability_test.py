@@ -29,12 +29,9 @@ SECRET = "secret-key-3141592653"
 
 # 50,000 completed records and two with an unknown outcome: one is marked unknown, and one has an expired lease.
 MANY_RECORDS = """
-INSERT INTO records (created_ms, lease_until_ms, expires_ms, ttl_ms, tombstone_ms, state, id, full_id, owner,
-    fingerprint, route)
-SELECT hour_ago, hour_ago + 60000, hour_ago + 86400000, 86400000, 0,
-    CASE n WHEN 20000 THEN 'in_flight' WHEN 30000 THEN 'unknown' ELSE 'completed' END::record_state,
-    short_id(sha256(n::text::bytea)), sha256(n::text::bytea), substr(sha256(n::text::bytea), 1, 16),
-    sha256('request'), 'pay'
+SELECT hour_ago AS created_ms, hour_ago + 60000 AS lease_until_ms, hour_ago + 86400000 AS expires_ms,
+    86400000 AS ttl_ms, sha256(n::text::bytea) AS full_id, 'pay' AS route,
+    CASE n WHEN 20000 THEN 'in_flight' WHEN 30000 THEN 'unknown' ELSE 'completed' END::record_state AS state
 FROM generate_series(1, 50002) n, (SELECT now_ms() - 3600000 AS hour_ago) clock
 """
 
@@ -317,7 +314,7 @@ class RecordsByState(OnPostgres, SystemCase):
     def test_unknown_records_are_counted_exactly_in_large_table(self):
         """`oncegate_records` must count unknown outcomes exactly, because a single one must trigger an alert."""
         self.migrate()
-        self.sql(MANY_RECORDS)
+        self.insert_records(MANY_RECORDS)
         config = self.config(self.upstream())
         for _ in range(2):
             proxy = self.proxy(config)

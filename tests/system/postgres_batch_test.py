@@ -31,7 +31,7 @@ END $$;
 class BatchIsolation(OnPostgres, SystemCase):
     def setUp(self):
         super().setUp()
-        self.require_own_server()  # Citus does not allow these triggers, and the proxy does not batch there.
+        self.require_own_server()  # Citus does not allow these triggers.
         self.gate = Gate()
         self.server = self.upstream(self.gate, response_bytes(201, b"fine"))
         config = self.config(self.server, server={"threads": 1}, store={"timeout": "4s"})

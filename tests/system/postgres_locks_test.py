@@ -4,7 +4,8 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
-from harness.cases import EXTERNAL_URL, OnPostgres, SystemCase
+from harness.cases import OnPostgres, SystemCase
+from harness.external_postgres import external_is_citus
 from harness.http import response_bytes
 from harness.upstream import Gate
 from harness.waiting import wait_until
@@ -12,13 +13,15 @@ from harness.waiting import wait_until
 LOCKED_KEYS = 20  # More than the default number of connections.
 
 
-@unittest.skipIf(EXTERNAL_URL, "Citus does not lock rows across shards")
 class Locks(OnPostgres, SystemCase):
     def hold(self, statement):
         """Runs `statement` in a transaction that stays open, and returns its connection."""
         connection = psycopg.connect(self.store_url(), options=f"-c search_path={self.schema}")
         self.addCleanup(connection.close)
-        connection.execute(statement)
+        if external_is_citus():
+            connection.execute("SELECT in_each_partition(%s)", [statement])
+        else:
+            connection.execute(statement)
         return connection
 
     def assert_serves(self, proxy, prefix, keys):
@@ -80,6 +83,7 @@ class Locks(OnPostgres, SystemCase):
 
     def test_locked_table_is_not_an_outage_for_a_new_connection(self):
         """The lock makes the check of the schema, or the preparation of a statement, fail."""
+        self.require_single_server("this test ends the proxy's sessions on one server")
         upstream = self.upstream()
         proxy = self.proxy(self.config(upstream, {"store_down": "pass"}, store={"timeout": "1s", "cache": {"size": 0}}))
         keys = [f"k{number}" for number in range(30)]

@@ -77,9 +77,9 @@ class Restore(OwnServerCase):
     def test_instance_that_can_claim_but_not_read_is_not_ready(self):
         """[R70] New keys do not use the renamed column."""
         proxy = self.proxy(self.config(self.app))
-        self.sql("ALTER TABLE requests RENAME acknowledged TO renamed")
+        self.sql_in_partitions("ALTER TABLE requests RENAME acknowledged TO renamed")
         wait_until(lambda: proxy.admin("/readyz").status == 503, "the proxy is not ready")
-        self.sql("ALTER TABLE requests RENAME renamed TO acknowledged")
+        self.sql_in_partitions("ALTER TABLE requests RENAME renamed TO acknowledged")
         wait_until(lambda: proxy.admin("/readyz").status == 200, "the proxy is ready")
 
 

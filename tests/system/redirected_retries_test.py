@@ -214,11 +214,12 @@ class UnfinishedRedirect(OnPostgres, SystemCase):
             upstream.respond_once(redirect("/pay/"))
         proxy.post("k")
         proxy.stop()
-        self.sql("DELETE FROM responses",
-                 "UPDATE records SET state = 'in_flight', completed_ms = NULL, lease_until_ms = expires_ms")
+        self.sql_in_partitions(
+            "DELETE FROM responses",
+            "UPDATE records SET state = 'in_flight', completed_ms = NULL, lease_until_ms = expires_ms")
         proxy.restart()
         self.assert_problem(proxy.post("k"), "store-unavailable")
-        self.sql("UPDATE records SET lease_until_ms = 1")
+        self.sql_in_partitions("UPDATE records SET lease_until_ms = 1")
         first = proxy.post("k")
         self.assertEqual((first.status, proxy.post("k", target="/pay/").status), (307, 201))
         self.assert_replay_of(first, proxy.post("k"))

@@ -202,9 +202,9 @@ class Restart(IdentityCase):
         proxy.stop()
         later = "WITH RECURSIVE s(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 20000) "
         if isinstance(self, OnPostgres):
-            self.query(later + "INSERT INTO records (id, full_id, owner, fingerprint, route, state, created_ms, "
-                       "lease_until_ms, expires_ms, ttl_ms, tombstone_ms) SELECT int4send(n), '', '', '', 'other', "
-                       "'completed', 4e12, 0, 5e12, 0, 0 FROM s")
+            self.insert_records(later + "SELECT 4e12 AS created_ms, 0 AS lease_until_ms, 5e12 AS expires_ms, "
+                                "0 AS ttl_ms, 'completed'::record_state AS state, 'other' AS route, "
+                                "sha256(int4send(n)) AS full_id FROM s")
         else:
             self.query(later + "INSERT INTO records (id, owner, fingerprint, route, state, created_ms, "
                        "lease_until_ms, expires_ms, ttl_ms, tombstone_ms) SELECT randomblob(32), x'', x'', 'other', "
@@ -317,6 +317,7 @@ class SharedStore(OnPostgres, IdentityCase):
 
     @slow
     def test_claim_that_is_granted_after_a_reload_is_released(self):
+        self.require_single_server("this test observes the locks of one server")
         self.app = self.upstream()
         config = merge_config(self.config(self.app), {"store": {"timeout": "20s"}})
         proxy = self.proxy(config)

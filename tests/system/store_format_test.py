@@ -12,6 +12,7 @@ import subprocess
 import unittest
 
 from harness.cases import OnPostgres, SystemCase
+from harness.external_postgres import drop_store
 from harness.http import response_bytes
 from harness.ports import free_port
 from harness.postgres import bin_directory
@@ -187,16 +188,22 @@ class Postgres(Formats, OnPostgres, SystemCase):
         self.app = self.upstream()
 
     def change(self, sql):
-        self.sql(f"CREATE SCHEMA IF NOT EXISTS {self.schema}", sql)
+        self.sql(f"CREATE SCHEMA IF NOT EXISTS {self.schema}")
+        partitioned = self.sql(f"SELECT to_regnamespace('{self.schema}_p0')")
+        for statement in sql.split(";"):
+            if partitioned:
+                self.sql_in_partitions(statement)
+            if not partitioned or "schema_migrations" in statement:  # The main schema has this table too.
+                self.sql(statement)
 
     def contents(self):
-        dump = subprocess.run([f"{bin_directory()}/pg_dump", "--schema", self.schema, self.store_url()], check=True,
-                              capture_output=True, text=True).stdout
+        dump = subprocess.run([f"{bin_directory()}/pg_dump", "--schema", f"{self.schema}*", self.store_url()],
+                              check=True, capture_output=True, text=True).stdout
         return sorted(line for line in dump.splitlines() if "restrict " not in line)  # These lines have a random key.
 
     def test_a_dropped_schema_is_not_created_again(self):
         proxy = self.proxy(self.config(self.app, PASS))
-        self.sql(f"DROP SCHEMA {self.schema} CASCADE")
+        drop_store(self.store_url(), self.schema)
         self.assert_refuses(proxy, "no schema yet")
 
     def test_a_restore_under_a_running_instance_is_not_an_outage_for_store_down_pass(self):

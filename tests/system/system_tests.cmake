@@ -16,7 +16,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         browser front_proxies
         init equivalent_requests incident grpc protocol_change
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
-        postgres_locks postgres_operations citus)
+        postgres_locks postgres_operations citus citus_failures citus_routing)
   # The label postgres selects the files that can use the database in ONCEGATE_TEST_STORE_URL.
   set(labels system)
   file(STRINGS ${CMAKE_CURRENT_LIST_DIR}/${name}_test.py uses_postgres REGEX "OnPostgres|on_both_stores")
@@ -25,7 +25,9 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
   endif()
   oncegate_python_test("system: ${name}" "${labels}" system/${name}_test.py)
 endforeach()
-set_tests_properties("${build_prefix}system: citus" PROPERTIES SKIP_REGULAR_EXPRESSION "\nOK \\(skipped=")
+foreach(name citus citus_failures citus_routing)
+  set_tests_properties("${build_prefix}system: ${name}" PROPERTIES SKIP_REGULAR_EXPRESSION "\nOK \\(skipped=")
+endforeach()
 if(ONCEGATE_SANITIZE)
   # This file limits the latency of 300 concurrent clients, for which an instrumented program needs the whole machine.
   set_tests_properties("${build_prefix}system: postgres_limits" PROPERTIES RUN_SERIAL ON)

@@ -8,7 +8,7 @@ import tempfile
 import unittest
 
 from .client import REPLAY_HEADER
-from .external_postgres import EXTERNAL_URL, new_external_schema
+from .external_postgres import EXTERNAL_URL, TEST_SETTINGS, external_is_citus, new_external_schema, with_settings
 from .http import protocol_errors
 from .postgres import psql, shared_postgres
 from .proxy import Oncegate, run_command
@@ -184,6 +184,11 @@ class OnPostgres:
         if EXTERNAL_URL:
             self.skipTest("ONCEGATE_TEST_STORE_URL is set, but this test must control the PostgreSQL server")
 
+    def require_single_server(self, reason):
+        """Skips the test if the external database is a Citus cluster."""
+        if external_is_citus():
+            self.skipTest(f"ONCEGATE_TEST_STORE_URL names a Citus cluster, but {reason}")
+
     @property
     def postgres(self):
         """The shared server. A test that uses it is skipped if the database is external."""
@@ -198,7 +203,7 @@ class OnPostgres:
 
     def use_new_store(self):
         if EXTERNAL_URL:
-            self._url, self.schema = EXTERNAL_URL, new_external_schema(self.addCleanup)
+            self._url, self.schema = with_settings(EXTERNAL_URL, TEST_SETTINGS), new_external_schema(self.addCleanup)
         else:
             self._url, self.schema = self.postgres.new_database(), "oncegate"
 
@@ -213,6 +218,23 @@ class OnPostgres:
     def sql(self, *commands):
         """Runs `commands` with the current store's schema as the search path, and returns the unaligned output."""
         return psql(self._url, f"SET search_path = {self.schema}", *commands)
+
+    def sql_in_partitions(self, *statements):
+        """Runs `statements` in each partition of the current store, or in its schema if it is not partitioned."""
+        if external_is_citus():
+            statements = [f"SELECT in_each_partition($statement${text}$statement$)" for text in statements]
+        self.sql(*statements)
+
+    def insert_records(self, query):
+        """Inserts a record for each row of `query`, which returns the columns full_id, route, state, created_ms,
+        lease_until_ms, expires_ms and ttl_ms."""
+        schemas = self.sql("SELECT unnest(partition_schemas())").split() if external_is_citus() else [self.schema]
+        columns = "full_id, route, state, created_ms, lease_until_ms, expires_ms, ttl_ms"
+        self.sql(*(f"INSERT INTO {schema}.records (id, owner, fingerprint, tombstone_ms, {columns}) "
+                   f"SELECT id, substr(full_id, 1, 16), sha256('request'), 0, {columns} "
+                   f"FROM ({query}) given, short_id(full_id) id "
+                   f"WHERE (get_byte(id, 3) * 256 + get_byte(id, 4)) % {len(schemas)} = {number}"
+                   for number, schema in enumerate(schemas)))
 
 
 def on_both_stores(case):

@@ -1,5 +1,6 @@
 """Gives access to the external database that ONCEGATE_TEST_STORE_URL names. See tests/README.md."""
 
+import functools
 import os
 import secrets
 import urllib.parse
@@ -9,23 +10,45 @@ from .postgres import psql
 EXTERNAL_URL = os.environ.get("ONCEGATE_TEST_STORE_URL")
 
 
-def drop_schema(name, tries=5):
-    """On Citus, DROP SCHEMA can deadlock with the DDL of a test that uses another schema, and is then repeated."""
+# Few partitions make a store quick to create, and tests expect a lease to end on time. Only Citus uses these settings.
+TEST_SETTINGS = {"citus.shard_count": 2, "oncegate.clock_skew_ms": 0}
+
+
+def with_settings(url, settings):
+    """Returns `url` with the dict of PostgreSQL `settings` added to its parameter `options`."""
+    if not settings:
+        return url
+    parts = urllib.parse.urlsplit(url)
+    query = dict(urllib.parse.parse_qsl(parts.query))
+    query["options"] = (query.get("options", "") + "".join(f" -c {n}={v}" for n, v in settings.items())).strip()
+    return parts._replace(query=urllib.parse.urlencode(query, quote_via=urllib.parse.quote)).geturl()
+
+
+@functools.cache
+def external_is_citus():
+    return bool(EXTERNAL_URL and psql(EXTERNAL_URL, "SELECT 1 FROM pg_extension WHERE extname = 'citus'"))
+
+
+def drop_store(url, name, tries=5):
+    """Drops the schema `name` and the schemas of its partitions.
+
+    On Citus, DROP SCHEMA can deadlock with the DDL of a test that uses another schema, and is then repeated."""
+    partitions = psql(url, f"SELECT nspname FROM pg_namespace WHERE nspname ~ '^{name}_p[0-9]+$'").split()
     try:
-        psql(EXTERNAL_URL, "SELECT pg_advisory_lock(hashtext('oncegate_test'))",
-             f"DROP SCHEMA IF EXISTS {name} CASCADE")
+        psql(url, "SELECT pg_advisory_lock(hashtext('oncegate_test'))",
+             f"DROP SCHEMA IF EXISTS {', '.join([name, *partitions])} CASCADE")
     except AssertionError as error:
         if tries == 1 or "40P01" not in str(error):
             raise
-        drop_schema(name, tries - 1)
+        drop_store(url, name, tries - 1)
 
 
 def new_external_schema(add_cleanup):
-    """Returns an unused schema name, and passes a function that drops the schema to `add_cleanup`.
+    """Returns an unused schema name, and passes a function that drops the store to `add_cleanup`.
 
     Stores are isolated by schema, because CREATE DATABASE does not create a database on the workers of a cluster."""
     name = f"oncegate_test_{secrets.token_hex(6)}"
-    add_cleanup(lambda: drop_schema(name))
+    add_cleanup(lambda: drop_store(EXTERNAL_URL, name))
     return name
 
 
