@@ -7,6 +7,7 @@
 #include <linux/unix_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -78,7 +79,7 @@ union SocketAddress {
 
 class TcpPeer final : public PeerSocket {
  public:
-    TcpPeer(const SocketAddress& local, const SocketAddress& remote) {
+    TcpPeer(int descriptor, const SocketAddress& local, const SocketAddress& remote) : descriptor_(descriptor) {
         request_.sdiag_family = static_cast<std::uint8_t>(local.any.sa_family);
         request_.sdiag_protocol = IPPROTO_TCP;
         request_.idiag_ext = 1U << (INET_DIAG_INFO - 1);
@@ -98,14 +99,10 @@ class TcpPeer final : public PeerSocket {
     bool exists() const { return open_socket(sock_diag.query(request_)).has_value(); }
 
     bool has_unread(std::uint64_t bytes_written) const override {
-        constexpr std::size_t bytes_received_offset = 128;  // In the kernel's tcp_info; glibc's version is shorter.
-        const auto reply = sock_diag.query(request_);
-        const auto peer = open_socket(reply);
-        if (!peer) return false;
-        if (peer->idiag_state == TCP_SYN_RECV || peer->idiag_rqueue > 0) return true;
-        // The receive queue is also empty if a busy kernel has not delivered the data yet.
-        const auto info = diag_attribute(reply, sizeof(inet_diag_msg), INET_DIAG_INFO);
-        return struct_at<std::uint64_t>(info, bytes_received_offset).value_or(bytes_written) < bytes_written;
+        // The kernel samples the receive queue before the byte count. If the data arrives in between, one reply
+        // describes it as read. The queue in the next reply is reliable.
+        if (reports_unread(bytes_written)) return true;
+        return reports_unread(bytes_written);
     }
 
     bool is_queued() const override {
@@ -114,6 +111,24 @@ class TcpPeer final : public PeerSocket {
     }
 
  private:
+    bool reports_unread(std::uint64_t bytes_written) const {
+        constexpr std::size_t bytes_received_offset = 128;  // In the kernel's tcp_info; glibc's version is shorter.
+        const auto reply = sock_diag.query(request_);
+        const auto peer = open_socket(reply);
+        // A socket leaves the established state before it sends its FIN or reset. Until that arrives, the caller would
+        // take the connection for open and its data for read.
+        if (!peer) return !has_received_close();
+        if (peer->idiag_state == TCP_SYN_RECV || peer->idiag_rqueue > 0) return true;
+        // The receive queue is also empty if a busy kernel has not delivered the data yet.
+        const auto info = diag_attribute(reply, sizeof(inet_diag_msg), INET_DIAG_INFO);
+        return struct_at<std::uint64_t>(info, bytes_received_offset).value_or(bytes_written) < bytes_written;
+    }
+
+    bool has_received_close() const {
+        pollfd events{descriptor_, POLLRDHUP, 0};  // A reset sets POLLHUP, which is always reported.
+        return ::poll(&events, 1, 0) > 0;
+    }
+
     /// If no connection matches, the kernel returns any listener on the same port, so the state must be checked.
     static std::optional<inet_diag_msg> open_socket(std::string_view reply) {
         const auto peer = struct_at<inet_diag_msg>(reply);
@@ -121,6 +136,7 @@ class TcpPeer final : public PeerSocket {
         return std::nullopt;
     }
 
+    int descriptor_;
     inet_diag_req_v2 request_{};
 };
 
@@ -158,7 +174,7 @@ std::unique_ptr<PeerSocket> PeerSocket::find(int descriptor) {
     if (::getsockname(descriptor, &local.any, &size) != 0) return nullptr;
     if (local.any.sa_family == AF_UNIX) return std::make_unique<UnixPeer>(descriptor);
     if (::getpeername(descriptor, &remote.any, &size) != 0) return nullptr;
-    auto peer = std::make_unique<TcpPeer>(local, remote);
+    auto peer = std::make_unique<TcpPeer>(descriptor, local, remote);
     if (!peer->exists()) return nullptr;
     return peer;
 }

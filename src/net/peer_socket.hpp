@@ -15,8 +15,8 @@ class PeerSocket {
     static std::unique_ptr<PeerSocket> find(int descriptor);
     virtual ~PeerSocket() = default;
 
-    /// Returns true if the peer's socket is open and its process has not read all data. `bytes_written` is the total
-    /// that was written to the connection.
+    /// Returns true until the peer process has read all data, or its close has arrived at the local socket.
+    /// `bytes_written` is the total that was written to the connection.
     virtual bool has_unread(std::uint64_t bytes_written) const = 0;
     /// Returns true if the connection is in the listener's accept queue.
     virtual bool is_queued() const = 0;
