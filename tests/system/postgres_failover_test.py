@@ -9,6 +9,7 @@ from harness.cases import SystemCase
 from harness.load import BODY, Load, ResourceMonitor, report, unique_response
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
+from harness.open_transaction import open_transaction
 from harness.postgres import NO_FSYNC, Postgres
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
@@ -197,9 +198,9 @@ class UnconfirmedCommits(StandbyCase):
 
     ASYNC = {"delivery": "async", "unknown_outcome": "retry"}
 
-    def start(self, policy, *steps):
+    def start(self, policy, *steps, **sections):
         self.app = self.upstream(*steps)
-        self.oncegate = self.proxy(self.config(self.app, policy))
+        self.oncegate = self.proxy(self.config(self.app, policy, **sections))
 
     def cancel_commits_until(self, condition, description):
         def cancel_and_check():
@@ -226,6 +227,38 @@ class UnconfirmedCommits(StandbyCase):
         return wait_until(lambda: (response := self.oncegate.post("k", BODY)).status == status and response,
                           f"a retry gets {status}")
 
+    def post_across_promotion(self):
+        """Sends a request that reads the old primary, and whose replication check succeeds on the new one."""
+        url = f"postgresql://postgres@127.0.0.1:{self.primary.port}/{self._name}"
+        with ThreadPoolExecutor() as pool, open_transaction(url, "LOCK oncegate.chunks IN SHARE MODE; SELECT 1"):
+            response = pool.submit(self.oncegate.post, "k", BODY)
+            # The check inserts into the locked table. After several tries, the proxy mostly waits for the next one.
+            wait_until(lambda: self.primary.log_text().count("INSERT INTO chunks") >= 4, "the check is retried")
+            with self.oncegate.suspended():
+                self.promote()
+            return response.result()
+
+    def test_message_that_is_lost_during_its_resend_is_not_acknowledged(self):
+        """[R57]"""
+        self.start(self.ASYNC, store={"timeout": "60s"})
+        self.standby.stop()
+        self.assertEqual(self.post().status, 503)
+        self.assert_problem(self.post_across_promotion(), "store-unavailable")
+        self.retry_until(202)
+        self.app.wait_for(1)
+
+    def test_message_that_becomes_a_dead_letter_again_during_its_resend_is_delivered(self):
+        """[R57]"""
+        self.start({**self.ASYNC, "completer": {"attempts": 1}}, CLOSE, store={"timeout": "60s"})
+        self.assertEqual(self.oncegate.post("k", BODY).status, 202)
+        self.assert_metric(self.oncegate, 1, "oncegate_deliveries_total", route="pay", result="undelivered")
+        self.standby.stop()
+        requeue = "UPDATE oncegate.requests SET dead_letter = false, due_ms = due_ms + 3600000"
+        self.without_confirmation(self.primary.sql, self._name, requeue)
+        if self.post_across_promotion().status != 202:
+            self.retry_until(202)
+        self.app.wait_for(2)
+
     def test_resent_message_is_not_acknowledged(self):
         """[R57]"""
         self.start(self.ASYNC)
@@ -239,7 +272,7 @@ class UnconfirmedCommits(StandbyCase):
         self.app.wait_for(1)
 
     def test_resent_dead_letter_is_not_acknowledged(self):
-        """[R57] The first resend queues the dead letter again, and the second finds it queued."""
+        """[R57]"""
         self.start({**self.ASYNC, "completer": {"attempts": 1}}, CLOSE)
         self.assertEqual(self.oncegate.post("k", BODY).status, 202)
         self.assert_metric(self.oncegate, 1, "oncegate_deliveries_total", route="pay", result="undelivered")

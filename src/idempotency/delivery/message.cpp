@@ -65,14 +65,23 @@ Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext
     const store::Lookup durable{id, true};
     const auto current = co_await call_store(request, store, durable);
     if (!current) co_return core::ProblemKind::store_unavailable;
+    // After a failover, that read comes from another server, which may lack the record or its return to the queue.
+    auto copy = stored_copy(*status);
+    if (record.state == core::State::unknown && copy == core::StoredCopy::queued) {
+        const auto latest = co_await call_store(request, store, find);
+        if (!latest) co_return core::ProblemKind::store_unavailable;
+        if (*latest && (*latest)->dead_lettered) copy = stored_copy(*latest);
+    }
 
-    const auto action = core::decide_resend(policy, record.state, stored_copy(*status));
+    const auto action = core::decide_resend(policy, record.state, copy);
     if (action == core::ResendAction::reject) {
         // The copy is also absent if the delivery has finished since the record was read.
         if (*current && is_finished(**current)) co_return false;
         if (record.state == core::State::unknown) co_return core::ProblemKind::outcome_unknown;
         co_return core::ProblemKind::in_flight;
     }
+    const bool is_lost = !*current || (*current)->state == core::State::tombstone;
+    if (is_lost && action != core::ResendAction::deliver) co_return core::ProblemKind::store_unavailable;
     if (action == core::ResendAction::hold) {
         request.warn("resent message on route",
                      "the message remains a dead letter because it may have been executed; resolve or redeliver it; "
