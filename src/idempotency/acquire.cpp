@@ -94,6 +94,7 @@ class Acquisition {
 
     /// Performs the action that core::decide() chooses for the key's `record`.
     Task<Step> act_on(const RecordPtr& record) {
+        has_seen_record_ = true;
         const auto input = compare(*record);
         if (!input) return ready(input.error());
         const bool may_be_redirected = !input->fingerprint_matches && !is_async() &&
@@ -180,7 +181,7 @@ class Acquisition {
                                      claim_key(engine_.store, &engine_.finalizer, std::move(operation), previous));
         // Mark the route as used again, because the registry may have reset that flag before the record was created.
         const bool is_open = request_.gate().enter();
-        if (!result && previous != nullptr) co_return reject(ProblemKind::store_unavailable);
+        if (!result && has_seen_record_) co_return reject(ProblemKind::store_unavailable);
         if (!result) co_return reply_to_store_error(request_, result.error());
         if (auto* record = std::get_if<RecordPtr>(&*result)) co_return DecideAgain{std::move(*record)};
 
@@ -421,6 +422,8 @@ class Acquisition {
     const core::RecordId& id_ = keyed_.identity.id;
     const core::Policy& policy_ = *request_.route.policy;
     const bool is_shadow_ = policy_.mode == core::Mode::shadow;
+    /// The key is known to be in use, so `store_down: pass` must not forward this request.
+    bool has_seen_record_ = keyed_.identity.has_record;
     base::SteadyClock::time_point wait_until_{};
     /// This request's fingerprint, recomputed with the settings saved in the record if they differ from the route's.
     std::optional<core::Fingerprint> recomputed_;

@@ -117,6 +117,7 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
     }
     if (index >= own_spellings) identity.scope = std::move(*canonical);
     identity.id = places[index].id;
+    identity.has_record = index + 1 < places.size();
     request.info.key_hash = request.process.log_ids.encode_record(identity.id);
     co_return core::bind_credentials(identity.credentials(request),
                                      core::credential_set(policy, identity.scope, key_class), places[index].owner);

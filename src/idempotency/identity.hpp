@@ -18,6 +18,7 @@ struct RequestIdentity {
     std::vector<core::ScopeValue> scope;
     std::string client_cert;                    ///< the result of http::certificate_identity(), or empty
     std::optional<boost::json::object> claims;  ///< the verified JWT claims, if any
+    bool has_record = false;                    ///< identify() has read a record with this ID
 
     /// The result refers to this object and `request`.
     core::CredentialSource credentials(const proxy::RequestContext& request) const {

@@ -47,6 +47,40 @@ class ReadOnly(OutageCase):
         self.assertEqual(upstream.hits('"k"'), 1)
 
 
+class ClaimsFail(OnPostgres, OutageCase):
+    """Lookups succeed, but claims fail as in an outage. `store_down: pass` does not apply to a key that was seen."""
+
+    def fail_claims(self):
+        self.require_own_server()
+        self.sql("CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE io_error; END'",
+                 "CREATE TRIGGER fail BEFORE INSERT ON records FOR EACH ROW EXECUTE FUNCTION fail()")
+
+    def test_duplicate_that_has_waited_is_not_passed(self):
+        """[R71]"""
+        gate = Gate()
+        upstream, proxy = self.setup_pair(gate, CLOSE, server={"threads": 1},
+                                          policy={"store_down": "pass", "in_flight": {"action": "wait", "wait": "20s"}})
+        self.start_request(proxy)
+        upstream.wait_for(1)
+        duplicate = self.start_request(proxy)
+        self.assert_metric(proxy, 2, "oncegate_requests_in_flight", route="pay")
+        self.fail_claims()
+        gate.set()
+        self.assert_problem(duplicate.receive(), "store-unavailable")
+        self.assertEqual(upstream.hits(), 1)
+
+    def test_retry_whose_record_was_found_among_several_ids_is_not_passed(self):
+        """[R71] The body of the retry repeats the key, so a lookup of the first ID precedes the claim."""
+        key = "3f2b8c1e-7a94-4d65-b0e3-9c5d1a6f8e27"
+        upstream, proxy = self.setup_pair(CLOSE, policy={"store_down": "pass", "fingerprint": "off",
+                                                         "scope": ["route", "caller"]})
+        fields = [("Authorization", "Bearer token")]
+        self.assert_problem(proxy.post(key, BODY, fields=fields), "upstream-failed")
+        self.fail_claims()
+        self.assert_problem(proxy.post(key, key.encode(), fields=fields), "store-unavailable")
+        self.assertEqual(upstream.hits(), 1)
+
+
 class PostgresUnavailable(OnPostgres, OutageCase):
     def setUp(self):
         super().setUp()
