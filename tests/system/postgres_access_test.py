@@ -1,6 +1,7 @@
 """Tests for PostgreSQL password authentication, password rotation and TLS."""
 
 import os
+import pathlib
 import time
 import unittest
 from urllib.parse import quote
@@ -8,6 +9,7 @@ from urllib.parse import quote
 from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
 from harness.load import BODY, Load, report, unique_response
+from harness.ports import free_port
 from harness.postgres import NO_FSYNC, Postgres
 from harness.proxy import EXIT_STARTUP_FAILED, run_command
 from harness.waiting import wait_until
@@ -139,6 +141,25 @@ class Password(AuthCase):
         self.assertTrue(proxy.post('"k"', BODY).replayed)
         self.assertNotIn(OLD_PASSWORD, proxy.stderr_text())
         self.assertNotIn(NEW_PASSWORD, proxy.stderr_text())
+
+    def test_invalid_certificate_does_not_block_a_new_password_in_url_file(self):
+        """[R70]"""
+        url_file = pathlib.Path(self.directory, "store-url")
+        url = self.new_store("127.0.0.1").replace("//app@", f"//app:{OLD_PASSWORD}@")
+        url_file.write_text(url, encoding="ascii")
+        certificate, key = CertificateAuthority(self.directory).issue("server", "IP:127.0.0.1")
+        listener = {"bind": f"127.0.0.1:{free_port()}", "tls": {"certificate": certificate, "private_key": key}}
+        proxy = self.proxy(self.config(self.upstream(), server={"listeners": [listener]},
+                                       store={"url": None, "url_file": str(url_file)}))
+        pathlib.Path(certificate).write_text("not a certificate", encoding="ascii")
+        self.postgres.sql("postgres", f"ALTER ROLE app PASSWORD '{NEW_PASSWORD}'")
+        self.postgres.sql("postgres",
+                          "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE usename = 'app'")
+        self.assert_problem(proxy.post('"k"', BODY), "store-unavailable")
+        url_file.write_text(url.replace(OLD_PASSWORD, NEW_PASSWORD), encoding="ascii")
+        wait_until(lambda: proxy.post('"other"', BODY).status == 201, "the new password is used")
+        self.assertGreater(proxy.reloads("failure"), 0)
+        self.assertEqual(proxy.reloads("success"), 0)
 
 
 class Tls(AuthCase):

@@ -78,5 +78,12 @@ TEST_CASE("a server that is starting, full or not yet promoted is worth waiting 
     CHECK(is_permanent_connection_error("FATAL:  28000: no pg_hba.conf entry for host"));
 }
 
+TEST_CASE("a quoted name does not make a connection error permanent") {
+    const std::string server = R"(connection to server at "certificate-db" (127.0.0.1), port 5432 failed: )";
+    CHECK_FALSE(is_permanent_connection_error(server + "Connection refused"));
+    CHECK_FALSE(is_permanent_connection_error(R"(cannot resolve the host name "certificate-db": Host not found)"));
+    CHECK(is_permanent_connection_error(server + "SSL error: certificate verify failed"));
+}
+
 }  // namespace
 }  // namespace oncegate::store::postgres_client_error_test
