@@ -169,8 +169,8 @@ Reply reply_for(proxy::RequestContext& request, UpstreamResult& result, const Fi
 Reply reply_to_store_error(proxy::RequestContext& request, const store::StoreError& error) {
     using Kind = store::StoreError::Kind;
     const auto& policy = *request.route.policy;
-    const bool is_outage =
-        error.kind != Kind::unreadable && error.kind != Kind::incompatible && error.kind != Kind::locked;
+    const bool is_outage = error.kind != Kind::unreadable && error.kind != Kind::incompatible &&
+                           error.kind != Kind::locked && !error.saw_record;
     if (policy.store_down != core::StoreDown::pass || !is_outage || policy.mode == core::Mode::shadow)
         return proxy::rejection(core::ProblemKind::store_unavailable);
     ++request.metrics().unrecorded;

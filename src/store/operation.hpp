@@ -80,6 +80,8 @@ struct StoreError {
     Kind kind = Kind::unreachable;
     Certainty certainty = Certainty::uncertain;
     std::string detail;  ///< for the log; never sent to a client
+    /// The call found a record or a lock before it failed. The key may be in use, so the request must not be forwarded.
+    bool saw_record = false;
 };
 
 template <class T>
@@ -146,6 +148,7 @@ struct Claim {
     /// An optional copy of the request for background delivery. It is stored if this claim starts the record's first
     /// attempt. A takeover stores it only if it is `acknowledged`, and keeps the delivery status of any earlier copy.
     std::shared_ptr<const StoredRequest> request;
+    bool saw_record = false;  ///< set by the backend while the call runs; see StoreError::saw_record
     using Output = ClaimOutcome;
     static constexpr std::string_view name = "claim";
     static constexpr bool is_batched = true;
@@ -221,6 +224,7 @@ struct Lookup {
     /// If true, the call succeeds only when its result, and everything that was read about the key before, would
     /// survive a failover. On PostgreSQL, such calls share a commit.
     bool must_be_durable = false;
+    bool saw_record = false;  ///< as in Claim
     using Output = std::optional<Record>;
     static constexpr std::string_view name = "lookup";
     static constexpr bool is_batched = true;

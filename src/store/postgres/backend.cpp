@@ -96,7 +96,7 @@ class PgBackend final : public Backend, private QueryRunner {
     /// connection is still the primary, and the other host may be a former one.
     enum class OnOtherServer : std::uint8_t { fail_over, fail };
 
-    Task<std::vector<CallResult>> apply_operations(const Batch& batch) {
+    Task<std::vector<CallResult>> apply_operations(Batch& batch) {
         const auto deadline = base::SteadyClock::now() + setup_->timeout;
         const auto connected = co_await ensure_connected(deadline);
         if (!connected) co_return std::vector<CallResult>(batch.size(), connected.error());

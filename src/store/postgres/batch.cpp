@@ -22,6 +22,11 @@ bool is_read(const Call& operation) {
     return std::holds_alternative<Lookup>(operation) || std::holds_alternative<GetChunk>(operation);
 }
 
+void set_saw_record(Call& operation) {
+    if (auto* claim = std::get_if<Claim>(&operation)) claim->saw_record = true;
+    if (auto* lookup = std::get_if<Lookup>(&operation)) lookup->saw_record = true;
+}
+
 /// Appends the statements that delete the request and the chunks that a record no longer needs.
 void add_cleanup(const RecordId& id, std::vector<PgQuery>& queries) {
     queries.push_back(make_query(Sql::delete_orphaned_requests, std::vector{id}));
@@ -106,7 +111,7 @@ ClaimStrategy next_strategy(const std::vector<CallResult>& results, ClaimStrateg
     return claims < storm_claims_min ? previous : ClaimStrategy::lookup_first;
 }
 
-PgBatch::PgBatch(const Batch& batch, ClaimStrategy strategy, Grouping grouping)
+PgBatch::PgBatch(Batch& batch, ClaimStrategy strategy, Grouping grouping)
     : batch_(&batch), grouping_(grouping), progress_(batch.size()), results_(batch.size()) {
     pending_.reserve(batch.size());
     for (std::size_t index = 0; index < batch.size(); ++index) {
@@ -274,10 +279,12 @@ void PgBatch::handle_row(std::size_t index, PgRow* row) {
     const auto& operation = (*batch_)[index];
     if (stage(index) == Stage::lookups || progress_[index].step == Step::confirm) {
         const auto record = row == nullptr ? std::nullopt : std::optional(read_pg_record(*row));
+        if (record) set_saw_record((*batch_)[index]);
         inspect(index, record ? &*record : nullptr);
     } else if (std::holds_alternative<GetChunk>(operation)) {
         results_[index] = row == nullptr ? std::optional<std::string>() : std::string(row->bytes());
     } else if (row == nullptr) {
+        set_saw_record((*batch_)[index]);  // A claim affects no row only if a record exists.
         progress_[index].step = Step::inspect;
         pending_.push_back(index);
     } else if (std::holds_alternative<Claim>(operation)) {

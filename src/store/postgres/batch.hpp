@@ -29,7 +29,7 @@ enum class Grouping : std::uint8_t {
 class PgBatch {
  public:
     /// `batch` must outlive this object.
-    explicit PgBatch(const Batch& batch, ClaimStrategy strategy = ClaimStrategy::insert_first,
+    explicit PgBatch(Batch& batch, ClaimStrategy strategy = ClaimStrategy::insert_first,
                      Grouping grouping = Grouping::combined);
 
     /// Returns whether another round is needed.
@@ -99,7 +99,7 @@ class PgBatch {
     void restart(std::size_t index, Step step);
     void fail(std::size_t index, StoreError error, bool was_sent);
 
-    const Batch* batch_;
+    Batch* batch_;
     Grouping grouping_;
     std::vector<Progress> progress_;
     std::vector<std::size_t> pending_;

@@ -106,18 +106,18 @@ const StoreError& require_error(const std::vector<CallResult>& results, std::siz
 bool is_claimed(const CallResult& result) { return std::holds_alternative<Claimed>(std::get<ClaimOutcome>(result)); }
 
 TEST_CASE("a batch combines its claims, its completions and its lookups into one statement each") {
-    const Batch batch = {make_claim(1),      Renew{fencing_token(2)}, make_claim(3),      Lookup{make_id(4)},
+    Batch batch = {make_claim(1),      Renew{fencing_token(2)}, make_claim(3),      Lookup{make_id(4)},
                          make_completion(5), make_completion(6),      Lookup{make_id(7)}, Renew{fencing_token(8)}};
     CHECK(describe(PgBatch(batch).next_round()) == "claim_batch complete_batch | lookup_batch | renew renew");
 }
 
 TEST_CASE("a single claim or completion uses the single-row statement") {
-    const Batch batch = {make_completion(1), make_claim(2)};
+    Batch batch = {make_completion(1), make_claim(2)};
     CHECK(describe(PgBatch(batch).next_round()) == "claim complete");
 }
 
 TEST_CASE("a batch locks its records in ID order", "[R56]") {
-    const Batch batch = {make_claim(4), Renew{fencing_token(3)}, make_claim(2), Renew{fencing_token(1)}};
+    Batch batch = {make_claim(4), Renew{fencing_token(3)}, make_claim(2), Renew{fencing_token(1)}};
     const auto transactions = PgBatch(batch).next_round();
     REQUIRE(describe(transactions) == "claim_batch | renew renew");
     CHECK(transactions[0].queries[0].parameters[0].bytes == pg_parameter(std::vector{make_id(2), make_id(4)}).bytes);
@@ -137,7 +137,7 @@ TEST_CASE("a stored request is written and deleted in the same transaction as it
 }
 
 TEST_CASE("claims and completions share a transaction and are separated if one of them is rejected") {
-    const Batch batch = {make_completion(1), Lookup{make_id(2)}, make_claim(3), Renew{fencing_token(4)}};
+    Batch batch = {make_completion(1), Lookup{make_id(2)}, make_claim(3), Renew{fencing_token(4)}};
     PgBatch run(batch);
     REQUIRE(describe(run.next_round()) == "claim complete | lookup | renew");
 
@@ -152,7 +152,7 @@ TEST_CASE("claims and completions share a transaction and are separated if one o
 }
 
 TEST_CASE("a batch of successful claims needs one database round trip") {
-    const Batch batch = {make_claim(1), make_claim(2)};
+    Batch batch = {make_claim(1), make_claim(2)};
     PgBatch run(batch);
     run.next_round();
     run.handle_replies(make_replies(rows({claimed_row(2), claimed_row(1)})));
@@ -161,7 +161,7 @@ TEST_CASE("a batch of successful claims needs one database round trip") {
 }
 
 TEST_CASE("a completion is repeated alone if a claim in its transaction fails for another reason than its data") {
-    const Batch batch = {make_claim(1), make_completion(2)};
+    Batch batch = {make_claim(1), make_completion(2)};
     PgBatch run(batch);
     REQUIRE(describe(run.next_round()) == "claim complete");
     run.handle_replies(make_replies(error_reply(GENERATE("XX000", "57014"))));
@@ -173,7 +173,7 @@ TEST_CASE("a completion is repeated alone if a claim in its transaction fails fo
 }
 
 TEST_CASE("after a lock timeout, trial runs find the locked record and the other operations share a commit") {
-    const Batch batch = {make_claim(1), make_claim(2), make_completion(3)};
+    Batch batch = {make_claim(1), make_claim(2), make_completion(3)};
     PgBatch run(batch);
     run.next_round();
     run.handle_replies(make_replies(error_reply("55P03")));
@@ -195,7 +195,7 @@ TEST_CASE("after a lock timeout, trial runs find the locked record and the other
 TEST_CASE("a claim fails instead of replaying the record of another key with the same short ID") {
     auto claim = make_claim(1);
     claim.id.back() = 2;
-    const Batch batch = {claim};
+    Batch batch = {claim};
     PgBatch run(batch, ClaimStrategy::lookup_first);
     run.next_round();
     run.handle_replies(make_replies(rows({record_row(1)})));
@@ -203,7 +203,7 @@ TEST_CASE("a claim fails instead of replaying the record of another key with the
 }
 
 TEST_CASE("a claim that inserts no row looks up the existing record") {
-    const Batch batch = {make_claim(2), make_claim(1)};
+    Batch batch = {make_claim(2), make_claim(1)};
     PgBatch run(batch);
     run.next_round();
     run.handle_replies(make_replies(rows({claimed_row(1)})));
@@ -216,7 +216,7 @@ TEST_CASE("a claim that inserts no row looks up the existing record") {
 }
 
 TEST_CASE("after a batch of already used keys, the next batch looks keys up first and inserts only missing ones") {
-    const Batch batch = {make_claim(1), make_claim(2), make_claim(3), make_claim(4)};
+    Batch batch = {make_claim(1), make_claim(2), make_claim(3), make_claim(4)};
     PgBatch retries(batch);
     CHECK(describe(retries.next_round()) == "claim_batch");
     retries.handle_replies(make_replies(rows({claimed_row(4)})));
@@ -238,7 +238,7 @@ TEST_CASE("after a batch of already used keys, the next batch looks keys up firs
 
 TEST_CASE("a few already used keys in a batch do not switch claims between insert-first and lookup-first") {
     const auto strategy = GENERATE(ClaimStrategy::insert_first, ClaimStrategy::lookup_first);
-    const Batch batch = {make_claim(1), make_claim(2), make_claim(3)};
+    Batch batch = {make_claim(1), make_claim(2), make_claim(3)};
     PgBatch run(batch, strategy);
     if (strategy == ClaimStrategy::insert_first) {
         run.next_round();
@@ -251,7 +251,7 @@ TEST_CASE("a few already used keys in a batch do not switch claims between inser
 }
 
 TEST_CASE("a claim fails eventually if its record is repeatedly created and deleted") {
-    const Batch batch = {make_claim(1)};
+    Batch batch = {make_claim(1)};
     PgBatch run(batch);
     for (int rounds = 0; run.has_work(); ++rounds) {
         REQUIRE(rounds < 100);
@@ -279,7 +279,7 @@ TEST_CASE("a claim takes over a record whose lease has expired") {
 }
 
 TEST_CASE("a claim replaces an expired record in one transaction, unless another instance was first", "[R56][R106]") {
-    const Batch batch = {make_claim(1)};
+    Batch batch = {make_claim(1)};
     PgBatch run(batch, ClaimStrategy::lookup_first);
     run.next_round();
     run.handle_replies(make_replies(rows({expired_row(1)})));
@@ -299,7 +299,7 @@ TEST_CASE("a claim replaces an expired record in one transaction, unless another
 
 TEST_CASE("if a write matches no row, the record is read to decide whether the write was already applied or is stale",
           "[R68]") {
-    const Batch batch = {make_completion(1), make_completion(2), make_completion(3), Release{fencing_token(4)}};
+    Batch batch = {make_completion(1), make_completion(2), make_completion(3), Release{fencing_token(4)}};
     PgBatch run(batch);
     REQUIRE(describe(run.next_round()) == "complete_batch | release delete_orphaned_requests delete_orphaned_chunks");
     run.handle_replies(make_replies(rows({}), committed({Rows(), Rows(), Rows()})));
@@ -318,7 +318,7 @@ TEST_CASE("if a write matches no row, the record is read to decide whether the w
 }
 
 TEST_CASE("a repeated claim is not granted unless its record is replicated", "[R57]") {
-    const Batch batch = {make_claim(1)};
+    Batch batch = {make_claim(1)};
     PgBatch run(batch, ClaimStrategy::lookup_first);
     run.next_round();
     run.handle_replies(make_replies(rows({record_row(1, State::in_flight, 1, -1000)})));
@@ -328,7 +328,7 @@ TEST_CASE("a repeated claim is not granted unless its record is replicated", "[R
 }
 
 TEST_CASE("a write that matches no row is repeated if its attempt owns the record again", "[R68]") {
-    const Batch batch = {make_completion(1)};
+    Batch batch = {make_completion(1)};
     PgBatch run(batch);
     CHECK(describe(run.next_round()) == "complete");
     run.handle_replies(make_replies(rows({})));
@@ -363,7 +363,7 @@ TEST_CASE("with per-key grouping, each operation has its own transaction that na
     with_request.request = std::make_shared<const StoredRequest>();
     auto delivered = make_completion(6);
     delivered.token.stores_request = true;
-    const Batch batch = {make_claim(1),
+    Batch batch = {make_claim(1),
                          make_claim(2),
                          with_request,
                          make_completion(4),
@@ -393,7 +393,7 @@ TEST_CASE("with per-key grouping, lookups, takeovers and replacements in later r
 }
 
 TEST_CASE("an error from a Citus worker fails only its operation, which is reported as possibly applied", "[R57]") {
-    const Batch batch = {make_claim(1), make_claim(2), Lookup{make_id(3)}};
+    Batch batch = {make_claim(1), make_claim(2), Lookup{make_id(3)}};
     PgBatch run(batch, ClaimStrategy::insert_first, Grouping::per_key);
     REQUIRE(describe(run.next_round()) == "claim | claim | lookup");
     run.handle_replies(make_replies(error_reply("08006", true), rows({claimed_row(2)}), error_reply("08006", true)));
@@ -405,7 +405,7 @@ TEST_CASE("an error from a Citus worker fails only its operation, which is repor
 }
 
 TEST_CASE("a deadlock is retried a limited number of times and then reported as not applied") {
-    const Batch batch = {make_claim(1), make_claim(2)};
+    Batch batch = {make_claim(1), make_claim(2)};
     PgBatch run(batch);
     for (unsigned tries = 0; tries <= transaction_retries_max; ++tries) {
         REQUIRE(describe(run.next_round()) == "claim_batch");
@@ -418,7 +418,7 @@ TEST_CASE("a deadlock is retried a limited number of times and then reported as 
 }
 
 TEST_CASE("after a constraint violation, operations are retried individually") {
-    const Batch batch = {make_claim(1), make_claim(2), make_claim(3)};
+    Batch batch = {make_claim(1), make_claim(2), make_claim(3)};
     PgBatch run(batch);
     run.next_round();
     run.handle_replies(make_replies(error_reply("23514")));
@@ -432,7 +432,7 @@ TEST_CASE("after a constraint violation, operations are retried individually") {
 }
 
 TEST_CASE("a read-only error is not retried and is reported as not applied") {
-    const Batch batch = {make_claim(1)};
+    Batch batch = {make_claim(1)};
     PgBatch run(batch);
     run.next_round();
     run.handle_replies(make_replies(error_reply("25006")));
@@ -441,7 +441,7 @@ TEST_CASE("a read-only error is not retried and is reported as not applied") {
 }
 
 TEST_CASE("operations that were never sent are reported as not applied") {
-    const Batch batch = {make_claim(1), Release{fencing_token(2)}};
+    Batch batch = {make_claim(1), Release{fencing_token(2)}};
     PgBatch run(batch);
     run.fail_remaining(connection_lost());
     CHECK_FALSE(run.has_work());
@@ -451,7 +451,7 @@ TEST_CASE("operations that were never sent are reported as not applied") {
 }
 
 TEST_CASE("after a lost database connection, only writes without a reply are reported as possibly applied", "[R57]") {
-    const Batch batch = {make_claim(1), Lookup{make_id(2)}, Renew{fencing_token(3)}};
+    Batch batch = {make_claim(1), Lookup{make_id(2)}, Renew{fencing_token(3)}};
     const std::size_t reply_count = GENERATE(0U, 1U, 2U);
     PgBatch run(batch);
     REQUIRE(describe(run.next_round()) == "claim | lookup | renew");
@@ -473,7 +473,7 @@ TEST_CASE("after a lost database connection, only writes without a reply are rep
 }
 
 TEST_CASE("a claim is reported as not applied if the connection is lost while reading the existing record", "[R57]") {
-    const Batch batch = {make_claim(1)};
+    Batch batch = {make_claim(1)};
     PgBatch run(batch);
     run.next_round();
     run.handle_replies(make_replies(rows({})));
