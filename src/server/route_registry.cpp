@@ -363,8 +363,8 @@ store::UpdateRoutes RouteRegistry::make_update(const Listing& listing) {
     auto rows = pending_;
     // A claim is reported when its result arrives, which is up to one store timeout after the record was created.
     const auto add_use = [&](store::StoredRoute row, std::int64_t since_ms) {
-        row.first_used_ms = since_ms - store_timeout_.count();
-        row.last_used_ms = listing.now_ms;
+        row.first_used_ms = since_ms - store_timeout_.count() - listing.clock_skew_ms;
+        row.last_used_ms = listing.now_ms + listing.clock_skew_ms;
         merge_row(rows, row);
     };
     for (const auto& row : std::views::values(used_)) add_use(row, renewed_ms_);

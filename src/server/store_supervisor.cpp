@@ -11,6 +11,7 @@
 #include "base/clock.hpp"
 #include "config/units.hpp"
 #include "store/cache/cached_store.hpp"
+#include "store/citus/router.hpp"
 #include "store/encryption/encrypted_store.hpp"
 
 namespace oncegate::server {
@@ -34,9 +35,8 @@ constexpr auto reap_retry_delay = 15s;
 /// The intended number of records in an expiry step. Steps grow up to Reap::limit if the database is slow.
 constexpr std::int64_t records_per_expiry_step = 100;
 
-/// The default maximum of connections per process, to one server and to a distributed database.
+/// The default maximum of connections per process, to one server or to each node of a cluster.
 constexpr std::size_t default_connections = 8;
-constexpr std::size_t distributed_connections = 16;
 /// By default, each worker thread has a connection for commands and retries besides the one for new operations.
 constexpr std::size_t connections_per_thread_min = 2;
 
@@ -116,17 +116,16 @@ std::unique_ptr<store::Store> StoreSupervisor::make_worker_store(const Executor&
     const auto share = [&](std::size_t total) { return proxy::per_worker_limit(total, worker.index, worker.workers); };
     store::BatcherLimits limits;
     if (config_.connections > 0) {
-        limits.connections = limits.distributed_connections = share(config_.connections);
+        limits.connections = share(config_.connections);
     } else if (database_->has_concurrent_writers()) {
         limits.connections = std::max(share(default_connections), connections_per_thread_min);
-        limits.distributed_connections = std::max(share(distributed_connections), connections_per_thread_min);
     }
     return make_store(executor, limits);
 }
 
 std::unique_ptr<store::Store> StoreSupervisor::make_store(const Executor& executor, store::BatcherLimits limits) {
     limits.operation_timeout = config_.timeout;
-    auto store = store::make_batched_store(executor, *database_, limits, metrics_);
+    auto store = store::make_routed_store(executor, *database_, limits, metrics_);
     store = store::make_encrypted_store(std::move(store), keys_, metrics_);
     if (cache_) store = store::make_cached_store(std::move(store), *cache_);
     return store;
@@ -174,6 +173,7 @@ Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& mainte
         // A full queue is not a store failure. Leaving the load balancer would overload the other instances.
         if (!probed && probed.error().kind != store::StoreError::Kind::overloaded)
             current = Error{probed.error().detail};
+        report_nodes();
     }
     // The first count precedes the first success, so that an instance exports the counts as soon as it is ready.
     if (current && !counted_at_) {
@@ -182,6 +182,29 @@ Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& mainte
     }
     if (counted_at_ && Clock::now() - *counted_at_ > record_counts_max_age) metrics_.set_records(std::nullopt);
     set_status(current);
+}
+
+/// Logs how each node of a Citus cluster is reached, at startup and after each change.
+void StoreSupervisor::report_nodes() {
+    const auto placement = database_->placement();
+    if (!placement) return;
+    std::map<std::string, store::NodeAccess> current;
+    for (const auto& node : placement->nodes) {
+        const auto name = node->name();
+        const auto access = node->access();
+        const auto reason = node->reason();
+        if (access != store::NodeAccess::direct && reason.empty()) continue;  // The node has not been probed yet.
+        if (!current.emplace(name, access).second) continue;
+        if (const auto old = node_access_.find(name); old != node_access_.end() && old->second == access) continue;
+        if (access == store::NodeAccess::direct) {
+            log_.info(fmt::format("store: node {} is reached directly", name));
+        } else {
+            const bool is_down = access == store::NodeAccess::unavailable;
+            log_.warning(fmt::format("store: node {} is {}: {}", name,
+                                     is_down ? "unavailable" : "reached through the coordinator", reason));
+        }
+    }
+    node_access_ = std::move(current);
 }
 
 /// Updates the exported record counts. Returns a delay with which counting takes about 1% of the time. Its
@@ -218,6 +241,10 @@ void StoreSupervisor::report_disk_space(const store::RecordCounts& counts) {
 Task<async::NextStep> StoreSupervisor::expire_records(store::Store& store) {
     store::Reap reap;
     reap.grace = reap_grace_;
+    // A step searches all partitions, so its size applies to each of them.
+    const auto placement = database_->placement();
+    const auto partitions = placement ? placement->schemas.size() : 1;
+    reap.limit *= partitions;
     const auto started = Clock::now();
     const auto interval = started - std::exchange(expired_at_, started);
     const auto reaped = co_await store.execute(reap);
@@ -226,7 +253,8 @@ Task<async::NextStep> StoreSupervisor::expire_records(store::Store& store) {
         co_return reap_retry_delay;
     }
     metrics_.reaped += reaped->records;
-    co_return expiry_delay(*reaped, Clock::now() - started, interval);
+    const store::Reaped average{reaped->records / partitions, reaped->more};
+    co_return expiry_delay(average, Clock::now() - started, interval);
 }
 
 }  // namespace oncegate::server

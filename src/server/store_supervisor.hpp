@@ -6,6 +6,7 @@
 #include <atomic>
 #include <chrono>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -16,6 +17,7 @@
 #include "server/worker_thread.hpp"
 #include "store/batcher.hpp"
 #include "store/cache/response_cache.hpp"
+#include "store/citus/placement.hpp"
 
 namespace oncegate::server {
 
@@ -64,6 +66,7 @@ class StoreSupervisor {
     void set_status(const Result<void, Error>& status);
     Task<void> monitor(store::Store& requests, store::Store& maintenance, async::BlockingThread& blocking);
     Task<async::NextStep> count_records(store::Store& store);
+    void report_nodes();
     void report_disk_space(const store::RecordCounts& counts);
     Task<async::NextStep> expire_records(store::Store& store);
 
@@ -77,6 +80,7 @@ class StoreSupervisor {
     std::atomic<std::chrono::milliseconds> reap_grace_;
     std::optional<std::chrono::steady_clock::time_point> counted_at_;  ///< used only by the periodic work
     std::chrono::steady_clock::time_point expired_at_;                 ///< used only by expire_records()
+    std::map<std::string, store::NodeAccess> node_access_;             ///< as last logged, by node name
     bool has_count_failed_ = false;                                    ///< used only by count_records()
     Result<void, Error> schema_status_;                                ///< used only by monitor()
     bool has_used_schema_ = false;                                     ///< used only by prepare_schema()

@@ -11,6 +11,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "async/task.hpp"
@@ -18,6 +19,10 @@
 #include "store/store.hpp"
 
 namespace oncegate::store {
+
+class Node;
+struct Placement;
+enum class NodeAccess : std::uint8_t;
 
 /// Either batched calls with at most one per record, as selected by take_batch(), or a single call that is not batched.
 using Batch = std::vector<Call>;
@@ -50,10 +55,6 @@ class Backend {
     virtual void disconnect() {}
 
     virtual BackendWork work() const { return {}; }
-
-    /// Returns whether the database spreads records over several servers, as Citus does. The value is the same for all
-    /// backends of a database. It is false until one of them has connected, and never changes back to false.
-    virtual bool is_distributed() const { return false; }
 };
 
 /// Creates backends for one database and manages its schema. Thread-safe.
@@ -63,6 +64,15 @@ class Database {
 
     /// Creates a backend that runs on `executor`. The backend must not outlive this object.
     virtual std::unique_ptr<Backend> connect(Executor executor) = 0;
+
+    /// Returns the partitions of a Citus store as they were last read, or null for any other store. It is also null
+    /// until the first connection.
+    virtual std::shared_ptr<const Placement> placement() const { return nullptr; }
+
+    /// Creates a backend for the partitions of one node of placement(), as connect() does.
+    virtual std::unique_ptr<Backend> connect_node(Executor executor, std::shared_ptr<Node>, NodeAccess) {
+        return connect(std::move(executor));
+    }
 
     /// Sets the URL for new connections. It may differ from the previous URL only in its password (see same_database).
     /// Existing connections stay open. Has no effect on databases without passwords.

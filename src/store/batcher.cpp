@@ -49,7 +49,7 @@ struct Pending {
           bytes(estimated_size(call)),
           finished(executor, Timer::time_point::max()) {}
 
-    Call call;  ///< its contents are moved to the backend when it starts
+    Call call;                    ///< its contents are moved to the backend when it starts
     const Call* current = &call;  ///< points into the batch while the call runs
     bool is_batched;
     RecordId id;  ///< set only if the call is batched
@@ -64,6 +64,8 @@ struct Pending {
 using Queue = std::deque<std::shared_ptr<Pending>>;
 using Items = std::vector<std::shared_ptr<Pending>>;
 
+using Connect = std::function<std::unique_ptr<Backend>()>;
+
 struct Connection {
     std::unique_ptr<Backend> backend;
     BackendWork reported{};  ///< the counters last reported to the observer
@@ -74,9 +76,11 @@ struct Connection {
 /// The batcher's queue and backends. Each worker coroutine (run_worker) shares ownership of this state, so a batch in
 /// progress can finish after the batcher is destroyed.
 struct Core {
-    Core(Executor loop_executor, Database& store_database, BatcherLimits batcher_limits, StoreObserver& metrics)
+    Core(Executor loop_executor, Database& store_database, BatcherLimits batcher_limits, StoreObserver& metrics,
+         Connect make_backend)
         : executor(std::move(loop_executor)),
           database(store_database),
+          connect(std::move(make_backend)),
           limits(batcher_limits),
           observer(&metrics),
           next_expiry(executor),
@@ -84,14 +88,13 @@ struct Core {
         add_connection();
     }
 
-    Connection& add_connection() { return connections.emplace_back(Connection{database.connect(executor)}); }
-    bool is_distributed() const { return connections.front().backend->is_distributed(); }
-    std::size_t connections_max() const {
-        return is_distributed() ? std::max(limits.connections, limits.distributed_connections) : limits.connections;
+    Connection& add_connection() {
+        return connections.emplace_back(Connection{connect ? connect() : database.connect(executor)});
     }
 
     Executor executor;
     Database& database;
+    Connect connect;
     std::deque<Connection> connections;  ///< a deque keeps references valid when it grows
     Clock::time_point next_connect_at{};
     bool may_grow = true;  ///< a batch has ended normally since the last additional connection
@@ -227,7 +230,7 @@ constexpr auto never = Clock::time_point::max();
 Clock::time_point next_batch_at(const Core& core) {
     const auto is_runnable = [&](const auto& item) { return !core.busy.contains(item->id); };
     if (std::ranges::none_of(core.operations, is_runnable)) return never;
-    return core.last_batch_at + overlap_delay(core.is_distributed() ? 0 : core.running_operations, core.latency);
+    return core.last_batch_at + overlap_delay(core.running_operations, core.latency);
 }
 
 Clock::time_point next_retry_at(const Core& core) {
@@ -236,7 +239,7 @@ Clock::time_point next_retry_at(const Core& core) {
 
 /// Returns the time from which the next command or retry may start. One connection is reserved for operations.
 Clock::time_point next_background_at(const Core& core) {
-    if (core.running_background >= std::max<std::size_t>(core.connections_max() - 1, 1)) return never;
+    if (core.running_background >= std::max<std::size_t>(core.limits.connections - 1, 1)) return never;
     return std::min(next_retry_at(core), core.commands.empty() ? never : core.commands.front()->queued_at);
 }
 
@@ -285,9 +288,8 @@ void release(const std::shared_ptr<Core>& core, Connection& connection, bool was
 /// Opens an additional connection. No call waits for it, so a server that refuses more connections causes no error.
 Task<void> open_connection(std::shared_ptr<Core> core, Connection& connection) {
     co_await connection.backend->connect();
-    const bool is_urgent = core->is_distributed() && connection.backend->is_connected();
-    core->may_grow = core->is_distributed();
-    core->next_connect_at = Clock::now() + (is_urgent ? milliseconds(0) : connect_interval);
+    core->may_grow = false;
+    core->next_connect_at = Clock::now() + connect_interval;
     release(core, connection, false);
 }
 
@@ -307,7 +309,7 @@ void wake_at(const std::shared_ptr<Core>& core, Clock::time_point time) {
 void wake_backend(const std::shared_ptr<Core>& core) {
     if (core->worker_starting) return;
     const auto pool = pool_state(*core);
-    const bool can_add = core->connections.size() < core->connections_max();
+    const bool can_add = core->connections.size() < core->limits.connections;
     if (pool.idle == nullptr && (pool.is_connecting || (pool.closed == nullptr && !can_add))) return;
     const bool grows = pool.idle == nullptr && pool.has_open;
     auto start_at = next_work_at(*core);
@@ -333,7 +335,7 @@ void report_work(Core& core, Connection& connection, std::size_t operations) {
 
 Items take_operations(Core& core) {
     BatchBounds bounds;
-    bounds.operations = core.is_distributed() ? 1 : core.limits.batch_operations;
+    bounds.operations = core.limits.batch_operations;
     bounds.bytes = core.limits.batch_bytes;
     auto items = take_batch(core.operations, core.busy, bounds);
     for (const auto& item : items) core.busy.insert(item->id);
@@ -425,13 +427,13 @@ Task<void> run_worker(std::shared_ptr<Core> core, Connection& connection) {
         for (; is_usable() && now < until && next_background_at(*core) <= now; now = Clock::now())
             co_await run_background(core, connection, now);
     }
-    release(core, connection, !backend.is_connected() && !core->is_distributed());
+    release(core, connection, !backend.is_connected());
 }
 
 class BatchedStore final : public Store {
  public:
-    BatchedStore(Executor executor, Database& database, BatcherLimits limits, StoreObserver& observer)
-        : core_(std::make_shared<Core>(std::move(executor), database, limits, observer)) {}
+    BatchedStore(Executor executor, Database& database, BatcherLimits limits, StoreObserver& observer, Connect connect)
+        : core_(std::make_shared<Core>(std::move(executor), database, limits, observer, std::move(connect))) {}
 
     ~BatchedStore() override {
         core_->observer = nullptr;
@@ -486,8 +488,8 @@ class BatchedStore final : public Store {
 }  // namespace
 
 std::unique_ptr<Store> make_batched_store(Executor executor, Database& database, BatcherLimits limits,
-                                          StoreObserver& observer) {
-    return std::make_unique<BatchedStore>(std::move(executor), database, limits, observer);
+                                          StoreObserver& observer, Connect connect) {
+    return std::make_unique<BatchedStore>(std::move(executor), database, limits, observer, std::move(connect));
 }
 
 }  // namespace oncegate::store

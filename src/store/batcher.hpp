@@ -5,6 +5,7 @@
 
 #include <chrono>
 #include <cstddef>
+#include <functional>
 #include <memory>
 #include <string_view>
 
@@ -34,8 +35,6 @@ struct BatcherLimits {
     std::size_t queue_bytes = 64U << 20;    ///< maximum queued bytes; more fail as `overloaded`
     milliseconds operation_timeout{2000};   ///< store.timeout, which includes time in the queue
     std::size_t connections = 1;            ///< the maximum number of backends; at least 1
-    /// The maximum once the database is known to be distributed, if this is more.
-    std::size_t distributed_connections = 1;
 };
 
 /// Creates a store that runs its calls on backends of `database`, which must outlive the store and its io_context.
@@ -44,9 +43,9 @@ struct BatcherLimits {
 /// running fails with Certainty::uncertain. Its late result is discarded, but later operations on the same record still
 /// wait for it. A call that fails with Kind::locked is retried with backoff, apart from new calls, until it times out.
 ///
-/// On a distributed database each operation is a separate transaction, so batching would only add waiting. While
-/// Backend::is_distributed() is true, each batch therefore has one operation.
+/// If `connect` is set, it creates the backends instead of Database::connect().
 std::unique_ptr<Store> make_batched_store(Executor executor, Database& database, BatcherLimits limits,
-                                          StoreObserver& observer);
+                                          StoreObserver& observer,
+                                          std::function<std::unique_ptr<Backend>()> connect = {});
 
 }  // namespace oncegate::store

@@ -17,6 +17,10 @@
 
 namespace oncegate::store {
 
+/// The number of a partition of a Citus store. A command with such a member concerns all records. Its caller leaves the
+/// member empty, and store/citus/router runs the command once for each partition.
+using Partition = std::optional<std::size_t>;
+
 /// A stored request that is due for delivery.
 struct DueRequest {
     RecordId id{};
@@ -27,7 +31,7 @@ struct DueRequest {
 };
 
 /// Dequeues due requests, most overdue first, and hides them from other callers for `visibility_timeout`. Dead letters
-/// and expired requests are skipped. Concurrent callers receive different requests.
+/// and expired requests are skipped. Concurrent callers receive different requests. The order applies per partition.
 struct DequeueDue {
     std::size_t limit = 8;
     milliseconds visibility_timeout{60'000};
@@ -36,6 +40,7 @@ struct DequeueDue {
     std::vector<std::string> excluded_routes{};
     std::int64_t from_ms = 0;                ///< the earliest due time, inclusive
     std::optional<std::int64_t> until_ms{};  ///< the latest due time, inclusive
+    Partition partition{};
     using Output = std::vector<DueRequest>;
     static constexpr std::string_view name = "dequeue_due";
     static constexpr bool is_batched = false;
@@ -112,6 +117,7 @@ struct FindRequest {
 struct ListDeadLetters {
     std::optional<RecordId> after;
     std::size_t limit = 100;
+    Partition partition{};
     using Output = std::vector<DeliveryStatus>;
     static constexpr std::string_view name = "list_dead_letters";
     static constexpr bool is_batched = false;
@@ -123,6 +129,7 @@ struct FindEarlierRequest {
     RecordId entity{};
     std::string sequence;
     std::int64_t created_ms = 0;
+    Partition partition{};
     using Output = std::optional<DeliveryStatus>;
     static constexpr std::string_view name = "find_earlier_request";
     static constexpr bool is_batched = false;
@@ -218,6 +225,7 @@ struct ListRecords {
         std::vector<Record> records;
         std::string next;  ///< the cursor for the next page, or empty on the last page
     };
+    Partition partition{};
     using Output = Page;
     static constexpr std::string_view name = "list_records";
     static constexpr bool is_batched = false;
@@ -245,6 +253,7 @@ struct Reap {
     /// A record is deleted or reduced to a tombstone only after it has been expired for this long. Until then, a claim
     /// of its key reports Claimed::after_expiry.
     milliseconds grace{0};
+    Partition partition{};
     using Output = Reaped;
     static constexpr std::string_view name = "reap";
     static constexpr bool is_batched = false;
@@ -272,6 +281,7 @@ inline constexpr std::uint64_t exact_count_max = 50'000;
 
 /// Counts the records in each state. Returns nullopt if the backend does not support counting.
 struct CountRecords {
+    Partition partition{};
     using Output = std::optional<RecordCounts>;
     static constexpr std::string_view name = "count_records";
     static constexpr bool is_batched = false;
@@ -280,6 +290,7 @@ struct CountRecords {
 /// Returns the schema version and the invalidations (notices that a record was deleted), which the response cache uses
 /// to drop outdated entries. The list covers deletions that were committed within invalidation_window before the poll.
 struct PollInvalidations {
+    Partition partition{};
     using Output = Invalidations;
     static constexpr std::string_view name = "poll_invalidations";
     static constexpr bool is_batched = false;
@@ -317,6 +328,7 @@ struct ListRoutes {
         std::int64_t now_ms = 0;
         std::vector<StoredRoute> routes;
         std::vector<StoredInstance> instances;
+        std::int64_t clock_skew_ms = 0;  ///< how much the clock that dates a record can differ from `now_ms`
     };
     static constexpr std::string_view name = "list_routes";
     static constexpr bool is_batched = false;
@@ -336,6 +348,7 @@ struct UpdateRoutes {
 
 /// Succeeds if the database could execute a claim. Connects first if necessary.
 struct Probe {
+    Partition partition{};
     using Output = std::monostate;
     static constexpr std::string_view name = "probe";
     static constexpr bool is_batched = false;

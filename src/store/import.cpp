@@ -5,6 +5,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <array>
 #include <boost/json/serialize.hpp>
 #include <boost/json/string_view.hpp>
@@ -12,6 +13,7 @@
 #include <filesystem>
 #include <functional>
 #include <map>
+#include <numeric>
 #include <optional>
 #include <span>
 #include <stdexcept>
@@ -25,6 +27,7 @@
 #include "base/crypto/hash.hpp"
 #include "base/text/encoding.hpp"
 #include "core/record/log_id.hpp"
+#include "store/citus/placement.hpp"
 #include "store/open_database.hpp"
 #include "store/postgres/blocking.hpp"
 #include "store/sqlite/database.hpp"
@@ -114,6 +117,26 @@ class ImportTransaction {
     /// Returns a description that distinguishes this store from all others. The log secret is unsuitable, because an
     /// empty target adopts that of its source.
     virtual std::string identity() = 0;
+    /// Returns the number of partitions, which is 1 unless the store is on a Citus cluster.
+    virtual std::size_t partition_count() const { return 1; }
+    /// Makes the following statements use the tables of a partition, or those of the main schema for nullopt.
+    virtual void use_partition(Partition) {}
+
+    /// Runs a statement in each partition, and returns its results as numbers.
+    std::vector<std::int64_t> in_each_partition(const std::string& sql) {
+        std::vector<std::int64_t> numbers;
+        for (std::size_t partition = 0; partition < partition_count(); ++partition) {
+            use_partition(partition);
+            numbers.push_back(number(sql));
+        }
+        use_partition(std::nullopt);
+        return numbers;
+    }
+
+    std::int64_t count_rows(std::string_view table) {
+        const auto counts = in_each_partition(fmt::format("SELECT count(*) FROM {}", table));
+        return std::accumulate(counts.begin(), counts.end(), std::int64_t{0});
+    }
 
     /// Runs a statement and returns the only column of its last row, or an empty string.
     std::string text(const std::string& sql) {
@@ -181,17 +204,30 @@ class SqliteImportTransaction final : public ImportTransaction {
 class PgImportTransaction final : public ImportTransaction {
  public:
     explicit PgImportTransaction(const DatabaseOptions& options)
-        : connection_(connect_blocking(options), import_statement_timeout) {
+        : connection_(connect_blocking(options), import_statement_timeout), schema_(pg_identifier(options.schema)) {
         text(
             "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL bytea_output = hex; SET LOCAL client_encoding = UTF8;"
             "SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0; SET LOCAL jit = off;"
             "SELECT set_config('synchronous_commit', 'on', true) "
             "WHERE current_setting('synchronous_commit') <> 'remote_apply';"
             "SET LOCAL search_path = " +
-            pg_identifier(options.schema));
+            schema_);
         const auto found = read_schema(connection_, options.schema);
         value_or_throw(connection_.status());
         check_format(found, postgres_migrations());
+        run("SELECT unnest(partition_schemas()) AS name",
+            [this](const ImportRow& row) { partitions_.push_back(pg_identifier(row.at("name"))); });
+        if (partitions_.empty()) return;
+        const auto durability = text("SHOW synchronous_commit");
+        text("SET LOCAL citus.propagate_set_commands = 'local'");
+        text(fmt::format("SET LOCAL synchronous_commit = '{}'", durability));
+    }
+
+    std::size_t partition_count() const override { return std::max<std::size_t>(partitions_.size(), 1); }
+
+    void use_partition(Partition partition) override {
+        if (partitions_.empty()) return;
+        text("SET LOCAL search_path = " + (partition ? partitions_[*partition] + ", " : "") + schema_);
     }
 
     void run(const std::string& sql, const ImportRowVisitor& visit) override { run(sql, nullptr, visit); }
@@ -223,6 +259,8 @@ class PgImportTransaction final : public ImportTransaction {
 
  private:
     BlockingPg connection_;
+    std::string schema_;                   ///< quoted
+    std::vector<std::string> partitions_;  ///< quoted
 };
 
 /// Opens the source and prevents all other writes to it.
@@ -235,7 +273,8 @@ std::unique_ptr<ImportTransaction> hold_source(const DatabaseOptions& options) {
         throw std::runtime_error("the source is in use; stop its instances, or wait 10 seconds after a crash");
     };
     refuse_if_used();  // The locks would interrupt running instances.
-    for (const auto& table : import_tables) source->text(fmt::format("LOCK {} IN EXCLUSIVE MODE", table.name));
+    for (const auto& table : import_tables)
+        source->in_each_partition(fmt::format("LOCK {} IN EXCLUSIVE MODE", table.name));
     refuse_if_used();
     return source;
 }
@@ -261,8 +300,9 @@ class Import {
         base::Sha256 hash;
         hash.update(source_secret_);
         const auto id = base::to_hex(hash.finish());
-        const auto contents = fmt::format("{} {}", source_->number("SELECT count(*) FROM records"),
-                                          source_->number("SELECT max(lease_until_ms) FROM records"));
+        const auto contents =
+            fmt::format("{} {}", source_->count_rows("records"),
+                        std::ranges::max(source_->in_each_partition("SELECT max(lease_until_ms) FROM records")));
         if (target_.number(fmt::format("INSERT INTO imports VALUES ('{}', '{}', 0) ON CONFLICT DO NOTHING RETURNING 1",
                                        id, contents)) == 0)
             return report_earlier_import(id, contents);
@@ -270,7 +310,7 @@ class Import {
         if (target_secret_ == source_secret_) throw std::runtime_error("the source is a copy of the configured store");
         require_stopped_target();
 
-        if (target_.text("SELECT 1 FROM records LIMIT 1").empty()) {
+        if (std::ranges::max(target_.in_each_partition("SELECT 1 FROM records LIMIT 1")) == 0) {
             target_.run("UPDATE log_secret SET secret = $1", source_secret_.c_str(), [](const ImportRow&) {});
         } else {
             out_ << "the target already has records, so the copied records get new IDs in logs and error responses\n";
@@ -285,7 +325,7 @@ class Import {
             copy(table);
         }
         // The conversion from JSON cannot distinguish the JSON value null from a missing value.
-        target_.text(
+        target_.in_each_partition(
             "UPDATE records SET checkpoint_state = 'null' "
             "WHERE checkpoint_name IS NOT NULL AND checkpoint_state IS NULL");
         target_.text(fmt::format("UPDATE imports SET conflicts = {} WHERE source = '{}'", conflicts_.size(), id));
@@ -315,6 +355,10 @@ class Import {
         source_->text(fmt::format("INSERT INTO schema_migrations VALUES ({}, '{}', {}) ON CONFLICT DO NOTHING",
                                   moved_schema_version, marker_,
                                   is_sqlite_ ? std::to_string(source_->now_ms()) : "now()"));
+        if (!is_sqlite_ && source_->number("SELECT cardinality(partition_schemas())") > 0) {
+            source_->in_each_partition(
+                fmt::format("INSERT INTO schema_migrations VALUES ({}) ON CONFLICT DO NOTHING", moved_schema_version));
+        }
         source_->text("COMMIT");
     }
 
@@ -372,14 +416,34 @@ class Import {
         return false;
     }
 
+    /// Returns the target's partition for a row. A table without IDs is in the main schema, which every partition sees.
+    std::size_t target_partition(const ImportTable& table, const ImportRow& row) const {
+        if (table.ids.front().empty() || target_.partition_count() == 1) return 0;
+        const auto digits = row.at(std::string(table.ids.front())).substr(2);
+        const auto id = base::from_hex<std::array<std::uint8_t, short_id_scope_bytes + short_id_hash_bytes>>(digits);
+        if (!id) throw std::runtime_error(fmt::format("the source is damaged: an ID in {} is invalid", table.name));
+        return partition_of(expand_short_id({reinterpret_cast<const char*>(id->data()), id->size()}),
+                            target_.partition_count());
+    }
+
     void copy(const ImportTable& table) {
-        const auto total = source_->number(fmt::format("SELECT count(*) FROM {}", table.name));
+        const bool is_partitioned = !table.ids.front().empty();
+        const auto total = is_partitioned ? source_->count_rows(table.name)
+                                          : source_->number(fmt::format("SELECT count(*) FROM {}", table.name));
         std::int64_t done = 0;
         auto reported_at = base::SteadyClock::now();
-        std::string batch;
-        source_->run(select_sql(table), [&](const ImportRow& row) {
+        std::vector<std::string> batches(target_.partition_count());
+        const auto flush = [&](std::size_t partition) {
+            if (batches[partition].empty()) return;
+            target_.use_partition(partition);
+            write(table, std::exchange(batches[partition], {}) + ']');
+            target_.use_partition(std::nullopt);
+        };
+        const auto add_row = [&](const ImportRow& row) {
             ++done;
             if (!admit(table, row)) return;
+            const auto partition = target_partition(table, row);
+            auto& batch = batches[partition];
             batch += batch.empty() ? "[" : ",";
             char separator = '{';
             for (const auto& [name, value] : row) {
@@ -388,12 +452,17 @@ class Import {
             }
             batch += '}';
             if (batch.size() < import_batch_bytes) return;
-            write(table, std::exchange(batch, {}) + ']');
+            flush(partition);
             if (base::SteadyClock::now() - reported_at < std::chrono::seconds(1)) return;
             reported_at = base::SteadyClock::now();
             out_ << fmt::format("{}: {} of {}", table.name, done, total) << std::endl;
-        });
-        if (!batch.empty()) write(table, batch + ']');
+        };
+        for (std::size_t partition = 0; partition < (is_partitioned ? source_->partition_count() : 1); ++partition) {
+            source_->use_partition(partition);
+            source_->run(select_sql(table), add_row);
+        }
+        source_->use_partition(std::nullopt);
+        for (std::size_t partition = 0; partition < batches.size(); ++partition) flush(partition);
         if (done != total)
             throw std::runtime_error(fmt::format("the source is damaged: read {} of {} {}", done, total, table.name));
         out_ << fmt::format("{}: {} of {}", table.name, done, total) << std::endl;

@@ -8,6 +8,7 @@
 
 #include "base/clock.hpp"
 #include "net/resolver.hpp"
+#include "store/citus/router.hpp"
 #include "store/postgres/batch.hpp"
 #include "store/postgres/client/connection.hpp"
 #include "store/postgres/commands.hpp"
@@ -25,15 +26,31 @@ constexpr milliseconds reconnect_delay{200};
 /// doubles after each failure, up to store.timeout, so that a slow connection eventually succeeds.
 constexpr milliseconds first_reconnect_timeout{250};
 
-/// The number of random keys that a probe tries on a Citus cluster. The instance stays ready while any worker can claim
-/// keys, because removing all instances from service would turn a partial outage into a total one.
-constexpr int distributed_probe_tries = 8;
-
 RecordId random_id() {
     std::random_device random;
     RecordId id{};
     std::ranges::generate(id, [&] { return static_cast<std::uint8_t>(random()); });
     return id;
+}
+
+/// Returns the partition in which a command runs, or nullopt if it has none.
+Partition command_partition(const Call& command, std::size_t partitions) {
+    if (const auto id = routing_id(command)) return partition_of(*id, partitions);
+    const auto member = []<class C>([[maybe_unused]] const C& alternative) -> Partition {
+        if constexpr (requires { alternative.partition; }) return alternative.partition;
+        return std::nullopt;
+    };
+    return std::visit(member, command);
+}
+
+/// Returns whether a command uses only the tables that stay on the coordinator.
+bool needs_no_partition(const Call& command) {
+    return std::holds_alternative<ListRoutes>(command) || std::holds_alternative<UpdateRoutes>(command) ||
+           std::holds_alternative<FindScanBound>(command);
+}
+
+void set_partition(PgTransaction& transaction, const std::string& schema) {
+    for (auto& query : transaction.queries) query.partition = schema;
 }
 
 /// Limits the number of server sessions that are stuck in a timed-out query. Closing a connection does not end a
@@ -57,7 +74,7 @@ class StalledConnections {
     bool full() { return count() >= sessions_max; }
 
  private:
-    /// This is more than one, because a new session may reach another server or another Citus worker.
+    /// This is more than one, because a new session may reach another server.
     static constexpr std::size_t sessions_max = 2;
 
     std::vector<PgConnection> connections_;
@@ -65,8 +82,11 @@ class StalledConnections {
 
 class PgBackend final : public Backend, private QueryRunner {
  public:
-    PgBackend(Executor executor, std::shared_ptr<PgSetup> setup)
-        : setup_(std::move(setup)), resolver_(std::move(executor), pg_dns_ttl) {}
+    PgBackend(Executor executor, std::shared_ptr<PgSetup> setup, std::shared_ptr<Node> node, NodeAccess access)
+        : setup_(std::move(setup)),
+          node_(std::move(node)),
+          is_direct_(node_ && access == NodeAccess::direct && !node_->host.empty()),
+          resolver_(std::move(executor), pg_dns_ttl) {}
 
     Task<std::vector<CallResult>> apply(Batch& batch) override {
         const bool is_command = batch.size() == 1 && !is_batched(batch.front());
@@ -75,9 +95,9 @@ class PgBackend final : public Backend, private QueryRunner {
 
     bool is_connected() const override { return connection_.has_value(); }
 
-    /// Does nothing while a timed-out query is still running on a single server, where another would stall as well.
+    /// Does nothing while a timed-out query is still running, because another would stall as well.
     Task<void> connect() override {
-        if (is_distributed() || stalled_.count() == 0)
+        if (stalled_.count() == 0)
             co_await ensure_connected(base::SteadyClock::now() + setup_->timeout, OnOtherServer::fail);
     }
 
@@ -87,11 +107,10 @@ class PgBackend final : public Backend, private QueryRunner {
 
     BackendWork work() const override { return work_; }
 
-    bool is_distributed() const override { return setup_->is_distributed; }
-
  private:
-    /// Whether a statement timeout counts as a failure of the server.
-    enum class OnTimeout : std::uint8_t { fail_over, keep_server };
+    /// Whether a statement timeout counts as a failure of the server. With `other_node`, the statement waits for
+    /// another Citus node, so the session does not count as stalled either.
+    enum class OnTimeout : std::uint8_t { fail_over, keep_server, other_node };
     /// Whether all backends follow a new connection to another host. A server that only refuses an additional
     /// connection is still the primary, and the other host may be a former one.
     enum class OnOtherServer : std::uint8_t { fail_over, fail };
@@ -100,7 +119,8 @@ class PgBackend final : public Backend, private QueryRunner {
         const auto deadline = base::SteadyClock::now() + setup_->timeout;
         const auto connected = co_await ensure_connected(deadline);
         if (!connected) co_return std::vector<CallResult>(batch.size(), connected.error());
-        PgBatch execution(batch, strategy_, connection_->is_distributed() ? Grouping::per_key : Grouping::combined);
+        const auto placement = setup_->placement.get();
+        PgBatch execution(batch, strategy_, placement ? placement->schemas : std::span<const std::string>());
         while (execution.has_work()) {
             const auto transactions = execution.next_round();
             const auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
@@ -113,42 +133,77 @@ class PgBackend final : public Backend, private QueryRunner {
     }
 
     Task<std::vector<CallResult>> apply_command(const Call& command) {
-        auto running =
-            std::holds_alternative<Probe>(command) ? probe() : run_command(*this, setup_->maintenance, command);
+        auto running = run_in_partition(command);
         auto result = co_await std::move(running);
         std::vector<CallResult> results;
         results.push_back(std::move(result));
         co_return results;
     }
 
-    /// Runs the statements of a claim, its completion and a replay, and rolls them back.
+    Task<CallResult> run_in_partition(const Call& command) {
+        // The first connection reads the placement.
+        const auto connected = co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
+        if (!connected) co_return connected.error();
+        placement_ = setup_->placement.get();
+        partition_ = placement_ ? command_partition(command, partition_count()) : std::nullopt;
+        if (std::holds_alternative<Probe>(command)) co_return co_await probe();
+        if (placement_ && !partition_ && !needs_no_partition(command))
+            co_return not_applied(StoreError::Kind::unreachable,
+                                  "the command was queued before the placement was read");
+        co_return co_await run_command(*this, setup_->maintenance(partition_.value_or(0)), command);
+    }
+
+    /// Runs the statements of a claim, its completion and a replay, and rolls them back. On a Citus coordinator, it
+    /// checks the schema and reads the placement instead.
     Task<CallResult> probe() {
         const auto deadline = base::SteadyClock::now() + setup_->timeout;
-        for (int tries = 1;; ++tries) {
-            Claim claim;
-            claim.id = probe_id_;
-            auto transaction = make_transaction(claim_query({&claim}));
-            Complete completion;
-            completion.token = {claim.id, claim.owner, 1};
-            completion.state = core::State::completed;
-            completion.response = std::make_shared<core::StoredResponse>();
-            add_complete_queries({&completion}, transaction.queries);
-            transaction.queries.push_back(make_query(Sql::lookup, claim.id));
-            transaction.rolls_back = true;
+        if (placement_ && !partition_) {
+            auto transaction = make_transaction(make_query(Sql::check_schema), make_query(Sql::list_partitions));
             const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
-            if (result) co_return Probe::Output();
-            probe_id_ = random_id();
-            if (!connection_ || !is_distributed() || tries == distributed_probe_tries) co_return result.error();
+            if (!result) co_return result.error();
+            setup_->placement.update(result->back());
+            co_return Probe::Output();
         }
+        Claim claim;
+        claim.id = probe_id_;
+        Complete completion;
+        completion.token = {claim.id, claim.owner, 1};
+        completion.state = core::State::completed;
+        completion.response = std::make_shared<core::StoredResponse>();
+        auto transaction =
+            make_transaction(claim_query({&claim}), complete_query({&completion}), make_query(Sql::lookup, claim.id));
+        transaction.rolls_back = true;
+        const bool identifies_node = partition_ && node_ && !is_direct_;
+        if (identifies_node) transaction.queries.push_back(make_query(Sql::identify_holder));
+        if (partition_) set_partition(transaction, placement_->schemas.at(*partition_));
+        const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
+        if (!result) {
+            probe_id_ = random_id();
+            co_return result.error();
+        }
+        if (identifies_node) node_->started_at = PgRow(result->back()).integer();
+        co_return Probe::Output();
     }
+
+    std::size_t partition_count() const override { return placement_ ? placement_->schemas.size() : 1; }
 
     /// Runs a transaction of a command. It gets half of store.timeout, because claims may wait behind it. A timeout
     /// does not cause a failover; if the server is unresponsive, the next batch or probe detects that.
-    Task<StoreResult<std::vector<PgResult>>> execute(PgTransaction transaction) override {
+    Task<StoreResult<std::vector<PgResult>>> execute(PgTransaction transaction,
+                                                     std::optional<RecordId> other) override {
+        auto on_timeout = OnTimeout::keep_server;
+        if (partition_) {
+            const auto partition = other ? partition_of(*other, partition_count()) : *partition_;
+            set_partition(transaction, placement_->schemas.at(partition));
+            const auto& holder = placement_->nodes[partition];
+            if (other && holder->access() == NodeAccess::unavailable)
+                co_return not_applied(StoreError::Kind::unreachable, "node " + holder->name() + " is unavailable");
+            if (other && holder != node_) on_timeout = OnTimeout::other_node;
+        }
         const auto connected = co_await ensure_connected(base::SteadyClock::now() + setup_->timeout);
         if (!connected) co_return connected.error();
         co_return co_await execute_until(std::move(transaction), base::SteadyClock::now() + setup_->timeout / 2,
-                                         OnTimeout::keep_server);
+                                         on_timeout);
     }
 
     Task<StoreResult<std::vector<PgResult>>> execute_until(PgTransaction transaction, PgDeadline deadline,
@@ -180,21 +235,23 @@ class PgBackend final : public Backend, private QueryRunner {
         if (!replies.connection_error && std::ranges::any_of(replies.received, needs_reconnect)) connection_.reset();
         if (!replies.connection_error) co_return replies;
         const bool timed_out = replies.connection_error->kind == StoreError::Kind::timeout;
-        if (timed_out) stalled_.add(std::move(*connection_));
+        if (timed_out && on_timeout != OnTimeout::other_node) stalled_.add(std::move(*connection_));
         connection_.reset();
         if (timed_out && on_timeout == OnTimeout::fail_over) {
             // Make the next connection start with the next host in the store URL. The host that just failed would
             // probably stall the next batch too, and may no longer be the primary.
             record_failure(*replies.connection_error);
             const auto next = (server + 1) % setup_->address.servers()->size();
-            setup_->server.compare_exchange_strong(server, next);  // Another thread may have switched already.
+            // Another thread may have switched already. The timeout of a Citus worker says nothing about those hosts.
+            if (!node_) setup_->server.compare_exchange_strong(server, next);
         }
         co_return replies;
     }
 
     /// Connects if there is no usable connection. Returns an error if the database is currently unavailable.
     Task<StoreResult<void>> ensure_connected(PgDeadline deadline, OnOtherServer on_other = OnOtherServer::fail_over) {
-        const bool server_changed = connection_ && connection_->server() != setup_->server;
+        const bool server_changed = connection_ && (is_direct_ ? connection_->server_started_at() != node_->started_at
+                                                               : connection_->server() != setup_->server);
         if (connection_ && (server_changed || !connection_->is_alive())) connection_.reset();
         if (connection_) co_return StoreResult<void>();
         const auto now = base::SteadyClock::now();
@@ -207,6 +264,7 @@ class PgBackend final : public Backend, private QueryRunner {
         auto limit = deadline;
         if (failures_ > 0)
             limit = std::min(deadline, now + first_reconnect_timeout * (1 << std::min(failures_ - 1, 8U)));
+        if (is_direct_) co_return co_await connect_directly(limit, deadline);
         const auto servers = setup_->address.servers();
         auto connected = co_await PgConnection::connect(resolver_, *servers, setup_->server, setup_->schema, limit);
         if (!connected) {
@@ -217,17 +275,36 @@ class PgBackend final : public Backend, private QueryRunner {
             co_return not_applied(StoreError::Kind::unreachable, "the current server refused another connection");
         connection_.emplace(std::move(*connected));
         setup_->server = connection_->server();
-        if (connection_->is_distributed()) setup_->is_distributed = true;
+        co_return co_await check_schema(deadline);
+    }
+
+    /// Connects to the node itself, with the credentials of the store URL.
+    Task<StoreResult<void>> connect_directly(PgDeadline limit, PgDeadline deadline) {
+        std::vector<PgServer> servers;
+        servers.push_back(other_server(setup_->address.servers()->front(), node_->host, node_->port, node_->database));
+        auto connected = co_await PgConnection::connect(resolver_, servers, 0, setup_->schema, limit);
+        if (!connected) {
+            record_failure(connected.error());
+            co_return last_error_;
+        }
+        if (connected->server_started_at() != node_->started_at) {
+            co_return not_applied(StoreError::Kind::unreachable,
+                                  "the server at this address is not the one that the coordinator last reached");
+        }
+        connection_.emplace(std::move(*connected));
         co_return co_await check_schema(deadline);
     }
 
     /// Closes the new connection unless its database has a supported schema. The URL can lead to another database than
-    /// the one that was checked at startup.
+    /// the one that was checked at startup. A direct connection needs no check, because its server was identified.
     Task<StoreResult<void>> check_schema(PgDeadline deadline) {
         std::vector<PgTransaction> transactions;
-        transactions.push_back(make_transaction(make_query(Sql::check_schema)));
+        transactions.push_back(is_direct_
+                                   ? PgTransaction()
+                                   : make_transaction(make_query(Sql::check_schema), make_query(Sql::list_partitions)));
         auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
         if (!first_error(replies)) {
+            if (!is_direct_) setup_->placement.update(replies.received.front().rows.back());
             // An empty transaction measures the network alone.
             transactions.front().queries.clear();
             const auto sent_at = base::SteadyClock::now();
@@ -252,12 +329,16 @@ class PgBackend final : public Backend, private QueryRunner {
     }
 
     std::shared_ptr<PgSetup> setup_;
+    const std::shared_ptr<Node> node_;            ///< null unless the backend serves one node of a Citus cluster
+    const bool is_direct_;                        ///< the connection goes to `node_` instead of the store URL
+    std::shared_ptr<const Placement> placement_;  ///< of the running command
+    Partition partition_;                         ///< of the running command
     net::Resolver resolver_;
     std::optional<PgConnection> connection_;
     StalledConnections stalled_;
     BackendWork work_;
     std::chrono::microseconds latency_{};
-    RecordId probe_id_ = random_id();                       ///< replaced after a failed probe, to try another shard
+    RecordId probe_id_ = random_id();                       ///< replaced after a failed probe, which may still lock it
     ClaimStrategy strategy_ = ClaimStrategy::insert_first;  ///< for the next batch
     unsigned failures_ = 0;                                 ///< consecutive failures
     steady_clock::time_point retry_at_;
@@ -266,8 +347,9 @@ class PgBackend final : public Backend, private QueryRunner {
 
 }  // namespace
 
-std::unique_ptr<Backend> make_pg_backend(Executor executor, std::shared_ptr<PgSetup> setup) {
-    return std::make_unique<PgBackend>(std::move(executor), std::move(setup));
+std::unique_ptr<Backend> make_pg_backend(Executor executor, std::shared_ptr<PgSetup> setup, std::shared_ptr<Node> node,
+                                         NodeAccess access) {
+    return std::make_unique<PgBackend>(std::move(executor), std::move(setup), std::move(node), access);
 }
 
 }  // namespace oncegate::store

@@ -5,10 +5,13 @@
 #include <atomic>
 #include <boost/asio/any_io_executor.hpp>
 #include <cstddef>
+#include <map>
 #include <memory>
+#include <mutex>
 #include <vector>
 
 #include "store/backend.hpp"
+#include "store/citus/placement.hpp"
 #include "store/postgres/client/conninfo.hpp"
 #include "store/postgres/commands.hpp"
 
@@ -25,13 +28,25 @@ struct PgSetup {
     ConnectionInfo address;
     const std::string schema;
     const milliseconds timeout;
-    Maintenance maintenance;
-    std::atomic<bool> is_distributed = false;  ///< set by the first connection to a Citus cluster
+    SharedPlacement placement;
     /// The index in address.servers() that all backends try first. It is shared so that a backend that was idle during
     /// a failover does not return to the old primary.
     std::atomic<std::size_t> server = 0;
+
+    /// Returns the state of a partition's periodic commands. A single server uses partition 0.
+    Maintenance& maintenance(std::size_t partition) {
+        const std::lock_guard lock(maintenance_mutex_);
+        return maintenance_[partition];
+    }
+
+ private:
+    std::mutex maintenance_mutex_;
+    std::map<std::size_t, Maintenance> maintenance_;
 };
 
-std::unique_ptr<Backend> make_pg_backend(Executor executor, std::shared_ptr<PgSetup> setup);
+/// Creates a backend for the server in the store URL, or for the partitions of `node` if that is not null.
+std::unique_ptr<Backend> make_pg_backend(Executor executor, std::shared_ptr<PgSetup> setup,
+                                         std::shared_ptr<Node> node = nullptr,
+                                         NodeAccess access = NodeAccess::through_coordinator);
 
 }  // namespace oncegate::store

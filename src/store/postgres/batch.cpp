@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "store/citus/placement.hpp"
 #include "store/postgres/parameters.hpp"
 #include "store/record_codec.hpp"
 
@@ -43,7 +44,7 @@ struct AddQueries {
     }
 
     void operator()(const Complete& op) const {
-        add_complete_queries({&op}, queries);
+        queries.push_back(complete_query({&op}));
         queries.push_back(make_query(Sql::delete_orphaned_requests, std::vector{op.token.id}));
     }
     void operator()(const Release& op) const {
@@ -111,8 +112,8 @@ ClaimStrategy next_strategy(const std::vector<CallResult>& results, ClaimStrateg
     return claims < storm_claims_min ? previous : ClaimStrategy::lookup_first;
 }
 
-PgBatch::PgBatch(Batch& batch, ClaimStrategy strategy, Grouping grouping)
-    : batch_(&batch), grouping_(grouping), progress_(batch.size()), results_(batch.size()) {
+PgBatch::PgBatch(Batch& batch, ClaimStrategy strategy, std::span<const std::string> partitions)
+    : batch_(&batch), partitions_(partitions), progress_(batch.size()), results_(batch.size()) {
     pending_.reserve(batch.size());
     for (std::size_t index = 0; index < batch.size(); ++index) {
         const bool is_likely_retry =
@@ -121,6 +122,7 @@ PgBatch::PgBatch(Batch& batch, ClaimStrategy strategy, Grouping grouping)
         const auto* lookup = std::get_if<Lookup>(&batch[index]);
         if (lookup != nullptr && lookup->must_be_durable) progress_[index].step = Step::confirm;
         progress_[index].id = masked_id(record_id(batch[index]));
+        if (!partitions.empty()) progress_[index].partition = partition_of(id(index), partitions.size());
         pending_.push_back(index);
     }
 }
@@ -137,17 +139,18 @@ PgBatch::Stage PgBatch::stage(std::size_t index) const {
 }
 
 /// Forms up to three shared transactions: plain claims and completions, reads, and the remaining writes. Each one
-/// inserts first and locks existing rows afterwards, both in ID order, so that instances do not deadlock.
+/// inserts first and locks existing rows afterwards, both in ID order, so that instances do not deadlock. On Citus, it
+/// does so for one partition after another, and with one statement for each write.
 std::vector<PgTransaction> PgBatch::next_round() {
     const auto transaction_of = [](Stage value) { return static_cast<int>(value) / 2; };
-    const auto is_alone = [this](std::size_t index) {
-        return grouping_ == Grouping::per_key || progress_[index].isolated || progress_[index].is_trial;
-    };
+    const auto is_alone = [this](std::size_t index) { return progress_[index].isolated || progress_[index].is_trial; };
     std::vector<std::pair<Stage, std::size_t>> steps;
     steps.reserve(pending_.size());
     for (const auto index : std::exchange(pending_, {})) steps.emplace_back(stage(index), index);
     std::ranges::sort(steps, {}, [&](const auto& step) {
-        return std::tuple<bool, Stage, const RecordId&>(is_alone(step.second), step.first, id(step.second));
+        const auto& [step_stage, index] = step;
+        return std::tuple<bool, int, std::size_t, Stage, const RecordId&>(
+            is_alone(index), transaction_of(step_stage), progress_[index].partition, step_stage, id(index));
     });
 
     Stage previous{};
@@ -155,7 +158,10 @@ std::vector<PgTransaction> PgBatch::next_round() {
         if (sent_.empty() || is_alone(index) || transaction_of(current) != transaction_of(previous))
             sent_.emplace_back();
         auto& jobs = sent_.back();
-        if (jobs.empty() || current != previous || current > Stage::lookups) jobs.emplace_back();
+        const bool can_share = partitions_.empty() ? current <= Stage::lookups : current == Stage::lookups;
+        if (jobs.empty() || current != previous || !can_share ||
+            progress_[index].partition != progress_[jobs.back().indexes.front()].partition)
+            jobs.emplace_back();
         jobs.back().indexes.push_back(index);
         previous = current;
     }
@@ -165,9 +171,12 @@ std::vector<PgTransaction> PgBatch::next_round() {
         auto& transaction = transactions[position];
         transaction.rolls_back = progress_[sent_[position].front().indexes.front()].is_trial;
         if (transaction.rolls_back) transaction.queries.push_back(make_query(Sql::shorten_lock_timeout));
+        std::size_t next_query = 0;
         for (auto& job : sent_[position]) {
             add_queries(job, transaction.queries);
             job.end_query = transaction.queries.size();
+            for (; !partitions_.empty() && next_query < job.end_query; ++next_query)
+                transaction.queries[next_query].partition = partitions_[progress_[job.indexes.front()].partition];
         }
     }
     return transactions;
@@ -188,7 +197,7 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
     if (job_stage == Stage::claims) {
         queries.push_back(claim_query(operations<Claim>(job)));
     } else if (job_stage == Stage::completions) {
-        add_complete_queries(operations<Complete>(job), queries);
+        queries.push_back(complete_query(operations<Complete>(job)));
     } else if (job_stage == Stage::lookups) {
         std::vector<RecordId> ids;
         for (const auto index : job.indexes) ids.push_back(id(index));

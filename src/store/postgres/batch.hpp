@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <span>
+#include <string>
 #include <vector>
 
 #include "store/backend.hpp"
@@ -21,16 +22,11 @@ enum class ClaimStrategy : std::uint8_t { insert_first, lookup_first };
 /// outage, nearly all keys exist and starting with the lookup halves the work.
 ClaimStrategy next_strategy(const std::vector<CallResult>& results, ClaimStrategy previous);
 
-enum class Grouping : std::uint8_t {
-    combined,  ///< operations share statements and commits
-    per_key,   ///< each operation has its own transaction, which Citus runs on one shard
-};
-
 class PgBatch {
  public:
-    /// `batch` must outlive this object.
+    /// `partitions` has the schemas of a Citus store. It and `batch` must outlive this object.
     explicit PgBatch(Batch& batch, ClaimStrategy strategy = ClaimStrategy::insert_first,
-                     Grouping grouping = Grouping::combined);
+                     std::span<const std::string> partitions = {});
 
     /// Returns whether another round is needed.
     bool has_work() const { return !pending_.empty(); }
@@ -63,6 +59,7 @@ class PgBatch {
 
     struct Progress {
         RecordId id{};  ///< from masked_id(), so that it sorts as in the database
+        std::size_t partition = 0;
         Step step = Step::run;
         OwnerToken found_owner{};  ///< of the record that `inspect` found
         std::int64_t found_lease_until_ms = 0;
@@ -100,7 +97,7 @@ class PgBatch {
     void fail(std::size_t index, StoreError error, bool was_sent);
 
     Batch* batch_;
-    Grouping grouping_;
+    std::span<const std::string> partitions_;
     std::vector<Progress> progress_;
     std::vector<std::size_t> pending_;
     std::vector<std::vector<Job>> sent_;  ///< the jobs of each transaction in the current round

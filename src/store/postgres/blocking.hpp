@@ -61,6 +61,9 @@ class BlockingPg {
         return PQgetvalue(result.get(), 0, 0);
     }
 
+    /// Runs statements and returns the rows of the last one in text format, or null on error.
+    PgResult query_rows(const std::string& sql) { return query(sql, nullptr, timeout_); }
+
     /// Passes each row to `visit` as it arrives, in a result of its own and in text format. `parameter` is bound to $1
     /// unless it is null. The timeout applies to each row.
     void for_each_row(const std::string& sql, const char* parameter, const RowVisitor& visit) {

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <functional>
+#include <map>
 #include <numeric>
 #include <span>
 #include <string>
@@ -9,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "store/citus/placement.hpp"
 #include "store/postgres/parameters.hpp"
 #include "store/postgres/rows.hpp"
 
@@ -118,11 +120,10 @@ class PgCommand {
             expires_ms = row.integer();
             if (holder != masked_id(command.id)) {
                 const std::vector<RecordId> holders{holder};
-                const auto running = co_await database_.query(Sql::find_running_holders, holders);
+                const auto running = co_await find_running_holders(database_, holders);
                 if (!running) co_return running.error();
                 const bool is_waiting = std::ranges::count(command.waiting, holder, masked_id) > 0;
-                if (row_count(*running) > 0)
-                    co_return is_waiting ? LockEntity::Status::deadlock : LockEntity::Status::busy;
+                if (!running->empty()) co_return is_waiting ? LockEntity::Status::deadlock : LockEntity::Status::busy;
             }
             if (sequence > command.sequence) co_return LockEntity::Status::superseded;
         }
@@ -172,10 +173,10 @@ class PgCommand {
     /// Reads the instances first. An instance that stops in the meantime has then already stored its last use.
     Reply run(const ListRoutes&) {
         auto transaction = make_transaction(make_query(Sql::read_clock), make_query(Sql::list_instances),
-                                            make_query(Sql::list_routes));
+                                            make_query(Sql::list_routes), make_query(Sql::read_clock_skew));
         return convert(database_.execute(std::move(transaction)), [](const std::vector<PgResult>& results) {
             return ListRoutes::Output{PgRow(results[0]).integer(), all_rows<read_stored_route>(results[2]),
-                                      all_rows<read_instance>(results[1])};
+                                      all_rows<read_instance>(results[1]), PgRow(results[3]).integer()};
         });
     }
 
@@ -213,27 +214,23 @@ class PgCommand {
                                            std::vector<DueRequest>& due) {
         std::vector<DueCandidate> candidates;
         for (const auto& row : found) candidates.push_back(read_candidate(row));
-        // One transaction saves commits on a single server, and must lock its rows in ID order.
-        const std::size_t group_size = database_.is_distributed() ? 1 : candidates.size();
-        for (std::size_t start = 0; start < candidates.size(); start += group_size) {
-            std::vector<std::size_t> order(group_size);
-            std::iota(order.begin(), order.end(), start);
-            std::ranges::sort(order, {}, [&](std::size_t index) { return masked_id(candidates[index].id); });
-            PgTransaction transaction;
-            for (const auto index : order) {
-                const auto& candidate = candidates[index];
-                transaction.queries.push_back(make_query(Sql::dequeue_request, candidate.id, candidate.due_ms,
-                                                         candidate.tries, visibility_timeout));
-            }
-            const auto results = co_await database_.execute(std::move(transaction));
-            if (!results) co_return results.error();
-            for (std::size_t index = start; index < start + group_size; ++index) {
-                const auto& rows =
-                    (*results)[static_cast<std::size_t>(std::ranges::find(order, index) - order.begin())];
-                PgRow row(rows);
-                if (row_count(rows) > 0)
-                    due.push_back(read_due_request(candidates[index].id, candidates[index].route, row));
-            }
+        // One transaction saves commits, and must lock its rows in ID order.
+        std::vector<std::size_t> order(candidates.size());
+        std::iota(order.begin(), order.end(), 0);
+        std::ranges::sort(order, {}, [&](std::size_t index) { return masked_id(candidates[index].id); });
+        PgTransaction transaction;
+        for (const auto index : order) {
+            const auto& candidate = candidates[index];
+            transaction.queries.push_back(
+                make_query(Sql::dequeue_request, candidate.id, candidate.due_ms, candidate.tries, visibility_timeout));
+        }
+        const auto results = co_await database_.execute(std::move(transaction));
+        if (!results) co_return results.error();
+        for (std::size_t index = 0; index < candidates.size(); ++index) {
+            const auto& rows = (*results)[static_cast<std::size_t>(std::ranges::find(order, index) - order.begin())];
+            PgRow row(rows);
+            if (row_count(rows) > 0)
+                due.push_back(read_due_request(candidates[index].id, candidates[index].route, row));
         }
         co_return candidates.size();
     }
@@ -251,6 +248,20 @@ class PgCommand {
 };
 
 }  // namespace
+
+Task<StoreResult<std::vector<RecordId>>> find_running_holders(QueryRunner& database, std::vector<RecordId> holders) {
+    std::map<std::size_t, std::vector<RecordId>> groups;
+    for (const auto& id : holders) groups[partition_of(id, database.partition_count())].push_back(id);
+    std::vector<RecordId> running;
+    for (const auto& group : groups) {
+        auto transaction = make_transaction(make_query(Sql::find_running_holders, group.second));
+        const std::optional<RecordId> member = group.second.front();
+        const auto results = co_await database.execute(std::move(transaction), member);
+        if (!results) co_return results.error();
+        for (auto row : pg_rows(results->front())) running.push_back(row.id());
+    }
+    co_return running;
+}
 
 Task<CallResult> run_command(QueryRunner& database, Maintenance& maintenance, const Call& command) {
     PgCommand runner(database, maintenance);

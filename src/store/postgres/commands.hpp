@@ -16,7 +16,8 @@
 
 namespace oncegate::store {
 
-/// Runs the periodic commands in bounded steps, and keeps their progress. A process has one instance. Thread-safe.
+/// Runs the periodic commands in bounded steps, and keeps their progress. A process has one instance for each
+/// partition. Thread-safe.
 class Maintenance {
  public:
     Maintenance();
@@ -74,6 +75,9 @@ class Maintenance {
     Counting counting_;
     std::map<std::vector<std::string>, ScanCursor> queue_cursors_;
 };
+
+/// Returns those of the records `holders` that are in flight under a valid lease. They may be in any partition.
+Task<StoreResult<std::vector<RecordId>>> find_running_holders(QueryRunner& database, std::vector<RecordId> holders);
 
 /// Scans records from newest to oldest, or in ID order if the command has an ID prefix.
 /// `command` must outlive the task.

@@ -96,17 +96,6 @@ StoreResult<void> check_version(FoundSchema found) {
         "unless a restore is running, set store.url to a new database, or store.schema to an unused name");
 }
 
-/// Refuses a Citus cluster with a worker that acknowledges commits before they are durable.
-StoreResult<void> check_workers(BlockingPg& database) {
-    if (database.query_int("SELECT count(*) FROM pg_catalog.pg_extension WHERE extname = $1", "citus") < 1)
-        return database.status();
-    const auto workers = database.query_text(sql_text(Sql::find_unsafe_workers));
-    if (workers.empty()) return database.status();
-    return not_applied(
-        StoreError::Kind::incompatible,
-        fmt::format("synchronous_commit must be 'on' or 'remote_apply' on the Citus workers {}", workers));
-}
-
 /// Applies the missing migrations in one transaction, under the migration lock.
 StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema) {
     database.run("BEGIN ISOLATION LEVEL READ COMMITTED");
@@ -130,7 +119,6 @@ StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema
         if (const auto status = database.status(); !status)
             return not_applied(status.error().kind, fmt::format("{}: {}", migration.name, status.error().detail));
     }
-    database.run(sql_text(Sql::distribute), migration_timeout);
     database.run("COMMIT", migration_timeout);
     return database.status();
 }
@@ -153,16 +141,19 @@ class PgDatabase final : public Database {
         return Error{connected.error().detail};
     }
 
-    /// Returns 1. Commits from different threads already overlap, and a second connection per thread would halve the
-    /// batch size. In measurements, it raised database CPU time per request from 83 us to 138 us and lowered
-    /// throughput.
+    std::shared_ptr<const Placement> placement() const override { return setup_->placement.get(); }
+
+    std::unique_ptr<Backend> connect_node(Executor executor, std::shared_ptr<Node> node, NodeAccess access) override {
+        return make_pg_backend(std::move(executor), setup_, std::move(node), access);
+    }
+
     bool has_concurrent_writers() const override { return true; }
 
     StoreResult<void> migrate_schema() override {
         BlockingPg database(connector_.connect(*setup_), options_.timeout);
         for (int tries = 1;; ++tries) {
             auto result = run_migrations(database, options_.schema);
-            if (result) return check_workers(database);
+            if (result) return read_placement(database);
             if (!database.is_lock_error()) return result;  // Closing the connection rolls the transaction back.
             if (tries == tries_max)
                 return not_applied(
@@ -179,7 +170,7 @@ class PgDatabase final : public Database {
         std::string sql = "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + pg_identifier(options_.schema) + ";\n" +
                           search_path_sql(options_.schema) + lock_timeout_sql + versions_sql + "\n";
         for (const auto& migration : postgres_migrations()) sql.append(migration_script(migration)).append("\n");
-        return sql + sql_text(Sql::distribute) + "\nCOMMIT;\n";
+        return sql + "COMMIT;\n";
     }
 
     StoreResult<void> check_schema() override {
@@ -187,7 +178,7 @@ class PgDatabase final : public Database {
         const auto found = read_schema(database, options_.schema);
         if (!database.status()) return database.status();
         if (auto result = check_version(found); !result) return result;
-        return check_workers(database);
+        return read_placement(database);
     }
 
     std::string log_secret() override {
@@ -196,6 +187,13 @@ class PgDatabase final : public Database {
     }
 
  private:
+    StoreResult<void> read_placement(BlockingPg& database) {
+        // A string of several statements is one transaction.
+        const auto rows = database.query_rows(search_path_sql(options_.schema) + sql_text(Sql::list_partitions));
+        if (rows) setup_->placement.update(rows);
+        return database.status();
+    }
+
     PostgresOptions options_;
     std::shared_ptr<PgSetup> setup_;
     BlockingConnector connector_;

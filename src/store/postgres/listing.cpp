@@ -6,11 +6,14 @@
 #include <charconv>
 #include <chrono>
 #include <functional>
+#include <iterator>
 #include <map>
+#include <optional>
 #include <utility>
 
 #include "base/clock.hpp"
 #include "base/text/ascii.hpp"
+#include "store/citus/merge.hpp"
 #include "store/postgres/commands.hpp"
 #include "store/postgres/rows.hpp"
 
@@ -37,10 +40,13 @@ RecordId pad_id(const std::vector<std::uint8_t>& prefix, std::uint8_t filler) {
     return id;
 }
 
-/// Returns the position in the command's cursor, or the start of the listing if the cursor is empty or malformed.
-ListPosition start_position(const ListRecords& command) {
+std::string encode_position(const ListPosition& position) {
+    return fmt::format("{}/{}", position.created_ms, base::to_hex(position.id));
+}
+
+/// Returns the position in `cursor`, or the start of the listing if the cursor is empty or malformed.
+ListPosition decode_position(const ListRecords& command, std::string_view cursor) {
     ListPosition position{command.created_until_ms, {}};
-    const std::string_view cursor = command.cursor;
     const auto slash = cursor.find('/');
     if (slash == std::string_view::npos || cursor.size() - slash - 1 != 2 * position.id.size()) return position;
     position.created_ms = base::parse_integer<std::int64_t>(cursor.substr(0, slash)).value_or(position.created_ms);
@@ -124,7 +130,7 @@ std::vector<Record> read_listed(const ListRecords& command, const std::vector<Re
 
 Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const ListRecords& command) {
     auto deadline = base::SteadyClock::now() + scan_time_max;
-    auto position = start_position(command);
+    auto position = decode_position(command, command.cursor);
     std::vector<RecordId> ids;
     auto rows = std::clamp(command.limit + 1, scan_rows_min, scan_rows_max);
     bool has_more = true;
@@ -166,12 +172,36 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
     } while (has_more && ids.size() < command.limit && base::SteadyClock::now() < deadline);
 
     ListRecords::Page page;
-    if (has_more) page.next = fmt::format("{}/{}", position.created_ms, base::to_hex(position.id));
+    if (has_more) page.next = encode_position(position);
     if (ids.empty()) co_return page;
     const auto found = co_await database.query(Sql::lookup_batch, ids, false);
     if (!found) co_return found.error();
     page.records = read_listed(command, ids, *found);
     co_return page;
+}
+
+/// The page ends where the partition that scanned least stopped. The next page reads the later records again.
+ListRecords::Page merge_partitions(const ListRecords& command, std::vector<ListRecords::Page> pages) {
+    const auto precedes = [&](const ListPosition& left, const ListPosition& right) {
+        return command.id_prefix.empty() ? left > right : left.id < right.id;
+    };
+    const auto position_of = [](const Record& record) { return ListPosition{record.created_ms, masked_id(record.id)}; };
+    ListRecords::Page all;
+    std::optional<ListPosition> end;
+    for (auto& page : pages) {
+        std::ranges::move(page.records, std::back_inserter(all.records));
+        if (page.next.empty()) continue;
+        const auto stop = decode_position(command, page.next);
+        if (!end || precedes(stop, *end)) end = stop;
+    }
+    if (end) std::erase_if(all.records, [&](const Record& record) { return precedes(*end, position_of(record)); });
+    std::ranges::sort(all.records, precedes, position_of);
+    if (all.records.size() > command.limit) {
+        all.records.resize(command.limit);
+        end = position_of(all.records.back());
+    }
+    if (end) all.next = encode_position(*end);
+    return all;
 }
 
 }  // namespace oncegate::store

@@ -62,13 +62,13 @@ Task<StoreResult<std::size_t>> delete_rows(QueryRunner& database, Sql statement,
 Task<StoreResult<std::size_t>> delete_locks(QueryRunner& database, std::span<const ScanRow> rows, std::int64_t now_ms) {
     std::vector<RecordId> holders;
     for (auto row : rows) holders.push_back(row.rest.id());
-    const auto found = co_await database.query(Sql::find_running_holders, holders);
-    if (!found) co_return found.error();
-    std::vector<RecordId> running;
-    for (auto row : pg_rows(*found)) running.push_back(row.id());
+    const auto running = co_await find_running_holders(database, holders);
+    // The node of a holder may be unavailable. The sweep finds these locks again, and records continue to expire.
+    if (!running && database.partition_count() > 1) co_return rows.size();
+    if (!running) co_return running.error();
     std::vector<RecordId> entities;
     for (std::size_t index = 0; index < rows.size(); ++index) {
-        if (std::ranges::count(running, holders[index]) == 0) entities.push_back(rows[index].id);
+        if (std::ranges::count(*running, holders[index]) == 0) entities.push_back(rows[index].id);
     }
     co_return co_await delete_rows(database, Sql::delete_expired_locks, std::move(entities), now_ms, rows.size());
 }
@@ -209,6 +209,7 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_records(QueryR
 /// Returns estimates from the first sample that is large enough, or from the largest one that does not time out.
 Task<StoreResult<RecordCounts>> Maintenance::sample_records(QueryRunner& database, Counting& state) {
     std::optional<RecordCounts> counts;
+    const auto rows = sample_rows / std::min<std::int64_t>(static_cast<std::int64_t>(database.partition_count()), 10);
     bool has_timed_out = false;
     for (std::int64_t ppm = state.sample_ppm;;) {
         const auto sample = co_await database.query_within(count_timeout, make_query(Sql::sample_records, ppm));
@@ -222,9 +223,8 @@ Task<StoreResult<RecordCounts>> Maintenance::sample_records(QueryRunner& databas
         counts = estimates;
         state.sample_ppm = ppm;
         if (has_timed_out) co_return estimates;
-        if (ppm == million || seen >= sample_rows / 4) {
-            state.sample_ppm =
-                std::clamp<std::int64_t>(ppm * sample_rows / std::max<std::int64_t>(seen, 1), 1, million);
+        if (ppm == million || seen >= rows / 4) {
+            state.sample_ppm = std::clamp<std::int64_t>(ppm * rows / std::max<std::int64_t>(seen, 1), 1, million);
             co_return estimates;
         }
         ppm = std::min(million, 8 * ppm);

@@ -20,19 +20,14 @@ const core::StoredResponse* response_of(const Complete& operation) {
     return operation.state == core::State::completed ? operation.response.get() : nullptr;
 }
 
-auto record_values(const Complete& operation) {
+auto parameter_values(const Complete& operation) {
     const auto* response = response_of(operation);
     const auto& token = operation.token;
     return std::tuple(token.id, token.owner, token.attempt, PgText(stored_state_name(operation.state)),
                       PgText(operation.reason), operation.by == Complete::By::upstream, response ? response->chunks : 0,
-                      response ? response->body_bytes : 0);
-}
-
-auto parameter_values(const Complete& operation) {
-    const auto* response = response_of(operation);
-    return std::tuple_cat(record_values(operation),
-                          std::tuple(response ? std::optional(encode_head(*response)) : std::nullopt,
-                                     response ? std::optional<std::string_view>(response->body) : std::nullopt));
+                      response ? response->body_bytes : 0,
+                      response ? std::optional(encode_head(*response)) : std::nullopt,
+                      response ? std::optional<std::string_view>(response->body) : std::nullopt);
 }
 
 PgQuery bind_tuple(Sql statement, const auto& tuple) {
@@ -59,15 +54,9 @@ PgQuery claim_query(const std::vector<const Claim*>& claims) {
     return bind_tuple(Sql::claim, parameter_values(*claims.front()));
 }
 
-void add_complete_queries(const std::vector<const Complete*>& completions, std::vector<PgQuery>& queries) {
-    if (completions.size() > 1) return queries.push_back(bind_batch(Sql::complete_batch, completions));
-    const auto& operation = *completions.front();
-    queries.push_back(bind_tuple(Sql::complete, record_values(operation)));
-    const auto* response = response_of(operation);
-    if (response == nullptr) return;
-    const auto& token = operation.token;
-    queries.push_back(
-        make_query(Sql::put_response, token.id, token.owner, token.attempt, encode_head(*response), response->body));
+PgQuery complete_query(const std::vector<const Complete*>& completions) {
+    if (completions.size() > 1) return bind_batch(Sql::complete_batch, completions);
+    return bind_tuple(Sql::complete, parameter_values(*completions.front()));
 }
 
 void add_replication_check(const RecordId& id, std::vector<PgQuery>& queries) {

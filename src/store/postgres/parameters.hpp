@@ -1,6 +1,6 @@
 #pragma once
 // Binds claims and completions to their statements. One operation uses the single-row statement, which is cheaper and
-// which Citus can route to a shard. Several use the batch statement and must be sorted by ID.
+// whose plans Citus can reuse. Several use the batch statement and must be sorted by ID.
 
 #include <vector>
 
@@ -10,8 +10,7 @@
 namespace oncegate::store {
 
 PgQuery claim_query(const std::vector<const Claim*>& claims);
-/// Appends the statements that apply `completions`. The first one returns the IDs of the records that it finished.
-void add_complete_queries(const std::vector<const Complete*>& completions, std::vector<PgQuery>& queries);
+PgQuery complete_query(const std::vector<const Complete*>& completions);
 
 /// Appends statements after which a successful commit proves that the synchronous standbys have everything that the
 /// preceding statements read about the record `id`. A read alone does not prove that: a commit becomes visible without

@@ -2,6 +2,7 @@
 // The connection of the PostgreSQL backend, as commands see it.
 
 #include <cstdint>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -18,11 +19,13 @@ class QueryRunner {
  public:
     virtual ~QueryRunner() = default;
 
-    /// Runs a transaction and returns the rows of each of its queries. Connects first if necessary.
-    virtual Task<StoreResult<std::vector<PgResult>>> execute(PgTransaction transaction) = 0;
+    /// Runs a transaction and returns the rows of each of its queries. Connects first if necessary. On Citus, it runs
+    /// in the partition of the command, or in that of the record `other` if that is set.
+    virtual Task<StoreResult<std::vector<PgResult>>> execute(PgTransaction transaction,
+                                                             std::optional<RecordId> other = {}) = 0;
 
-    /// Returns whether the database is a Citus cluster, where a transaction should concern only one key.
-    virtual bool is_distributed() const = 0;
+    /// Returns the number of partitions, which is 1 on a single server.
+    virtual std::size_t partition_count() const = 0;
 
     /// Runs one statement as a transaction. The values are encoded before the call returns.
     template <class... Values>

@@ -5,21 +5,88 @@
 
 CREATE TYPE record_state AS ENUM ('in_flight', 'unknown', 'completed', 'not_replayable', 'tombstone');
 
+-- Partitions. A store that is created on a Citus cluster keeps its records in distributed schemas, which have the same
+-- tables as a single server. The search path selects the partition, so both use the same statements.
+
+-- partition_schemas() returns the names of those schemas, or an empty array. clock_skew_ms() is added to each lease,
+-- because after a shard move or through the coordinator, another node's clock decides whether the lease has expired.
+DO $$
+DECLARE
+    names   text[] := '{}';
+    name    text;
+    skew_ms bigint := 0;
+BEGIN
+    IF EXISTS (SELECT FROM pg_extension WHERE extname = 'citus') THEN
+        -- Citus requires one connection per worker in a transaction that also creates types and functions.
+        SET LOCAL citus.multi_shard_modify_mode = 'sequential';
+        skew_ms := coalesce(nullif(current_setting('oncegate.clock_skew_ms', true), ''), '5000');
+        FOR number IN 0..current_setting('citus.shard_count')::integer - 1 LOOP
+            name := format('%s_p%s', current_schema(), number);
+            IF octet_length(name) > 63 THEN
+                RAISE EXCEPTION 'store.schema is too long for the partition name %', name;
+            END IF;
+            EXECUTE format('CREATE SCHEMA %I', name);
+            names := names || name;
+        END LOOP;
+    END IF;
+    EXECUTE format('CREATE FUNCTION partition_schemas() RETURNS text[] LANGUAGE sql IMMUTABLE RETURN %L::text[]',
+                   names);
+    EXECUTE format('CREATE FUNCTION clock_skew_ms() RETURNS bigint LANGUAGE sql IMMUTABLE RETURN %s', skew_ms);
+END
+$$;
+
+-- Runs a script in each partition. It also runs in the current schema if there are no partitions or `and_here` is set.
+CREATE FUNCTION in_each_partition(script text, and_here boolean DEFAULT false) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    path CONSTANT text := current_setting('search_path');
+    name text;
+BEGIN
+    FOREACH name IN ARRAY partition_schemas() LOOP
+        PERFORM set_config('search_path', format('%I, %s', name, path), true);
+        EXECUTE script;
+        PERFORM set_config('search_path', path, true);
+    END LOOP;
+    IF and_here OR cardinality(partition_schemas()) = 0 THEN
+        EXECUTE script;
+    END IF;
+END
+$$;
+
+-- Puts the partition of a short ID first in the search path. store/citus/placement.hpp has the same rule.
+CREATE FUNCTION use_partition(id bytea) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    names CONSTANT text[] := partition_schemas();
+BEGIN
+    IF cardinality(names) > 0 THEN
+        PERFORM set_config('search_path', format(
+            'pg_catalog, %I, %s', names[(get_byte(id, 3) * 256 + get_byte(id, 4)) % cardinality(names) + 1],
+            current_setting('search_path')), true);
+    END IF;
+END
+$$;
+
+-- Lists the partitions in order, with the node that holds each. The host is empty for the coordinator.
+CREATE FUNCTION partition_nodes(OUT schema text, OUT host text, OUT port text, OUT database text) RETURNS SETOF record
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF cardinality(partition_schemas()) = 0 THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    SELECT s.name, coalesce(holder.nodename, ''), coalesce(holder.nodeport::text, ''), current_database()::text
+    FROM unnest(partition_schemas()) WITH ORDINALITY AS s (name, number)
+    LEFT JOIN LATERAL (SELECT n.nodename, n.nodeport
+                       FROM pg_dist_shard JOIN pg_dist_placement USING (shardid) JOIN pg_dist_node n USING (groupid)
+                       WHERE logicalrelid = format('%I.records', s.name)::regclass AND groupid <> 0
+                         AND n.noderole = 'primary'
+                       LIMIT 1) holder ON true;
+END
+$$;
+
 -- Rules. The planner inlines these functions. store/transitions.cpp states the same rules in C++.
 
 CREATE FUNCTION now_ms() RETURNS bigint LANGUAGE sql STABLE
 RETURN floor(date_part('epoch', statement_timestamp()) * 1000);
-
--- Returns now_ms(), or raises OG002 if a program whose latest migration is `known` cannot use this schema. Every
--- statement that starts an attempt calls it, so no request is executed after an incompatible change.
-CREATE FUNCTION checked_now_ms(known integer) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    IF (SELECT max(version) IN (known, known + 1) FROM schema_migrations) IS NOT TRUE THEN
-        RAISE EXCEPTION 'this release does not support the schema version of the store' USING ERRCODE = 'OG002';
-    END IF;
-    RETURN now_ms();
-END
-$$;
 
 -- The indexed part of a 32-byte record or entity ID. store/postgres/client/short_id.hpp explains the choice of bytes.
 CREATE FUNCTION short_id(full_id bytea) RETURNS bytea LANGUAGE sql IMMUTABLE
@@ -63,6 +130,25 @@ RETURN ((expires_ms > now AND state <> 'tombstone') OR (acknowledged AND NOT dea
 -- An entity's sort key no longer rejects older messages once it has expired.
 CREATE FUNCTION current_sequence(sequence bytea, expires_ms bigint, now bigint) RETURNS bytea LANGUAGE sql IMMUTABLE
 RETURN CASE WHEN expires_ms > now THEN sequence ELSE '' END;
+
+-- Returns now_ms(), or raises OG002 if a program whose latest migration is `known` cannot use this schema. Every
+-- statement that starts an attempt calls it, so no request is executed after an incompatible change. Each partition has
+-- its own table schema_migrations, to which a migration must add its version.
+SELECT in_each_partition(and_here => true, script => $partition$
+CREATE FUNCTION checked_now_ms(known integer) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    latest integer;
+BEGIN
+    SELECT max(version) INTO latest FROM schema_migrations;
+    IF (latest IN (known, known + 1)) IS NOT TRUE THEN
+        RAISE EXCEPTION 'this release does not support the schema version of the store' USING ERRCODE = 'OG002';
+    END IF;
+    RETURN now_ms();
+END
+$$;
+$partition$);
+
+SELECT in_each_partition($partition$
 
 -- Tables. Compression is disabled for messages, because it costs four times as much as storing them.
 
@@ -172,8 +258,82 @@ CREATE TABLE maintenance_leader (
     name     text    NOT NULL,
     until_ms bigint  NOT NULL
 );
-INSERT INTO maintenance_leader VALUES (true, '', 0);
 COMMENT ON TABLE maintenance_leader IS 'the lease of the one instance that deletes expired data';
+
+-- Views. LATERAL with LIMIT forces a primary key lookup for each row. With a plain join, a plan that was made while a
+-- table was nearly empty scans all of it.
+
+-- A record with its state at the current time. effective_state is null if the record and any tombstone have expired.
+-- A record does not expire while it awaits delivery.
+CREATE VIEW record_status AS
+SELECT r.*, q.id IS NOT NULL AS queued, q.acknowledged IS TRUE AS awaits_delivery,
+       CASE
+           WHEN is_running(r.state, r.lease_until_ms, now_ms()) THEN 'in_flight'
+           WHEN r.expires_ms > now_ms() OR q.acknowledged THEN
+               CASE WHEN r.state = 'in_flight' THEN 'unknown' ELSE r.state END
+           WHEN r.state <> 'tombstone' AND r.expires_ms + r.tombstone_ms > now_ms() THEN 'tombstone'
+       END AS effective_state
+FROM records r
+LEFT JOIN LATERAL (SELECT id, acknowledged FROM requests
+                   WHERE id = r.id AND is_queued(r.state, r.created_ms, created_ms, dead_letter)
+                   LIMIT 1) q ON true;
+
+-- The stored requests that have not expired.
+CREATE VIEW live_requests AS
+SELECT q.*, r.full_id, r.route, r.attempt, r.expires_ms
+FROM requests q
+CROSS JOIN LATERAL (SELECT full_id, route, attempt, state, expires_ms FROM records
+                    WHERE id = q.id AND (created_ms = q.created_ms) IS TRUE
+                    LIMIT 1) r
+WHERE is_request_live(r.state, r.expires_ms, q.acknowledged, q.dead_letter, now_ms());
+
+-- The writes for a new key. Citus reuses the plan of a statement only if it has one table, no subquery and no call of
+-- now_ms(), and plans any other again for each execution. Each partition has its own functions, which keep their plans.
+
+-- Inserts a record, or returns false if the key has one.
+CREATE FUNCTION insert_record(new_id bytea, new_owner bytea, new_route text, new_fingerprint bytea, new_trace_id text,
+                              lease_ms bigint, new_ttl_ms bigint, new_tombstone_ms bigint, new_full_id bytea,
+                              new_summary bytea, now bigint)
+RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    until_ms  CONSTANT bigint := now + lease_ms + clock_skew_ms();
+    expiry_ms CONSTANT bigint := expiry_while_open(until_ms, new_ttl_ms);
+BEGIN
+    INSERT INTO records (id, full_id, owner, route, fingerprint, trace_id, summary, ttl_ms, tombstone_ms,
+                         created_ms, lease_until_ms, expires_ms)
+    VALUES (new_id, new_full_id, new_owner, new_route, new_fingerprint, new_trace_id, new_summary, new_ttl_ms,
+            new_tombstone_ms, now, until_ms, expiry_ms)
+    ON CONFLICT (id) DO NOTHING;
+    RETURN FOUND;
+END
+$$;
+
+-- Finishes a record and stores its response unless the head is null. Returns false if the attempt was superseded.
+CREATE FUNCTION finish_record(record_id bytea, token_owner bytea, token_attempt bigint, new_state record_state,
+                              new_reason text, by_upstream boolean, new_chunks bigint, new_body_bytes bigint,
+                              new_head bytea, new_body bytea, now bigint)
+RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    record_created_ms bigint;
+BEGIN
+    UPDATE records
+    SET state = new_state, reason = new_reason, upstream_committed = by_upstream, chunks = new_chunks,
+        body_bytes = new_body_bytes, completed_ms = now, expires_ms = expiry_when_finished(created_ms, now, ttl_ms)
+    WHERE id = record_id AND matches_token(owner, attempt, token_owner, token_attempt) AND is_open(state) IS TRUE
+    RETURNING created_ms INTO record_created_ms;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    IF new_head IS NOT NULL THEN
+        INSERT INTO responses (created_ms, id, head, body) VALUES (record_created_ms, record_id, new_head, new_body);
+    END IF;
+    RETURN true;
+END
+$$;
+
+$partition$);
+
+-- The remaining tables are small, and stay on the coordinator of a cluster.
 
 CREATE TABLE route_settings (
     first_used_ms bigint NOT NULL,
@@ -212,33 +372,6 @@ CREATE TABLE imports (
 COMMENT ON TABLE imports IS 'the stores that `oncegate migrate --from` has copied into this one';
 COMMENT ON COLUMN imports.source IS 'hash of the log secret of the source';
 COMMENT ON COLUMN imports.contents IS 'number of records in the source, and the end of its latest lease';
-
--- Views. LATERAL with LIMIT forces a primary key lookup for each row. With a plain join, a plan that was made while a
--- table was nearly empty scans all of it.
-
--- A record with its state at the current time. effective_state is null if the record and any tombstone have expired.
--- A record does not expire while it awaits delivery.
-CREATE VIEW record_status AS
-SELECT r.*, q.id IS NOT NULL AS queued, q.acknowledged IS TRUE AS awaits_delivery,
-       CASE
-           WHEN is_running(r.state, r.lease_until_ms, now_ms()) THEN 'in_flight'
-           WHEN r.expires_ms > now_ms() OR q.acknowledged THEN
-               CASE WHEN r.state = 'in_flight' THEN 'unknown' ELSE r.state END
-           WHEN r.state <> 'tombstone' AND r.expires_ms + r.tombstone_ms > now_ms() THEN 'tombstone'
-       END AS effective_state
-FROM records r
-LEFT JOIN LATERAL (SELECT id, acknowledged FROM requests
-                   WHERE id = r.id AND is_queued(r.state, r.created_ms, created_ms, dead_letter)
-                   LIMIT 1) q ON true;
-
--- The stored requests that have not expired.
-CREATE VIEW live_requests AS
-SELECT q.*, r.full_id, r.route, r.attempt, r.expires_ms
-FROM requests q
-CROSS JOIN LATERAL (SELECT full_id, route, attempt, state, expires_ms FROM records
-                    WHERE id = q.id AND (created_ms = q.created_ms) IS TRUE
-                    LIMIT 1) r
-WHERE is_request_live(r.state, r.expires_ms, q.acknowledged, q.dead_letter, now_ms());
 
 -- Functions for upstreams in the same database; see deploy/docs/how-to/upstream-transactions.md.
 
@@ -292,6 +425,7 @@ DECLARE
 BEGIN
     SELECT * INTO given FROM read_token(token);
     IF given.id IS NOT NULL THEN
+        PERFORM use_partition(short_id(given.id));
         SELECT r.id, r.owner, r.attempt, r.created_ms, r.checkpoint_name, r.checkpoint_state
         INTO id, owner, attempt, created_ms, checkpoint_name, checkpoint_state
         FROM records r
@@ -413,7 +547,8 @@ BEGIN
     DELETE FROM pending p WHERE p.number = NEW.number;
     -- This deletes nothing. It makes Citus use a two-phase commit, which Citus would omit if the upstream's own tables
     -- are ordinary tables on the coordinator. The response could then commit without the upstream's changes.
-    DELETE FROM maintenance_leader WHERE NOT one;
+    DELETE FROM log_secret WHERE NOT one;
+    PERFORM use_partition(NEW.id);
 
     PERFORM FROM records r
     WHERE r.id = NEW.id AND matches_token(r.owner, r.attempt, NEW.owner, NEW.attempt) AND is_open(r.state) IS TRUE
@@ -468,3 +603,29 @@ BEGIN
     END LOOP;
 END
 $$;
+
+-- Distributes the partitions. The views show all of them to an operator; the program does not use them.
+DO $$
+DECLARE
+    name text;
+BEGIN
+    IF cardinality(partition_schemas()) = 0 THEN
+        RETURN;
+    END IF;
+    PERFORM in_each_partition('CREATE TABLE schema_migrations (version integer PRIMARY KEY)');
+    FOREACH name IN ARRAY partition_schemas() LOOP
+        PERFORM citus_schema_distribute(quote_ident(name)::regnamespace);
+    END LOOP;
+    PERFORM in_each_partition('INSERT INTO schema_migrations VALUES (9)');
+    PERFORM citus_add_local_table_to_metadata('log_secret');  -- see the function apply_pending
+    FOREACH name IN ARRAY
+        ARRAY['records', 'record_status', 'responses', 'chunks', 'requests', 'entity_locks', 'invalidations']
+    LOOP
+        EXECUTE format('CREATE VIEW %I AS %s', name,
+                       (SELECT string_agg(format('TABLE %I.%I', s, name), ' UNION ALL ')
+                        FROM unnest(partition_schemas()) s));
+    END LOOP;
+END
+$$;
+
+SELECT in_each_partition($$INSERT INTO maintenance_leader VALUES (true, '', 0)$$);

@@ -130,24 +130,42 @@ Task<PgReplies> PgConnection::exchange(const std::vector<PgTransaction>& transac
 }
 
 /// Queues a transaction. The statements between two syncs form an implicit transaction, but Citus commits each of them
-/// separately on the worker unless they follow BEGIN.
+/// separately on another node unless they follow BEGIN.
 bool PgConnection::send(const PgTransaction& transaction) {
-    const bool is_explicit = transaction.rolls_back || (is_distributed_ && transaction.queries.size() > 1);
+    const auto first = sent_.size();
+    const bool in_partition = !transaction.queries.empty() && !transaction.queries.front().partition.empty();
+    const bool is_explicit = transaction.rolls_back || in_partition;
     bool queued = !is_explicit || send_control("BEGIN");
     if (transaction_settings_) {
         queued = queued && send_control(sql_text(Sql::set_isolation).c_str()) &&
                  send_query(*transaction_settings_, Sent::Kind::control);
     }
-    for (const auto& query : transaction.queries) queued = queued && send_query(query, Sent::Kind::query);
+    if (in_partition) {
+        // Unlike the session's settings, these also apply on any node to which Citus forwards a statement.
+        queued = queued && send_control("SET LOCAL lock_timeout = '10ms'") &&
+                 send_control(waits_for_apply_ ? "SET LOCAL synchronous_commit = remote_apply"
+                                               : "SET LOCAL synchronous_commit = 'on'");
+    }
+    std::string_view partition;
+    for (const auto& query : transaction.queries) {
+        if (std::exchange(partition, query.partition) != query.partition) {
+            const auto path = fmt::format("SET LOCAL search_path = {}, {}", pg_identifier(query.partition), schema_);
+            queued = queued && send_control(path.c_str());
+        }
+        queued = queued && send_query(query, Sent::Kind::query);
+    }
     if (is_explicit) {
         // After an error, the server skips all commands until the next sync, and COMMIT then rolls back.
-        queued = queued && send_sync(Sent::Kind::sync) && send_control(transaction.rolls_back ? "ROLLBACK" : "COMMIT");
+        queued = queued && send_sync(Sent::Kind::sync) &&
+                 (transaction.rolls_back ? send_control("ROLLBACK") : send_control("COMMIT", Sent::Kind::commit));
     }
-    return queued && send_sync(Sent::Kind::final_sync);
+    queued = queued && send_sync(Sent::Kind::final_sync);
+    for (auto index = first; in_partition && index < sent_.size(); ++index) sent_[index].in_partition = true;
+    return queued;
 }
 
-bool PgConnection::send_control(const char* sql) {
-    sent_.push_back({Sent::Kind::control});
+bool PgConnection::send_control(const char* sql, Sent::Kind kind) {
+    sent_.push_back({kind});
     return PQsendQueryParams(handle_.get(), sql, 0, nullptr, nullptr, nullptr, nullptr, 1) == 1;
 }
 
@@ -171,18 +189,19 @@ bool PgConnection::send_query(const PgQuery& query, Sent::Kind kind) {
     }
     const auto count = static_cast<int>(query.parameters.size());
     auto* handle = handle_.get();
-    if (session_switches_ >= session_switches_max || std::ranges::count(preparing_, query.statement) > 0) {
+    const StatementKey key(query.statement, query.partition);
+    if (session_switches_ >= session_switches_max || std::ranges::count(preparing_, key) > 0) {
         sent_.push_back({kind});
         return PQsendQueryParams(handle, sql_text(query.statement).c_str(), count, types.data(), values.data(),
                                  lengths.data(), formats.data(), 1) == 1;
     }
-    auto& name = prepared_[query.statement];
+    auto& name = prepared_[key];
     if (name.empty()) {
         // The statement is prepared in the transaction that uses it, because a pooler keeps a transaction on one
         // session. The client and backend PIDs make name collisions in a pooled session unlikely.
         name = fmt::format("oncegate_{}_{}_{}", ::getpid(), PQbackendPID(handle), ++name_counter_);
-        sent_.push_back({Sent::Kind::prepare, query.statement});
-        preparing_.push_back(query.statement);
+        sent_.push_back({Sent::Kind::prepare, key});
+        preparing_.push_back(key);
         if (PQsendPrepare(handle, name.c_str(), sql_text(query.statement).c_str(), count, types.data()) != 1)
             return false;
     }
@@ -207,7 +226,7 @@ Task<StoreResult<void>> PgConnection::read_transaction(PgReply& reply, PgDeadlin
         } else if (PQresultStatus(result.get()) == PGRES_PIPELINE_SYNC) {
             has_result = false;
             sent_.pop_front();
-            if (command.kind == Sent::Kind::final_sync) co_return finish_transaction(reply);
+            if (command.kind == Sent::Kind::final_sync) co_return finish_transaction(reply, command.in_partition);
         } else {
             has_result = true;
             handle_result(command, std::move(result), reply);
@@ -226,7 +245,9 @@ void PgConnection::handle_result(const Sent& command, PgResult result, PgReply& 
     if (command.kind == Sent::Kind::prepare) prepared_.erase(command.statement);
     if (status == PGRES_PIPELINE_ABORTED || reply.error) return;
     reply.error = read_pg_error(result);
-    reply.error->maybe_committed = is_distributed_ && !proves_rollback(reply.error->sqlstate);
+    reply.error->in_partition = command.in_partition;
+    reply.error->maybe_committed =
+        command.in_partition && (command.kind == Sent::Kind::commit || command.kind == Sent::Kind::final_sync);
     if (reply.error->is_statement_outdated) prepared_.clear();
     // A missing (26000) or duplicate (42P05) statement means that a pooler has switched sessions.
     if (transaction_settings_ && (reply.error->sqlstate == "26000" || reply.error->sqlstate == "42P05")) {
@@ -236,14 +257,14 @@ void PgConnection::handle_result(const Sent& command, PgResult result, PgReply& 
 }
 
 /// Fails a transaction whose commit the server reported as successful but qualified with a warning.
-StoreResult<void> PgConnection::finish_transaction(PgReply& reply) {
+StoreResult<void> PgConnection::finish_transaction(PgReply& reply, bool in_partition) {
     auto notices = std::exchange(*notices_, {});
     if (notices.commit_not_replicated) {
         return maybe_applied(StoreError::Kind::unreachable,
                              "the session was cancelled before the synchronous standby confirmed the commit");
     }
     // Citus relays a worker's warning without its source, and reports some failed commits as warnings.
-    if (is_distributed_ && !notices.warning.empty() && !reply.error)
+    if (in_partition && !notices.warning.empty() && !reply.error)
         reply.error = PgError{"01000", std::move(notices.warning), true};
     if (reply.error) reply.failed_query = std::exchange(reply.rows, {}).size();
     return {};
@@ -355,7 +376,10 @@ Task<StoreResult<void>> PgConnection::initialize(const std::string& schema, PgDe
     const auto& server = replies.received.front().rows.front();
     const bool is_pooled = read_pg_integer(pg_bytes(server, 0, 0)) == 0;
     const bool is_distributed = read_pg_integer(pg_bytes(server, 0, 1)) != 0;
-    auto settings = make_query(Sql::apply_settings, PgText(pg_identifier(schema)), is_pooled, is_distributed);
+    waits_for_apply_ = read_pg_integer(pg_bytes(server, 0, 2)) != 0;
+    server_started_at_ = read_pg_integer(pg_bytes(server, 0, 3));
+    schema_ = pg_identifier(schema);
+    auto settings = make_query(Sql::apply_settings, PgText(schema_), is_pooled, is_distributed);
     if (is_pooled) {
         transaction_settings_ = std::move(settings);
     } else {
@@ -363,7 +387,6 @@ Task<StoreResult<void>> PgConnection::initialize(const std::string& schema, PgDe
         replies = co_await exchange(transactions, deadline);
         if (auto error = first_error(replies)) co_return std::move(*error);
     }
-    is_distributed_ = is_distributed;
     co_return StoreResult<void>();
 }
 

@@ -58,8 +58,8 @@ class PgConnection {
     /// Returns the index of the connected server.
     std::size_t server() const { return server_; }
 
-    /// Returns whether the server is the coordinator of a Citus cluster.
-    bool is_distributed() const { return is_distributed_; }
+    /// Returns when the server started, in its own representation.
+    std::int64_t server_started_at() const { return server_started_at_; }
 
     /// Runs the transactions in one pipeline. A reply with rows means that the commit is durable, including on any
     /// synchronous standbys.
@@ -78,11 +78,14 @@ class PgConnection {
         bool commit_not_replicated = false;
         std::string warning;  ///< the text of the last warning
     };
+    /// A statement has one plan for each partition.
+    using StatementKey = std::pair<Sql, std::string>;
     /// A command in the pipeline whose result has not been read.
     struct Sent {
-        enum class Kind : std::uint8_t { control, prepare, query, sync, final_sync };
+        enum class Kind : std::uint8_t { control, commit, prepare, query, sync, final_sync };
         Kind kind = Kind::control;
-        Sql statement{};  ///< for Kind::prepare
+        StatementKey statement{};  ///< for Kind::prepare
+        bool in_partition = false;
     };
 
     PgConnection(const PgKeywords& keywords, const Executor& executor);
@@ -94,11 +97,11 @@ class PgConnection {
     Task<StoreResult<void>> initialize(const std::string& schema, PgDeadline deadline);
     bool send(const PgTransaction& transaction);
     bool send_query(const PgQuery& query, Sent::Kind kind);
-    bool send_control(const char* sql);
+    bool send_control(const char* sql, Sent::Kind kind = Sent::Kind::control);
     bool send_sync(Sent::Kind kind);
     Task<StoreResult<void>> read_transaction(PgReply& reply, PgDeadline deadline);
     void handle_result(const Sent& command, PgResult result, PgReply& reply);
-    StoreResult<void> finish_transaction(PgReply& reply);
+    StoreResult<void> finish_transaction(PgReply& reply, bool in_partition);
     Task<StoreResult<void>> wait_for_result(PgDeadline deadline);
     StoreError connection_error(StoreError::Kind kind) const;
 
@@ -107,10 +110,12 @@ class PgConnection {
     // This member order closes the duplicate descriptor before libpq closes the original.
     PgConn handle_;
     PgSocket socket_;
-    std::vector<Sql> preparing_;           ///< the statements that the current pipeline prepares, which can still fail
-    std::map<Sql, std::string> prepared_;  ///< the names of the prepared statements
-    std::optional<PgQuery> transaction_settings_;  ///< set if the connection goes through a pooler
-    bool is_distributed_ = false;
+    std::vector<StatementKey> preparing_;  ///< the statements that the current pipeline prepares, which can still fail
+    std::map<StatementKey, std::string> prepared_;  ///< the names of the prepared statements
+    std::optional<PgQuery> transaction_settings_;   ///< set if the connection goes through a pooler
+    std::string schema_;                            ///< quoted
+    bool waits_for_apply_ = false;                  ///< synchronous_commit is remote_apply
+    std::int64_t server_started_at_ = 0;
     std::deque<Sent> sent_;
     unsigned name_counter_ = 0;
     unsigned session_switches_ = 0;  ///< how often a pooler has switched sessions after a statement was prepared

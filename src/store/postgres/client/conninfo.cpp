@@ -130,6 +130,14 @@ std::vector<PgServer> pg_servers(const std::string& url) {
     return servers;
 }
 
+PgServer other_server(PgServer server, const std::string& host, const std::string& port, const std::string& database) {
+    for (const auto* name : {"host", "hostaddr", "port", "dbname"}) extract_keyword(server.keywords, name);
+    server.keywords.insert(server.keywords.end(), {{"host", host}, {"port", port}, {"dbname", database}});
+    server.resolve = is_resolvable_name(host) ? host : "";
+    server.port = port;
+    return server;
+}
+
 ConnectionInfo::ConnectionInfo(const std::string& url) { replace(url); }
 
 std::shared_ptr<const std::vector<PgServer>> ConnectionInfo::servers() const {

@@ -24,6 +24,9 @@ struct PgServer {
 /// string or if the host, address and port lists have incompatible lengths.
 std::vector<PgServer> pg_servers(const std::string& url);
 
+/// Returns the parameters of `server` with another address and database.
+PgServer other_server(PgServer server, const std::string& host, const std::string& port, const std::string& database);
+
 /// Returns whether two URLs have the same parameters apart from the password. Returns false if either is invalid.
 bool equal_ignoring_password(const std::string& left, const std::string& right);
 

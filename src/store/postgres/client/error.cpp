@@ -31,12 +31,6 @@ bool is_data_error(std::string_view sqlstate) {
 
 }  // namespace
 
-bool proves_rollback(std::string_view sqlstate) {
-    return is_data_error(sqlstate) || is_one_of(sqlstate, conflict_states) ||
-           is_one_of(sqlstate, prepared_statement_states) || sqlstate.starts_with("42") || sqlstate == "25006" ||
-           is_one_of(sqlstate, format_states);
-}
-
 RecoveryAction recovery_action(const PgError& error) {
     const std::string_view sqlstate = error.sqlstate;
     if (error.maybe_committed) return RecoveryAction::fail;  // The coordinator is usable; only a worker failed.
@@ -78,7 +72,10 @@ StoreError to_store_error(const PgError& error) {
     result.certainty = error.maybe_committed ? StoreError::Certainty::uncertain : StoreError::Certainty::not_applied;
     result.detail = error.message;
     if (!error.sqlstate.empty()) result.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
-    if (is_one_of(error.sqlstate, format_states)) {
+    if (error.in_partition && error.sqlstate != "OG002" && is_one_of(error.sqlstate, format_states)) {
+        // The shard may have just moved. One partition must not make the instance refuse the whole store.
+        result.kind = error.maybe_committed ? StoreError::Kind::unreachable : StoreError::Kind::locked;
+    } else if (is_one_of(error.sqlstate, format_states)) {
         result.kind = StoreError::Kind::incompatible;
         result.detail += "; run `oncegate migrate` to create the schema, or restore it if it is incomplete";
     } else if (action == RecoveryAction::find_locked || action == RecoveryAction::retry) {

@@ -23,16 +23,14 @@ inline constexpr unsigned transaction_retries_max = 2;
 struct PgError {
     std::string sqlstate;  ///< five characters, or empty for an error that libpq generated
     std::string message;
-    /// The transaction may have committed on a Citus worker, although the coordinator reports an error.
+    /// The COMMIT of a Citus transaction failed, which may have committed on another node anyway.
     bool maybe_committed = false;
     /// A type in the result of the prepared statement was created again, as in a restore. It must be prepared again.
     bool is_statement_outdated = false;
+    bool in_partition = false;  ///< the transaction used a partition of a Citus store
 };
 
 RecoveryAction recovery_action(const PgError& error);
-
-/// Returns whether the error shows that a statement was rejected or rolled back by the server that executed it.
-bool proves_rollback(std::string_view sqlstate);
 
 /// Returns whether waiting cannot end a connection error, as with a wrong password, an unknown database or an invalid
 /// certificate. `message` must be in libpq's verbose format, because libpq has no other access to the SQLSTATE of such

@@ -116,6 +116,7 @@ PgParameter pg_parameter(const std::vector<T>& values) {
 struct PgQuery {
     Sql statement{};
     std::vector<PgParameter> parameters;
+    std::string partition{};  ///< the schema of the partition, or empty for the store's own schema
 };
 
 template <class... Values>

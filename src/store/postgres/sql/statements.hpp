@@ -16,6 +16,8 @@ enum class Sql : std::uint8_t {
     apply_settings,
     set_isolation,
     check_schema,
+    list_partitions,
+    identify_holder,
     shorten_lock_timeout,
     set_timeout,
     commit_asynchronously,
@@ -24,7 +26,6 @@ enum class Sql : std::uint8_t {
     claim,
     claim_batch,
     complete,
-    put_response,
     complete_batch,
     lookup,
     lookup_batch,
@@ -82,6 +83,7 @@ enum class Sql : std::uint8_t {
     // routes/
     list_routes,
     list_instances,
+    read_clock_skew,
     merge_route,
     delete_route,
     put_instance,
@@ -89,8 +91,6 @@ enum class Sql : std::uint8_t {
 
     // setup/
     find_tables,
-    distribute,
-    find_unsafe_workers,
 };
 
 /// Returns the text of a statement without its comment lines. The reference is valid for the life of the process.

@@ -1,5 +1,5 @@
--- complete.sql and put_response.sql for several records. Each parameter is an array, sorted by ID so that concurrent
--- batches cannot deadlock. $9 and $10 are the heads and inline bodies, which are null for a record without a response.
+-- complete.sql for several records of a single server. Each parameter is an array, sorted by ID so that concurrent
+-- batches cannot deadlock.
 WITH finished AS (
     UPDATE records r
     SET state = c.state::record_state, reason = c.reason, upstream_committed = c.upstream_committed,

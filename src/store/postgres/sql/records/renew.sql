@@ -1,6 +1,7 @@
 -- Extends a lease.
 --   $1 id   $2 owner   $3 attempt   $4 lease
 UPDATE records
-SET lease_until_ms = now_ms() + $4, expires_ms = expiry_while_open(now_ms() + $4, ttl_ms)
+SET lease_until_ms = now_ms() + $4 + clock_skew_ms(),
+    expires_ms = expiry_while_open(now_ms() + $4 + clock_skew_ms(), ttl_ms)
 WHERE id = $1 AND matches_token(owner, attempt, $2, $3) AND (state = 'in_flight') IS TRUE
 RETURNING id;

@@ -7,10 +7,10 @@ SELECT set_config('search_path', $1, $2),
                   CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, $2),
        -- At a higher level, concurrent claims of one key would fail instead of waiting for each other.
        set_config('default_transaction_isolation', 'read committed', $2),
-       -- One locked row must not delay its whole batch. A Citus coordinator takes locks of its own to move a shard.
-       set_config('lock_timeout', CASE WHEN $3 THEN current_setting('lock_timeout') ELSE '10ms' END, $2),
+       -- One locked row, or one partition that Citus is moving, must not delay its whole batch.
+       set_config('lock_timeout', '10ms', $2),
        -- Statements are planned once, and a plan made for an empty table must remain efficient as the table grows.
-       -- Citus needs the parameter values to choose a shard.
+       -- Citus has no generic plan for INSERT ... SELECT.
        set_config('plan_cache_mode', CASE WHEN $3 THEN 'auto' ELSE 'force_generic_plan' END, $2),
        set_config('enable_seqscan', 'off', $2),
        set_config('enable_bitmapscan', 'off', $2),
@@ -19,5 +19,6 @@ SELECT set_config('search_path', $1, $2),
        set_config('enable_material', 'off', $2),
        set_config('enable_sort', 'off', $2),
        set_config('jit', 'off', $2),
-       -- The statements that read all shards are short, so more connections to a worker would only add cost.
+       -- Citus repeats each SET LOCAL on the nodes to which it forwards a statement, and uses one connection to each.
+       set_config('citus.propagate_set_commands', 'local', $2),
        set_config('citus.max_adaptive_executor_pool_size', '1', $2);

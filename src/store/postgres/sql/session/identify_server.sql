@@ -1,4 +1,5 @@
--- Returns whether the connection is direct, and whether the database is a Citus cluster. A pooler reports its own
--- process ID to the client.
+-- Describes a new connection: whether it is direct, because a pooler reports its own process ID to the client; whether
+-- the database is a Citus cluster; whether commits wait for standbys to apply them; and when the server started.
 --   $1 the process ID that the client received
-SELECT pg_backend_pid() = $1, EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname = 'citus');
+SELECT pg_backend_pid() = $1, EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname = 'citus'),
+       current_setting('synchronous_commit') = 'remote_apply', pg_postmaster_start_time();

@@ -1,0 +1,54 @@
+#include "store/citus/merge.hpp"
+
+#include <algorithm>
+#include <iterator>
+#include <utility>
+
+#include "store/postgres/client/short_id.hpp"
+
+namespace oncegate::store {
+
+ListDeadLetters::Output merge_partitions(const ListDeadLetters& command, std::vector<ListDeadLetters::Output> lists) {
+    ListDeadLetters::Output all;
+    for (auto& list : lists) std::ranges::move(list, std::back_inserter(all));
+    std::ranges::sort(all, {}, [](const DeliveryStatus& status) { return masked_id(status.id); });
+    if (all.size() > command.limit) all.resize(command.limit);
+    return all;
+}
+
+FindEarlierRequest::Output merge_partitions(const FindEarlierRequest&, std::vector<FindEarlierRequest::Output> found) {
+    std::erase(found, std::nullopt);
+    if (found.empty()) return std::nullopt;
+    return std::ranges::min(found, {},
+                            [](const auto& status) { return std::pair(status->dead_lettered, status->created_ms); });
+}
+
+CountRecords::Output merge_partitions(const CountRecords&, std::vector<CountRecords::Output> counts) {
+    RecordCounts total;
+    for (const auto& part : counts) {
+        if (!part) return std::nullopt;
+        total.in_flight += part->in_flight;
+        total.unknown += part->unknown;
+        total.completed += part->completed;
+        total.not_replayable += part->not_replayable;
+        total.tombstones += part->tombstones;
+        total.queued += part->queued;
+        total.dead_letters += part->dead_letters;
+    }
+    return total;
+}
+
+Invalidations merge_partitions(const PollInvalidations&, std::vector<Invalidations> polls) {
+    Invalidations all;
+    for (const auto& poll : polls) {
+        all.now_ms = std::max(all.now_ms, poll.now_ms);
+        all.schema_version = std::max(all.schema_version, poll.schema_version);
+        all.too_many = all.too_many || poll.too_many;
+        std::ranges::copy(poll.listed, std::back_inserter(all.listed));
+    }
+    all.too_many = all.too_many || all.listed.size() > invalidations_listed_max;
+    if (all.too_many) all.listed.clear();
+    return all;
+}
+
+}  // namespace oncegate::store

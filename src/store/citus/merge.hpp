@@ -1,0 +1,18 @@
+#pragma once
+// Combines the outputs of one command on all partitions into the output that a single server would return. Each vector
+// has one element for each partition, and is not empty.
+
+#include <vector>
+
+#include "store/command.hpp"
+
+namespace oncegate::store {
+
+ListDeadLetters::Output merge_partitions(const ListDeadLetters& command, std::vector<ListDeadLetters::Output> lists);
+FindEarlierRequest::Output merge_partitions(const FindEarlierRequest&, std::vector<FindEarlierRequest::Output> found);
+CountRecords::Output merge_partitions(const CountRecords&, std::vector<CountRecords::Output> counts);
+Invalidations merge_partitions(const PollInvalidations&, std::vector<Invalidations> polls);
+/// Defined in postgres/listing.cpp, which owns the format of the cursor.
+ListRecords::Page merge_partitions(const ListRecords& command, std::vector<ListRecords::Page> pages);
+
+}  // namespace oncegate::store
