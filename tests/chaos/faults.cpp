@@ -185,12 +185,14 @@ std::string with_fault(Sql statement, std::string text) {
     // Remove the fencing conditions, so the last writer overwrites the record.
     const std::string overwrite =
         "ON CONFLICT (created_ms, id) DO UPDATE SET head = excluded.head, body = excluded.body";
-    text = replace_all(std::move(text), "ON CONFLICT (created_ms, id) DO NOTHING", overwrite);
+    if (statement == Sql::complete) {
+        return "WITH finished AS (UPDATE records SET state = $4::record_state, reason = $5, upstream_committed = $6, "
+               "chunks = $7, body_bytes = $8, completed_ms = now_ms(), "
+               "expires_ms = expiry_when_finished(created_ms, now_ms(), ttl_ms) WHERE id = $1 RETURNING *), "
+               "stored AS (INSERT INTO responses SELECT created_ms, id, $9, $10 FROM finished WHERE $9 IS NOT NULL " +
+               overwrite + ") SELECT id FROM finished";
+    }
     text = replace_all(std::move(text), "WHERE head IS NOT NULL", "WHERE head IS NOT NULL " + overwrite);
-    if (statement == Sql::put_response)
-        return replace_all(std::move(text), "matches_token(owner, attempt, $2, $3)", "true");
-    if (statement == Sql::complete)
-        return replace_all(std::move(text), "matches_token(owner, attempt, $2, $3) AND is_open(state) IS TRUE", "true");
     return replace_all(std::move(text),
                        "matches_token(r.owner, r.attempt, c.owner, c.attempt) AND is_open(r.state) IS TRUE", "true");
 }

@@ -358,47 +358,6 @@ TEST_CASE("calls for a record that stays locked do not report an outage") {
     require_claimed(client.claim(make_claim(make_id(0))));
 }
 
-TEST_CASE("a database that turns out to be distributed gets one operation per call on more connections") {
-    MemoryDatabase database;
-    store::BatcherLimits limits = Client::relaxed_limits();
-    limits.distributed_connections = 4;
-    Client client(database, limits);
-    std::vector<store::StoreResult<store::ClaimOutcome>> results;
-    database.pause();
-    for (std::uint32_t number = 0; number < 10; ++number) {
-        start_claims(client, number, 1, results);
-        poll(client);
-    }
-    CHECK(database.blocked_calls() == 1);
-
-    // The first call connects and detects the kind of database while the other operations are queued.
-    database.set_distributed();
-    database.resume();
-    database.pause();
-    poll(client);
-    CHECK(results.size() == 1);
-    CHECK(database.blocked_calls() == 4);
-    database.resume();
-    run_until(client, [&] { return results.size() == 10; });
-    CHECK(client.observer.largest_batch == 1);
-    CHECK(database.records() == 10);
-}
-
-TEST_CASE("operations on the same record do not run concurrently on a distributed database") {
-    MemoryDatabase database;
-    database.set_distributed();
-    store::BatcherLimits limits = Client::relaxed_limits();
-    limits.distributed_connections = 4;
-    Client client(database, limits);
-    std::vector<store::StoreResult<store::ClaimOutcome>> results;
-    database.pause();
-    for (int copy = 0; copy < 3; ++copy) start_claims(client, 0, 2, results);
-    poll(client);
-    CHECK(database.blocked_calls() == 2);
-    database.resume();
-    run_until(client, [&] { return results.size() == 6; });
-}
-
 TEST_CASE("the timeout applies to both queued and running operations", "[R70]") {
     MemoryDatabase database;
     store::BatcherLimits limits;

@@ -227,6 +227,16 @@ class UnconfirmedCommits(StandbyCase):
         return wait_until(lambda: (response := self.oncegate.post("k", BODY)).status == status and response,
                           f"a retry gets {status}")
 
+    def test_retry_whose_record_was_read_is_not_passed(self):
+        """[R57][R71] The replication check is cancelled for the first retry and times out for the second."""
+        self.start({"expose_token": True, "store_down": "pass"}, CLOSE, store={"timeout": "2s"})
+        self.assertEqual(self.oncegate.post("k", BODY).status, 502)
+        token = self.app.requests[0].get("Idempotency-Token")
+        self.primary.sql(self._name, f"SELECT oncegate.complete('{token}', 201, '{{}}', 'paid')")
+        self.standby.stop()
+        statuses = [self.post().status, self.oncegate.post("k", BODY).status]
+        self.assertEqual((statuses, self.app.hits()), ([503, 503], 1))
+
     def post_across_promotion(self):
         """Sends a request that reads the old primary, and whose replication check succeeds on the new one."""
         url = f"postgresql://postgres@127.0.0.1:{self.primary.port}/{self._name}"

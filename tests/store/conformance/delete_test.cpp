@@ -193,9 +193,7 @@ TEST_CASE("successive cache invalidations of the same record have strictly incre
 
 TEST_CASE("a poll lists up to 10000 invalidations and reports too_many beyond that") {
     const auto sut = make_store(GENERATE(values(every_store)));
-    auto limits = Client::relaxed_limits();
-    limits.distributed_connections = 8;
-    Client client(sut->database(), limits);
+    Client client(sut->database());
     const auto delete_range = [&](std::uint32_t first, std::uint32_t count) {
         std::uint32_t applied = 0;
         std::uint32_t pending = count;
@@ -211,7 +209,7 @@ TEST_CASE("a poll lists up to 10000 invalidations and reports too_many beyond th
     };
     const auto start_ms = read_invalidations(client).now_ms;
     for (std::uint32_t first = 0; first < 10'000; first += 250) REQUIRE(delete_range(first, 250) == 250);
-    // Citus commits each deletion separately, which can take longer than invalidations are retained.
+    // On a slow database, the deletions can take longer than invalidations are retained.
     sut->advance(store::milliseconds(start_ms - read_invalidations(client).now_ms));
     const auto at_limit = read_invalidations(client);
     CHECK_FALSE(at_limit.too_many);

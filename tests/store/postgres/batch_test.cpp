@@ -107,7 +107,7 @@ bool is_claimed(const CallResult& result) { return std::holds_alternative<Claime
 
 TEST_CASE("a batch combines its claims, its completions and its lookups into one statement each") {
     Batch batch = {make_claim(1),      Renew{fencing_token(2)}, make_claim(3),      Lookup{make_id(4)},
-                         make_completion(5), make_completion(6),      Lookup{make_id(7)}, Renew{fencing_token(8)}};
+                   make_completion(5), make_completion(6),      Lookup{make_id(7)}, Renew{fencing_token(8)}};
     CHECK(describe(PgBatch(batch).next_round()) == "claim_batch complete_batch | lookup_batch | renew renew");
 }
 
@@ -130,8 +130,8 @@ TEST_CASE("a stored request is written and deleted in the same transaction as it
     claim.request = std::make_shared<const StoredRequest>();
     auto completion = make_completion(1);
     completion.token.stores_request = true;
-    const Batch claims = {claim};
-    const Batch completions = {completion};
+    Batch claims = {claim};
+    Batch completions = {completion};
     CHECK(describe(PgBatch(claims).next_round()) == "claim store_request");
     CHECK(describe(PgBatch(completions).next_round()) == "complete delete_orphaned_requests");
 }
@@ -340,67 +340,50 @@ TEST_CASE("a write that matches no row is repeated if its attempt owns the recor
     CHECK(std::get<WriteResult>(run.results()[0]) == WriteResult::applied);
 }
 
-/// Checks that there is one transaction for each of the records `numbers`, and that its statements name no other one.
-void check_one_key_per_transaction(const std::vector<PgTransaction>& transactions,
-                                   const std::vector<std::uint8_t>& numbers) {
-    INFO(describe(transactions));
-    std::vector<std::uint8_t> found;
-    for (const auto& transaction : transactions) {
-        const auto number = static_cast<std::uint8_t>(transaction.queries.at(0).parameters.at(0).bytes->back());
-        found.push_back(number);
-        for (const auto& query : transaction.queries) {
-            const auto& key = query.parameters.at(0).bytes;
-            CHECK((key == id_bytes(number) || key == pg_parameter(std::vector{make_id(number)}).bytes));
-            CHECK((query.statement != Sql::claim_batch && query.statement != Sql::complete_batch));
-        }
-    }
-    std::ranges::sort(found);
-    CHECK(found == numbers);
+const std::vector<std::string> two_partitions = {"even", "odd"};
+
+/// Returns the partition of each statement in a transaction.
+std::string partitions_of(const PgTransaction& transaction) {
+    std::string text;
+    for (const auto& query : transaction.queries) text.append(text.empty() ? "" : " ").append(query.partition);
+    return text;
 }
 
-TEST_CASE("with per-key grouping, each operation has its own transaction that names only its key") {
-    auto with_request = make_claim(3);
-    with_request.request = std::make_shared<const StoredRequest>();
-    auto delivered = make_completion(6);
-    delivered.token.stores_request = true;
-    Batch batch = {make_claim(1),
-                         make_claim(2),
-                         with_request,
-                         make_completion(4),
-                         make_completion(5),
-                         delivered,
-                         Lookup{make_id(7)},
-                         Lookup{make_id(8)},
-                         Release{fencing_token(9)},
-                         MarkUnknown{fencing_token(10), "reset"},
-                         Renew{fencing_token(11)},
-                         PutChunk{fencing_token(12), 0, "chunk"},
-                         GetChunk{make_id(13)},
-                         Delete{make_id(14), "erased"}};
-    PgBatch run(batch, GENERATE(ClaimStrategy::insert_first, ClaimStrategy::lookup_first), Grouping::per_key);
-    check_one_key_per_transaction(run.next_round(), {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14});
+TEST_CASE("on Citus, writes share a transaction but no statement, and lookups share one for each partition") {
+    Batch batch = {make_claim(3),      make_claim(2),      make_claim(1),
+                   make_completion(4), make_completion(5), Lookup{make_id(7)},
+                   Lookup{make_id(8)}, Lookup{make_id(9)}, Release{fencing_token(11)}};
+    PgBatch run(batch, ClaimStrategy::insert_first, two_partitions);
+    const auto round = run.next_round();
+    REQUIRE(describe(round) ==
+            "claim complete claim claim complete | lookup lookup_batch | "
+            "release delete_orphaned_requests delete_orphaned_chunks");
+    CHECK(partitions_of(round[0]) == "even even odd odd odd");
+    CHECK(partitions_of(round[1]) == "even odd");
+    CHECK(partitions_of(round[2]) == "odd odd odd");
 }
 
-TEST_CASE("with per-key grouping, lookups, takeovers and replacements in later rounds stay separate") {
+TEST_CASE("on Citus, the later rounds of an operation stay in its partition") {
     Batch batch = {make_claim(1), make_claim(2)};
-    std::get<Claim>(batch[0]).take_over_unknown = true;
-    PgBatch run(batch, ClaimStrategy::insert_first, Grouping::per_key);
-    REQUIRE(describe(run.next_round()) == "claim | claim");
-    run.handle_replies(make_replies(rows({}), rows({})));
-    check_one_key_per_transaction(run.next_round(), {1, 2});
-    run.handle_replies(make_replies(rows({record_row(1)}), rows({expired_row(2)})));
-    check_one_key_per_transaction(run.next_round(), {1, 2});
+    PgBatch run(batch, ClaimStrategy::insert_first, two_partitions);
+    REQUIRE(describe(run.next_round()) == "claim claim");
+    run.handle_replies(make_replies(committed({Rows(), Rows()})));
+    CHECK(partitions_of(run.next_round().at(0)) == "even odd");
+    run.handle_replies(make_replies(committed({Rows{expired_row(2)}, Rows{record_row(1)}})));
+    CHECK(partitions_of(run.next_round().at(0)) == "even even even even");
 }
 
-TEST_CASE("an error from a Citus worker fails only its operation, which is reported as possibly applied", "[R57]") {
+TEST_CASE("a failed commit on Citus is reported as possibly applied for all its writes", "[R57]") {
     Batch batch = {make_claim(1), make_claim(2), Lookup{make_id(3)}};
-    PgBatch run(batch, ClaimStrategy::insert_first, Grouping::per_key);
-    REQUIRE(describe(run.next_round()) == "claim | claim | lookup");
-    run.handle_replies(make_replies(error_reply("08006", true), rows({claimed_row(2)}), error_reply("08006", true)));
+    PgBatch run(batch, ClaimStrategy::insert_first, two_partitions);
+    REQUIRE(describe(run.next_round()) == "claim claim | lookup");
+    auto failed_commit = error_reply("08006", true);
+    failed_commit.failed_query = 2;
+    run.handle_replies(make_replies(std::move(failed_commit), error_reply("08006", true)));
     CHECK_FALSE(run.has_work());
     const auto results = run.results();
     CHECK(require_error(results, 0).certainty == Certainty::uncertain);
-    CHECK(is_claimed(results[1]));
+    CHECK(require_error(results, 1).certainty == Certainty::uncertain);
     CHECK(require_error(results, 2).certainty == Certainty::not_applied);  // a lookup does not write
 }
 

@@ -88,11 +88,7 @@ TEST_CASE("the Citus snapshot comparison names changed, added and removed files 
 }
 
 TEST_CASE("the SQL is unchanged since it was verified on Citus") {
-    if (std::getenv(update_variable) == nullptr) {
-        WARN("skipped: the current SQL is not verified on Citus, as deploy/docs/how-to/citus.md states");
-        return;
-    }
-    write_snapshot();
+    if (std::getenv(update_variable) != nullptr) write_snapshot();
     auto verified = read_snapshot();
     const auto version = verified.extract(version_key);
     const auto changes = differences(verified, current_hashes());

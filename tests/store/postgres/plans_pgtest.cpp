@@ -31,8 +31,7 @@ constexpr const char* sample = "Sample Scan";
 const std::map<Sql, Expectation> expectations = {
     {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8, bytea, bytea"}},
     {Sql::claim_batch, {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[], bytea[], bytea[]"}},
-    {Sql::complete, {"bytea, bytea, int8, text, text, bool, int8, int8"}},
-    {Sql::put_response, {"bytea, bytea, int8, bytea, bytea"}},
+    {Sql::complete, {"bytea, bytea, int8, text, text, bool, int8, int8, bytea, bytea"}},
     {Sql::complete_batch, {"bytea[], bytea[], int8[], text[], text[], bool[], int8[], int8[], bytea[], bytea[]"}},
     {Sql::lookup, {"bytea"}},
     {Sql::lookup_batch, {"bytea[], bool"}},
@@ -86,6 +85,7 @@ const std::map<Sql, Expectation> expectations = {
 
     {Sql::list_routes, {""}},
     {Sql::list_instances, {""}},
+    {Sql::read_clock_skew, {""}},
     {Sql::merge_route, {"text, text, text, int8, int8, int8, text"}},
     {Sql::delete_route, {"text, int8"}},
     {Sql::put_instance, {"text, text, int8"}},

@@ -39,8 +39,6 @@ class MemoryBackend final : public store::Backend {
         co_return database_.apply(batch);
     }
 
-    bool is_distributed() const override { return database_.distributed_; }
-
  private:
     Task<void> wait_while_paused() {
         std::shared_ptr<MemoryDatabase::Waiter> waiter;

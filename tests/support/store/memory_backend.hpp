@@ -41,9 +41,6 @@ class MemoryDatabase final : public store::Database {
     std::int64_t now_ms() const;
     void advance(store::milliseconds duration);
 
-    /// Makes all backends report that the database is distributed.
-    void set_distributed() { distributed_ = true; }
-
     /// Makes the next `times` operations or commands named `operation`, such as "claim", fail with `error`. An empty
     /// name matches all of them.
     void fail_next(store::StoreError error, When when, std::string_view operation = {}, std::size_t times = 1);
@@ -94,7 +91,6 @@ class MemoryDatabase final : public store::Database {
     std::optional<store::StoreError> outage_;
     std::map<std::string, std::size_t, std::less<>> call_counts_;
     std::size_t batches_ = 0;
-    std::atomic<bool> distributed_ = false;
     std::function<void()> before_takeover_;
     bool paused_ = false;
     std::vector<std::shared_ptr<Waiter>> waiters_;

@@ -69,7 +69,11 @@ class PostgresStoreUnderTest final : public StoreUnderTest {
 
 std::string store_url() {
     const char* external = std::getenv("ONCEGATE_TEST_STORE_URL");
-    return external != nullptr && *external != '\0' ? external : PostgresServer::shared().url();
+    if (external == nullptr || *external == '\0') return PostgresServer::shared().url();
+    // The tests expect exact lease times, and create many stores.
+    static const int is_set = ::setenv("PGOPTIONS", "-concegate.clock_skew_ms=0 -ccitus.shard_count=2", 0);
+    static_cast<void>(is_set);
+    return external;
 }
 
 std::string store_url_with(const std::string& setting, const std::string& value) {
@@ -83,7 +87,12 @@ bool store_is_distributed() { return !store_query("SELECT 1 FROM pg_extension WH
 
 TemporarySchema::TemporarySchema() : name_(unique_name()) {}
 
-TemporarySchema::~TemporarySchema() { clean_up("DROP SCHEMA IF EXISTS " + name_ + " CASCADE"); }
+TemporarySchema::~TemporarySchema() {
+    clean_up(fmt::format(
+        "DO $$ DECLARE name text; BEGIN FOR name IN SELECT nspname FROM pg_namespace WHERE nspname ~ '^{}(_p[0-9]+)?$' "
+        "LOOP EXECUTE format('DROP SCHEMA %I CASCADE', name); END LOOP; END $$",
+        name_));
+}
 
 std::string TemporarySchema::query(const std::string& sql) const {
     return store_query("SET search_path TO " + name_ + "; " + sql);

@@ -6,6 +6,7 @@
 #include <random>
 #include <stdexcept>
 
+#include "store/citus/router.hpp"
 #include "store/record_codec.hpp"
 #include "store/sqlite/connection.hpp"
 #include "store/sqlite/database.hpp"
@@ -72,7 +73,9 @@ store::BatcherLimits Client::relaxed_limits() {
 }
 
 Client::Client(store::Database& database, store::BatcherLimits limits) {
-    store = store::make_batched_store(io.get_executor(), database, limits, observer);
+    store = store::make_routed_store(io.get_executor(), database, limits, observer);
+    // On Citus, the first probe enables direct connections to the workers.
+    if (database.placement()) run(io, store->execute(store::Probe()));
 }
 
 Client::~Client() { store.reset(); }

@@ -55,15 +55,9 @@ TEST_CASE("an error after a possible commit is neither retried nor reported as n
     }
 }
 
-TEST_CASE("only the rejection of a statement proves that a Citus worker did not commit", "[R57]") {
-    for (const char* sqlstate : {"22021", "23514", "25006", "26000", "40001", "40P01", "42501", "42P01", "54000"}) {
-        CAPTURE(sqlstate);
-        CHECK(proves_rollback(sqlstate));
-    }
-    for (const char* sqlstate : {"08006", "08007", "40003", "57014", "57P01", "XX000", ""}) {
-        CAPTURE(sqlstate);
-        CHECK_FALSE(proves_rollback(sqlstate));
-    }
+TEST_CASE("a missing shard is retried, but a new schema version in a partition refuses the store") {
+    CHECK(to_store_error(PgError{"42P01", "no shard", false, false, true}).kind == StoreError::Kind::locked);
+    CHECK(to_store_error(PgError{"OG002", "version", false, false, true}).kind == StoreError::Kind::incompatible);
 }
 
 TEST_CASE("the error for a missing table suggests running oncegate migrate") {
