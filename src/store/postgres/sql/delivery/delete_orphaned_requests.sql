@@ -1,5 +1,4 @@
--- Deletes the stored requests of records that are finished or no longer exist. Both tables are filtered by $1, so that
--- Citus sends the statement to one shard if there is one ID.
+-- Deletes the stored requests of records that are finished or no longer exist.
 --   $1 array of IDs
 DELETE FROM requests q
 WHERE q.id = ANY ($1)

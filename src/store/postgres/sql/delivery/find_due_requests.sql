@@ -1,5 +1,5 @@
--- Lists the requests that are due, most overdue first. It takes no locks, which Citus does not allow across shards;
--- dequeue_request.sql decides which instance delivers each request.
+-- Lists the requests that are due, most overdue first. It takes no locks, because dequeue_request.sql decides which
+-- instance delivers each request.
 --   $1 earliest and $2 latest due time   $3 array of IDs to omit   $4 row limit   $5 array of excluded routes
 SELECT due_ms, id, full_id, tries, route
 FROM live_requests

@@ -1,4 +1,4 @@
--- Reads the delivery status of a request. It does not use the view live_requests, which Citus would read on all shards.
+-- Reads the delivery status of a request.
 --   $1 id
 SELECT r.full_id, q.created_ms, r.route, q.tries, q.dead_letter, q.due_ms, r.expires_ms, q.reason, q.maybe_executed,
        q.missing_route_count

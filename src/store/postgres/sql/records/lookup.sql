@@ -1,4 +1,4 @@
--- Reads a record, even if it has expired. It does not use the view record_status, which Citus would read on all shards.
+-- Reads a record, even if it has expired.
 --   $1 id
 SELECT r.id, r.full_id, now_ms(), r.route, r.state, r.attempt, r.owner, r.fingerprint, r.created_ms, r.lease_until_ms,
        r.expires_ms, r.ttl_ms, r.tombstone_ms, r.completed_ms, r.reason, r.upstream_committed, r.trace_id, r.summary,
