@@ -145,6 +145,15 @@ class WorkersRejectTheProxy(Durability, CitusCase):
         self.deliver(proxy, "message")
 
 
+class WorkerWithoutMetadata(CitusCase):
+    def test_coordinator_is_used(self):
+        proxy, worker = self.start_proxy(), self.cluster.workers[0]
+        self.wait_for_state(proxy, worker, DIRECTLY)
+        self.cluster.sql(f"SELECT stop_metadata_sync_to_node('127.0.0.1', {worker.port})")
+        self.wait_for_state(proxy, worker, THROUGH_COORDINATOR)
+        self.assert_replays(self.start_proxy(), self.record(proxy, new_keys("pay")))
+
+
 class AddressOfAnotherServer(CitusCase):
     def check_coordinator_is_used(self, port):
         worker = self.cluster.workers[0]

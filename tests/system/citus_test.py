@@ -173,6 +173,26 @@ class SqlFunctions(CitusCase):
             self.assertEqual((response.status, response.get("X-Order"), response.body), (201, "7", b"paid"))
         self.assertEqual((self.server.hits(), self.sql("SELECT count(*) FROM payments")), (1, "1"))
 
+    def test_functions_of_the_caller_do_not_run_as_the_owner_of_the_store(self):
+        """Citus can repeat the caller's SET LOCAL on a worker, where the fixed search path does not apply."""
+        token = self.interrupted_attempt().get("Idempotency-Token")
+        self.sql("CREATE FUNCTION sha256(bytea) RETURNS bytea LANGUAGE plpgsql AS $$BEGIN RAISE 'replaced'; END$$")
+        self.sql("BEGIN", "SET LOCAL citus.propagate_set_commands = 'local'",
+                 f"SET LOCAL search_path = {self.schema}, pg_catalog",
+                 f"SELECT * FROM {self.schema}.recovery_point('{token}')", "COMMIT")
+
+    def test_complete_commits_durably_on_the_worker(self):
+        token = self.interrupted_attempt().get("Idempotency-Token")
+        self.sql("SELECT in_each_partition($$ALTER TABLE responses "
+                 "ADD CHECK (current_setting('synchronous_commit') = 'on')$$)")
+        for worker in self.cluster.workers:
+            worker.sql(DATABASE, "ALTER SYSTEM SET synchronous_commit = off")
+            self.addCleanup(worker.sql, DATABASE, "SELECT pg_reload_conf()")
+            self.addCleanup(worker.sql, DATABASE, "ALTER SYSTEM RESET synchronous_commit")
+            worker.sql(DATABASE, "SELECT pg_reload_conf()")
+            wait_until(lambda: worker.sql(DATABASE, "SHOW synchronous_commit") == "off", "the worker has reloaded")
+        self.pay(f"complete('{token}', 201, '{{}}', 'paid')")
+
     def test_complete_stores_a_large_response(self):
         """[R68] The body spans several chunks."""
         token = self.interrupted_attempt().get("Idempotency-Token")

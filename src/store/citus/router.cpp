@@ -34,8 +34,12 @@ bool continues_attempt(const Call& call) {
 }
 
 Task<void> save_result(Task<CallResult> task, CallResult& result) {
-    auto value = co_await std::move(task);
-    result = std::move(value);
+    try {
+        auto value = co_await std::move(task);
+        result = std::move(value);
+    } catch (const std::exception& error) {
+        result = maybe_applied(StoreError::Kind::unreachable, error.what());
+    }
 }
 
 /// Runs the tasks concurrently, and returns their results in the same order.
@@ -72,7 +76,8 @@ class Router : public std::enable_shared_from_this<Router> {
 
     Task<CallResult> submit(Call&& call) {
         auto placement = database_.placement();
-        if (!placement) return main_->submit(std::move(call));
+        if (!placement && is_batched(call)) return main_->submit(std::move(call));
+        if (!placement) return run_without_placement(shared_from_this(), std::move(call));
         if (placement != placement_) {
             std::erase_if(batchers_, [&](const auto& entry) {
                 return std::ranges::count(placement->nodes, entry.first.first) == 0;
@@ -149,6 +154,20 @@ class Router : public std::enable_shared_from_this<Router> {
             not_applied(StoreError::Kind::unreachable, "node " + node->name() + " is unavailable"));
         observer_.on_error(error);
         return fail(std::move(error));
+    }
+
+    /// The first connection may reveal that the store has partitions. The backend then refuses a command for all
+    /// records.
+    static Task<CallResult> run_without_placement(Self self, Call command) {
+        if (!self->main_) co_return closed_error();
+        auto first = self->main_->submit(Call(command));
+        auto result = co_await std::move(first);
+        const auto* error = std::get_if<StoreError>(&result);
+        if (error == nullptr || error->certainty == StoreError::Certainty::uncertain || !self->main_ ||
+            !self->database_.placement())
+            co_return result;
+        auto second = self->submit(std::move(command));
+        co_return co_await std::move(second);
     }
 
     /// Runs a command that needs the results of all partitions.
@@ -243,9 +262,11 @@ class Router : public std::enable_shared_from_this<Router> {
                 auto result = co_await std::move(running);
                 const auto* error = std::get_if<StoreError>(&result);
                 if (error == nullptr) node->set_access(NodeAccess::direct, "");
-                if (!is_node_failure(error)) co_return result;
+                if (error == nullptr || error->kind == StoreError::Kind::overloaded) co_return result;
+                // The kind `locked` also stands for a missing table, as on a worker without the Citus metadata.
                 direct_error = error->detail;
-                if (node->access() == NodeAccess::direct) node->set_access(NodeAccess::unavailable, direct_error);
+                if (node->access() == NodeAccess::direct && is_node_failure(error))
+                    node->set_access(NodeAccess::unavailable, direct_error);
             }
             auto running = self->send(node, NodeAccess::through_coordinator, probe);
             auto result = co_await std::move(running);
@@ -254,6 +275,7 @@ class Router : public std::enable_shared_from_this<Router> {
                 node->set_access(NodeAccess::unavailable, error->detail);
                 co_return result;
             }
+            if (error != nullptr && node->access() == NodeAccess::direct) co_return result;
             node->set_access(NodeAccess::through_coordinator, direct_error);
             if (node->started_at == started_at || tries > 0) co_return result;
         }

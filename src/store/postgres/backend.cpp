@@ -280,8 +280,12 @@ class PgBackend final : public Backend, private QueryRunner {
 
     /// Connects to the node itself, with the credentials of the store URL.
     Task<StoreResult<void>> connect_directly(PgDeadline limit, PgDeadline deadline) {
+        const auto coordinator = setup_->address.servers()->front();
         std::vector<PgServer> servers;
-        servers.push_back(other_server(setup_->address.servers()->front(), node_->host, node_->port, node_->database));
+        servers.push_back(other_server(coordinator, node_->host, node_->port, node_->database));
+        // Any program on this host could be listening on that port, and would receive the credentials.
+        if (is_local_server(servers.front()) && !is_local_server(coordinator))
+            co_return not_applied(StoreError::Kind::unreachable, "its address is valid only on the coordinator's host");
         auto connected = co_await PgConnection::connect(resolver_, servers, 0, setup_->schema, limit);
         if (!connected) {
             record_failure(connected.error());

@@ -55,13 +55,23 @@ $$;
 -- Puts the partition of a short ID first in the search path. store/citus/placement.hpp has the same rule.
 CREATE FUNCTION use_partition(id bytea) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    names CONSTANT text[] := partition_schemas();
+    names       CONSTANT text[] := partition_schemas();
+    propagation CONSTANT text := current_setting('citus.propagate_set_commands', true);
+    path        text;
 BEGIN
-    IF cardinality(names) > 0 THEN
-        PERFORM set_config('search_path', format(
-            'pg_catalog, %I, %s', names[(get_byte(id, 3) * 256 + get_byte(id, 4)) % cardinality(names) + 1],
-            current_setting('search_path')), true);
+    IF cardinality(names) = 0 THEN
+        RETURN;
     END IF;
+    path := format('pg_catalog, %I, %s', names[(get_byte(id, 3) * 256 + get_byte(id, 4)) % cardinality(names) + 1],
+                   current_setting('search_path'));
+    -- Citus repeats each SET LOCAL on the worker. The second one undoes a search path that the caller has sent there,
+    -- with which the caller's functions would run as the owner of the store.
+    PERFORM set_config('citus.propagate_set_commands', 'local', true);
+    EXECUTE format('SET LOCAL synchronous_commit = %L',
+                   CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END);
+    SET LOCAL search_path TO DEFAULT;
+    PERFORM pg_catalog.set_config('search_path', path, true);
+    PERFORM set_config('citus.propagate_set_commands', propagation, true);
 END
 $$;
 

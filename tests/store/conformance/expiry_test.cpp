@@ -336,6 +336,7 @@ TEST_CASE("an expiry cleanup step stops after reap_bytes_max bytes of response b
     const std::string body(store::reap_bytes_max / 2, 'x');
     for (std::uint32_t number = 0; number < 3; ++number) {
         auto claim = make_claim(make_id(number));
+        claim.id[8] = claim.id[9] = 0;  // On Citus, the limit applies to each partition, which these bytes select.
         claim.ttl = 1h;
         require_claimed(client.claim(claim));
         REQUIRE(write_status(client.complete(make_completion(make_token(claim), body))) == WriteResult::applied);

@@ -26,7 +26,7 @@ void fill(const StoreUnderTest& sut) {
                now_ms() - 2000, now_ms() - 1000, now_ms() + 86400000, 86400000, 0, ''
         FROM generate_series(1, {}) n
     )",
-                            sut.schema(), completed_count + 2));
+                            table_path(sut.schema()), completed_count + 2));
 }
 
 /// Creates an unknown record with a stored request.

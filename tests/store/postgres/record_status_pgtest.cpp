@@ -75,8 +75,8 @@ std::string insert_sql(const std::vector<store::StoredRecord>& records) {
 TEST_CASE("the view record_status computes the same effective state as store/transitions", "[R105][R106][R107]") {
     const TemporarySchema schema;
     REQUIRE(error_message(schema.open()->migrate()) == "");
-    schema.query(
-        fmt::format("CREATE OR REPLACE FUNCTION now_ms() RETURNS bigint LANGUAGE sql STABLE RETURN {}", now_ms));
+    schema.query(fmt::format("CREATE OR REPLACE FUNCTION {}.now_ms() RETURNS bigint LANGUAGE sql STABLE RETURN {}",
+                             schema.name(), now_ms));
     const std::string request = GENERATE("none", "unacknowledged", "acknowledged", "dead letter");
     const auto records = make_records(GENERATE(0, 30), request == "acknowledged");
     schema.query(insert_sql(records));

@@ -15,15 +15,15 @@ struct Fixture {
     std::unique_ptr<Client> client = std::make_unique<Client>(sut->database());
 
     std::string sql(const std::string& text) const {
-        return store_query(fmt::format("SET search_path TO {}; {}", sut->schema(), text));
+        return store_query(fmt::format("SET search_path TO {}; {}", table_path(sut->schema()), text));
     }
     int count(const std::string& table) const { return std::stoi(sql("SELECT count(*) FROM " + table)); }
 
     /// Runs a statement in a transaction that stays open until the result is destroyed.
     store::PgConn hold(const std::string& statement) const {
         store::PgConn connection(PQconnectdb(store_url().c_str()));
-        const auto text =
-            fmt::format("SET search_path TO {}; BEGIN ISOLATION LEVEL REPEATABLE READ; {}", sut->schema(), statement);
+        const auto text = fmt::format("SET search_path TO {}; BEGIN ISOLATION LEVEL REPEATABLE READ; {}",
+                                      table_path(sut->schema()), statement);
         const store::PgResult result(PQexec(connection.get(), text.c_str()));
         REQUIRE(PQresultStatus(result.get()) == PGRES_TUPLES_OK);
         return connection;
@@ -118,7 +118,6 @@ TEST_CASE("rows that appear before the position of a scan are processed") {
 }
 
 TEST_CASE("locked rows do not stop the expiry of other rows, and expire when they are released") {
-    if (store_is_distributed()) return;  // Citus does not lock rows across shards.
     const std::string table = GENERATE("records", "responses", "entity_locks", "invalidations");
     Fixture db;
     db.add(1, 20, "completed", 1h);
@@ -134,7 +133,6 @@ TEST_CASE("locked rows do not stop the expiry of other rows, and expire when the
 }
 
 TEST_CASE("locked requests do not stop the delivery of other requests, and are delivered when they are released") {
-    if (store_is_distributed()) return;  // Citus does not lock rows across shards.
     Fixture db;
     db.add(1, 10, "unknown", 1h);
     auto other = db.hold("SELECT FROM requests FOR UPDATE");

@@ -101,7 +101,8 @@ TEST_CASE("no attempt starts on an open connection after an incompatible schema 
     auto claim = make_claim(make_id(1));
     require_claimed(client.claim(claim));
     REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
-    store_query("INSERT INTO " + sut->schema() + ".schema_migrations (version, name) VALUES (999, 'future')");
+    store_query("SET search_path TO " + sut->schema() +
+                "; SELECT in_each_partition('UPDATE schema_migrations SET version = 999', and_here => true)");
     SECTION("a new key") { claim.id = make_id(2); }
     SECTION("a takeover") { claim.take_over_unknown = true; }
     claim.owner = new_owner();
@@ -117,7 +118,8 @@ TEST_CASE("a new connection writes nothing to a schema that was never checked") 
     const auto database = sut->open();
     Client client(*database);
     CHECK(client.reap(10).has_error());
-    CHECK(store_query("SELECT until_ms FROM " + sut->schema() + ".maintenance_leader") == "0");
+    CHECK(store_query("SET search_path TO " + table_path(sut->schema()) +
+                      "; SELECT until_ms FROM maintenance_leader") == "0");
 }
 
 TEST_CASE("the next release's schema is usable during a rolling upgrade") {

@@ -230,8 +230,12 @@ TEST_CASE("the upstream's role can access records only through the functions and
          {"records", "responses", "record_status", "chunks", "requests", "live_requests", "entity_locks",
           "invalidations", "maintenance_leader", "log_secret", "pending", "route_settings", "instances", "imports"}) {
         CAPTURE(table);
-        CHECK(app.run("SELECT * FROM " + fixture.schema + "." + table) == "42501");
-        CHECK(app.run("TRUNCATE " + fixture.schema + "." + table) != "");
+        // On Citus, only the partitions have these two.
+        const bool is_in_partition =
+            table == std::string("live_requests") || table == std::string("maintenance_leader");
+        const auto name = fixture.schema + (is_in_partition && store_is_distributed() ? "_p0." : ".") + table;
+        CHECK(app.run("SELECT * FROM " + name) == "42501");
+        CHECK(app.run("TRUNCATE " + name) != "");
     }
     // The caller's temporary tables must not shadow the tables that the functions use.
     REQUIRE(app.run("CREATE TEMP TABLE records (id bytea, owner bytea, attempt int, state text, created_ms bigint);"

@@ -57,7 +57,7 @@ class PostgresStoreUnderTest final : public StoreUnderTest {
     }
     std::string url() const override { return store_url(); }
     std::string schema() const override { return schema_.name(); }
-    std::size_t chunks() override { return std::stoul(schema_.query("SELECT count(*) FROM chunks")); }
+    std::size_t chunks() override { return std::stoul(store_query("SELECT count(*) FROM " + schema() + ".chunks")); }
 
  private:
     TemporarySchema schema_;
@@ -95,7 +95,7 @@ TemporarySchema::~TemporarySchema() {
 }
 
 std::string TemporarySchema::query(const std::string& sql) const {
-    return store_query("SET search_path TO " + name_ + "; " + sql);
+    return store_query("SET search_path TO " + table_path(name_) + "; " + sql);
 }
 
 std::unique_ptr<store::Database> TemporarySchema::open(const std::string& url) const {

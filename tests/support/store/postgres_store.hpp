@@ -22,6 +22,9 @@ std::string store_query(const std::string& sql);
 /// Returns whether the database at store_url() is a Citus cluster.
 bool store_is_distributed();
 
+/// Returns a search path for statements on the tables of a store. On Citus, it selects the first partition.
+inline std::string table_path(const std::string& schema) { return schema + "_p0, " + schema; }
+
 /// A schema name that is unique across processes. The destructor drops the schema if it exists.
 class TemporarySchema {
  public:

@@ -138,6 +138,14 @@ PgServer other_server(PgServer server, const std::string& host, const std::strin
     return server;
 }
 
+bool is_local_server(const PgServer& server) {
+    auto keywords = server.keywords;
+    auto host = extract_keyword(keywords, "hostaddr");
+    if (host.empty()) host = extract_keyword(keywords, "host");
+    if (is_resolvable_name(host)) return host == "localhost";
+    return !net::is_ip_literal(host) || host.starts_with("127.") || host == "::1";
+}
+
 ConnectionInfo::ConnectionInfo(const std::string& url) { replace(url); }
 
 std::shared_ptr<const std::vector<PgServer>> ConnectionInfo::servers() const {

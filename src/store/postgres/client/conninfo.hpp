@@ -27,6 +27,9 @@ std::vector<PgServer> pg_servers(const std::string& url);
 /// Returns the parameters of `server` with another address and database.
 PgServer other_server(PgServer server, const std::string& host, const std::string& port, const std::string& database);
 
+/// Returns whether `server` is on this host, as far as its name or address shows.
+bool is_local_server(const PgServer& server);
+
 /// Returns whether two URLs have the same parameters apart from the password. Returns false if either is invalid.
 bool equal_ignoring_password(const std::string& left, const std::string& right);
 
