@@ -199,20 +199,27 @@ TEST_CASE("deleting a record also deletes its stored request") {
     CHECK(client.execute(ListDeadLetters{}).empty());
 }
 
+/// On Citus, requests are dequeued in order only within a partition, which bytes 8 and 9 of the ID select.
+store::RecordId ordered_id(std::uint32_t number) {
+    auto id = make_id(number);
+    id[8] = id[9] = 0;
+    return id;
+}
+
 TEST_CASE("the most overdue requests are dequeued first") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const std::pair<std::uint32_t, std::chrono::hours> delays[] = {{1, 3h}, {2, 1h}, {3, 2h}, {4, 9h}};
     for (const auto& [number, after] : delays) {
-        auto claim = with_request(make_claim(make_id(number)));
+        auto claim = with_request(make_claim(ordered_id(number)));
         auto request = std::make_shared<store::StoredRequest>(*claim.request);
         request->after = after;
         claim.request = request;
         require_claimed(client.claim(claim));
     }
     sut->advance(4h);
-    CHECK(request_ids(client.execute(DequeueDue{2, 1h})) == std::vector{make_id(2), make_id(3)});
-    CHECK(request_ids(client.execute(DequeueDue{2, 1h})) == std::vector{make_id(1)});
+    CHECK(request_ids(client.execute(DequeueDue{2, 1h})) == std::vector{ordered_id(2), ordered_id(3)});
+    CHECK(request_ids(client.execute(DequeueDue{2, 1h})) == std::vector{ordered_id(1)});
     CHECK(client.execute(DequeueDue{2, 1h}).empty());
 }
 
@@ -334,7 +341,7 @@ TEST_CASE("a dequeue skips excluded routes and stays within its scan bounds") {
     const auto sut = make_store(kind);
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 6; ++number) {
-        auto claim = with_request(make_claim(make_id(number)));
+        auto claim = with_request(make_claim(ordered_id(number)));
         if (number != 4) claim.route = number % 2 == 0 ? "hangs" : "hangs too";
         require_claimed(client.claim(claim));
         sut->advance(1s);
@@ -345,7 +352,7 @@ TEST_CASE("a dequeue skips excluded routes and stays within its scan bounds") {
     query.excluded_routes = {"hangs", "hangs too"};
     if (kind == Kind::postgres) {  // PostgreSQL limits its own scans.
         CHECK_FALSE(client.execute(FindScanBound{0, 2}));
-        CHECK(request_ids(client.execute(query)) == std::vector{make_id(4)});
+        CHECK(request_ids(client.execute(query)) == std::vector{ordered_id(4)});
     } else {
         const auto third = client.execute(FindScanBound{0, 2});
         REQUIRE(third);
@@ -354,13 +361,13 @@ TEST_CASE("a dequeue skips excluded routes and stays within its scan bounds") {
         query.from_ms = *third;
         query.until_ms = client.execute(FindScanBound{*third, 2});
         REQUIRE(query.until_ms);
-        CHECK(request_ids(client.execute(query)) == std::vector{make_id(4)});
+        CHECK(request_ids(client.execute(query)) == std::vector{ordered_id(4)});
         CHECK_FALSE(client.execute(FindScanBound{*query.until_ms, 2}));
     }
     query = all_due;
     query.excluded_routes = {"hangs"};
-    CHECK(request_ids(client.execute(query)) == std::vector{make_id(1), make_id(3), make_id(5)});
-    CHECK(request_ids(client.execute(all_due)) == std::vector{make_id(0), make_id(2)});
+    CHECK(request_ids(client.execute(query)) == std::vector{ordered_id(1), ordered_id(3), ordered_id(5)});
+    CHECK(request_ids(client.execute(all_due)) == std::vector{ordered_id(0), ordered_id(2)});
 }
 
 TEST_CASE("a dead letter is listed and is not dequeued until it is rescheduled") {
