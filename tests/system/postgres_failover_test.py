@@ -193,6 +193,28 @@ class Failover(StandbyCase):
         self.assertEqual(upstream.hits('"k"'), 1)
 
 
+class ConnectionLimit(StandbyCase):
+    def test_refused_reconnection_does_not_cause_a_failover(self):
+        """The promoted standby is writable, but the primary is only at its connection limit."""
+        self.set_primary("synchronous_standby_names", "")
+        self.primary.sql("postgres", "CREATE ROLE app LOGIN")
+        self.primary.sql("postgres", f"ALTER DATABASE {self._name} OWNER TO app")
+        upstream = self.upstream(unique_response())
+        url = self.store_url().replace("postgres@", "app@")
+        proxy = self.proxy(self.config(upstream, server={"threads": 1}, store={"timeout": "20s", "url": url}))
+        wait_until(lambda: self.standby.sql(self._name, "SELECT to_regclass('oncegate.records')"), "the schema arrives")
+        self.standby.promote()
+        self.assertEqual(proxy.post("k", BODY).status, 201)
+        self.primary.sql("postgres", "ALTER ROLE app CONNECTION LIMIT 0")
+        self.primary.sql("postgres",
+                         "SELECT pg_terminate_backend(min(pid), 5000) FROM pg_stat_activity WHERE usename = 'app'")
+        proxy.keys("list")
+        wait_until(lambda: "too many connections" in self.primary.log_text(), "a connection is refused")
+        proxy.keys("list")
+        proxy.post("k", BODY)
+        self.assertEqual(upstream.hits(), 1)
+
+
 class UnconfirmedCommits(StandbyCase):
     """The standby is down, and cancelled commits become visible on the primary. The promotion then loses them."""
 

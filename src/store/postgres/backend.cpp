@@ -243,7 +243,7 @@ class PgBackend final : public Backend, private QueryRunner {
             record_failure(*replies.connection_error);
             const auto next = (server + 1) % setup_->address.servers()->size();
             // Another thread may have switched already. The timeout of a Citus worker says nothing about those hosts.
-            if (!node_) setup_->server.compare_exchange_strong(server, next);
+            if (!node_ && setup_->server.compare_exchange_strong(server, next)) setup_->is_server_primary = false;
         }
         co_return replies;
     }
@@ -266,7 +266,8 @@ class PgBackend final : public Backend, private QueryRunner {
             limit = std::min(deadline, now + first_reconnect_timeout * (1 << std::min(failures_ - 1, 8U)));
         if (is_direct_) co_return co_await connect_directly(limit, deadline);
         const auto servers = setup_->address.servers();
-        auto connected = co_await PgConnection::connect(resolver_, *servers, setup_->server, setup_->schema, limit);
+        auto connected = co_await PgConnection::connect(resolver_, *servers, setup_->server, setup_->schema, limit,
+                                                        setup_->is_server_primary);
         if (!connected) {
             record_failure(connected.error());
             co_return last_error_;
@@ -275,6 +276,7 @@ class PgBackend final : public Backend, private QueryRunner {
             co_return not_applied(StoreError::Kind::unreachable, "the current server refused another connection");
         connection_.emplace(std::move(*connected));
         setup_->server = connection_->server();
+        setup_->is_server_primary = true;
         co_return co_await check_schema(deadline);
     }
 

@@ -60,7 +60,8 @@ class BlockingConnector {
         const std::lock_guard lock(mutex_);
         const auto servers = setup.address.servers();
         const auto timeout = std::max(setup.timeout, server_timeout_min) * static_cast<int>(servers->size());
-        auto task = PgConnection::connect(resolver_, *servers, setup.server, "", base::SteadyClock::now() + timeout);
+        auto task = PgConnection::connect(resolver_, *servers, setup.server, "", base::SteadyClock::now() + timeout,
+                                          setup.is_server_primary);
         std::optional<StoreResult<PgConnection>> connected;
         asio::co_spawn(context_, store_result(std::move(task), connected), [](const std::exception_ptr& error) {
             if (error) std::rethrow_exception(error);
@@ -71,6 +72,7 @@ class BlockingConnector {
             return not_applied(StoreError::Kind::unreachable,
                                "cannot connect to the database: " + connected->error().detail);
         setup.server = (*connected)->server();
+        setup.is_server_primary = true;
         auto handle = std::move(**connected).release();
         PQsetNoticeReceiver(handle.get(), ignore_notice, nullptr);
         return handle;

@@ -306,7 +306,8 @@ void PgConnection::on_notice(void* notices, const PGresult* notice) {
 }
 
 Task<StoreResult<PgConnection>> PgConnection::connect(net::Resolver& resolver, const std::vector<PgServer>& servers,
-                                                      std::size_t first, std::string schema, PgDeadline deadline) {
+                                                      std::size_t first, std::string schema, PgDeadline deadline,
+                                                      bool is_first_primary) {
     std::vector<std::size_t> order;
     if (first < servers.size()) order.push_back(first);
     for (std::size_t index = 0; index < servers.size(); ++index)
@@ -331,6 +332,8 @@ Task<StoreResult<PgConnection>> PgConnection::connect(net::Resolver& resolver, c
                 co_return connected;
             }
             add_error(connected.error());
+            const bool is_full = connected.error().detail.find(":  53300") != std::string::npos;
+            if (is_full && position == 0 && is_first_primary) co_return errors;
         }
     }
     co_return errors;

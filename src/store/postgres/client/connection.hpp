@@ -49,8 +49,12 @@ class PgConnection {
     /// Connects to the first usable server, trying index `first` and then the others in order. Each gets an equal part
     /// of the remaining time, which includes resolving its name. Statements refer to the tables in `schema`. If it is
     /// empty, the session keeps its default settings and is suitable only for release().
+    ///
+    /// If `is_first_primary`, no other server is tried when `first` has too many connections. It is still running, and
+    /// another writable server could only be a former primary.
     static Task<StoreResult<PgConnection>> connect(net::Resolver& resolver, const std::vector<PgServer>& servers,
-                                                   std::size_t first, std::string schema, PgDeadline deadline);
+                                                   std::size_t first, std::string schema, PgDeadline deadline,
+                                                   bool is_first_primary = false);
 
     /// Returns the libpq connection for blocking use. The caller must replace its notice receiver.
     PgConn release() && { return std::move(handle_); }
