@@ -159,15 +159,14 @@ TEST_CASE("another instance takes over maintenance when the leader's lease expir
     Fixture db;
     const auto other_database = db.sut->open();
     Client other(*other_database);
-    db.add_completed(1);
-    db.sut->advance(30min);
-    db.add_completed(2);
-    db.sut->advance(30min);
-    db.add_completed(3);
-    db.sut->advance(30min);
+    // On Citus, each partition has its own leader, and these records are in the same one of two partitions.
+    for (const std::uint32_t number : {3U, 4U, 5U}) {
+        db.add_completed(number);
+        db.sut->advance(30min);
+    }
 
     CHECK(reaped_count(db.client.reap(1)) == 1);
-    CHECK(reaped_count(other.reap(1)) == 0);  // Record 2 has expired, but the first instance is the leader.
+    CHECK(reaped_count(other.reap(1)) == 0);  // The second record has expired, but the first instance is the leader.
     db.sut->advance(30min);
     CHECK(reaped_count(other.reap(1)) == 1);
     CHECK(reaped_count(db.client.reap(1)) == 0);

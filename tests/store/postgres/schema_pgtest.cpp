@@ -172,8 +172,8 @@ TEST_CASE("a migration that waits for a lock does not block other sessions", "[R
 
     // Claims queue behind a migration that waits for a table lock, so each wait must end while the lock is still held.
     auto migration = std::async(std::launch::async, [&] { return test::error_message(schema.open()->migrate()); });
-    const auto lock_waiters_sql =
-        "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'schema_migrations'::regclass";
+    const auto lock_waiters_sql = "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = '" + schema.name() +
+                                  ".schema_migrations'::regclass";
     const auto deadline = std::chrono::steady_clock::now() + 10s;
     for (const auto* waiters : {"1", "0", "1"}) {
         while (schema.query(lock_waiters_sql) != waiters && std::chrono::steady_clock::now() < deadline) {

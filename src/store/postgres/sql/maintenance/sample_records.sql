@@ -3,4 +3,6 @@
 SELECT effective_state, queued, count(*)
 FROM records sampled TABLESAMPLE SYSTEM ($1::real / 10000)
 CROSS JOIN LATERAL (SELECT effective_state, queued FROM record_status WHERE id = sampled.id LIMIT 1) status
+-- Citus replaces a parameter with null if only TABLESAMPLE uses it.
+WHERE $1 > 0
 GROUP BY 1, 2;
