@@ -49,8 +49,9 @@ struct Pending {
           bytes(estimated_size(call)),
           finished(executor, Timer::time_point::max()) {}
 
-    Call call;                    ///< its contents are moved to the backend when it starts
-    const Call* current = &call;  ///< points into the batch while the call runs
+    Call call;                     ///< its contents are moved to the backend when it starts
+    const Batch* batch = nullptr;  ///< has the call at `position` while it runs, unless the backend has moved it
+    std::size_t position = 0;
     bool is_batched;
     RecordId id;  ///< set only if the call is batched
     std::size_t bytes;
@@ -126,7 +127,9 @@ bool is_connection_error(const StoreError& error) {
            error.kind == StoreError::Kind::incompatible;
 }
 
-bool saw_record(const Call& call) {
+bool saw_record(const Pending& item) {
+    const bool is_in_batch = item.batch != nullptr && item.position < item.batch->size();
+    const auto& call = is_in_batch ? (*item.batch)[item.position] : item.call;
     if (const auto* claim = std::get_if<Claim>(&call)) return claim->saw_record;
     const auto* lookup = std::get_if<Lookup>(&call);
     return lookup != nullptr && lookup->saw_record;
@@ -137,7 +140,7 @@ void finish(Core& core, Pending& item, CallResult&& result) {
     auto* error = std::get_if<StoreError>(&result);
     if (error != nullptr) core.database.refuse_if_incompatible(*error);
     if (item.result) return;
-    if (error != nullptr) error->saw_record = item.met_lock || saw_record(*item.current);
+    if (error != nullptr) error->saw_record = item.met_lock || saw_record(item);
     // Other commands do not count, because a slow cleanup or listing can fail while requests are still served.
     if (error != nullptr && std::holds_alternative<Probe>(item.call)) core.reachable = false;
     if (error != nullptr && core.observer) core.observer->on_error(*error);
@@ -202,7 +205,7 @@ bool retry_later(Core& core, const std::shared_ptr<Pending>& item, Call& call) {
     const auto retry_at = now + std::min<Clock::duration>(2 * (now - item->queued_at), retry_delay_max);
     if (core.observer == nullptr || retry_at >= item->queued_at + core.limits.operation_timeout) return false;
     item->call = std::move(call);
-    item->current = &item->call;
+    item->batch = nullptr;
     core.queued_bytes += item->bytes;
     core.retries.emplace(retry_at, item);
     return true;
@@ -377,7 +380,9 @@ Task<void> run_batch(const std::shared_ptr<Core>& core, Connection& connection, 
         if (core->observer && !item->met_lock) core->observer->operation_waited(start - item->queued_at);
         core->queued_bytes -= item->bytes;
         item->is_running = true;
-        item->current = &batch.emplace_back(std::move(item->call));
+        item->batch = &batch;
+        item->position = batch.size();
+        batch.push_back(std::move(item->call));
     }
     if (next_work_at(*core) != never) wake_backend(core);
     std::vector<CallResult> results;
