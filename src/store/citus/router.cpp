@@ -65,7 +65,7 @@ Task<std::vector<CallResult>> run_all(Executor executor, std::vector<Task<CallRe
 }
 
 /// The batchers of one thread. Running calls share ownership, so they can finish after the store is destroyed.
-class Router : public std::enable_shared_from_this<Router> {
+class Router {
  public:
     Router(Executor executor, Database& database, BatcherLimits limits, StoreObserver& observer)
         : executor_(std::move(executor)),
@@ -74,10 +74,11 @@ class Router : public std::enable_shared_from_this<Router> {
           observer_(observer),
           main_(make_batched_store(executor_, database, limits, observer)) {}
 
-    Task<CallResult> submit(Call&& call) {
+    /// `self` owns this object.
+    Task<CallResult> submit(const std::shared_ptr<Router>& self, Call&& call) {
         auto placement = database_.placement();
         if (!placement && is_batched(call)) return main_->submit(std::move(call));
-        if (!placement) return run_without_placement(shared_from_this(), std::move(call));
+        if (!placement) return run_without_placement(self, std::move(call));
         if (placement != placement_) {
             std::erase_if(batchers_, [&](const auto& entry) {
                 return std::ranges::count(placement->nodes, entry.first.first) == 0;
@@ -86,9 +87,9 @@ class Router : public std::enable_shared_from_this<Router> {
         }
         if (const auto id = routing_id(call))
             return send(placement_->nodes[partition_of(*id, placement_->nodes.size())], std::move(call));
-        const auto run_command = [this]<class C>(C& command) {
+        const auto run_command = [&]<class C>(C& command) {
             if constexpr (requires { command.partition; })
-                return run(shared_from_this(), placement_, std::move(command));
+                return run(self, placement_, std::move(command));
             else
                 return main_->submit(std::move(command));
         };
@@ -166,7 +167,7 @@ class Router : public std::enable_shared_from_this<Router> {
         if (error == nullptr || error->certainty == StoreError::Certainty::uncertain || !self->main_ ||
             !self->database_.placement())
             co_return result;
-        auto second = self->submit(std::move(command));
+        auto second = self->submit(self, std::move(command));
         co_return co_await std::move(second);
     }
 
@@ -317,7 +318,7 @@ class RoutedStore final : public Store {
     RoutedStore(const RoutedStore&) = delete;
     RoutedStore& operator=(const RoutedStore&) = delete;
 
-    Task<CallResult> submit(Call&& call) override { return router_->submit(std::move(call)); }
+    Task<CallResult> submit(Call&& call) override { return router_->submit(router_, std::move(call)); }
     bool reachable() const override { return router_->reachable(); }
 
  private:
