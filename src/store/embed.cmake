@@ -6,7 +6,7 @@ list(SORT migration_files)
 
 set(entries_postgres "")
 set(entries_sqlite "")
-set(expected_postgres 9)
+set(expected_postgres 10)
 set(expected_sqlite 10)
 
 foreach(file ${migration_files})

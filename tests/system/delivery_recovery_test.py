@@ -140,7 +140,7 @@ class EqualValues(EqualValuesCase):
         self.assert_deliveries(proxy, "delivered", 12)
 
     def test_waiting_events_do_not_poll_the_store(self):
-        """Each event needs one lookup per step, however long the first delivery takes."""
+        """Each event needs one lookup per step and partition, however long the first delivery takes."""
         gate = Gate()
         upstream, proxy = self.setup_pair(policy=self.POLICY, server={"threads": 1})
         upstream.respond_once(gate, self.UNAVAILABLE)
@@ -149,7 +149,7 @@ class EqualValues(EqualValuesCase):
         gate.set()
         self.assert_received(upstream, names[:1] + names)
         lookups = proxy.metric("oncegate_store_duration_seconds_count", operation="find_earlier_request")
-        self.assertTrue(len(names) <= lookups <= 8 * len(names), lookups)
+        self.assertTrue(len(names) <= lookups / self.partitions() <= 8 * len(names), lookups)
 
     def test_dead_letter_neither_blocks_nor_follows_a_later_event(self):
         upstream, proxy = self.setup_pair(policy={**HOLD, **ORDER})

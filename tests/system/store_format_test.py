@@ -26,11 +26,11 @@ NEW_STORE = r"set store\.url to a new"
 NEWER_RELEASE = "upgrade to a newer oncegate release"
 
 # The older schema keeps the current tables, so that the proxy's statements would succeed on it.
-OLDER = "UPDATE schema_migrations SET version = 8"
+OLDER = "UPDATE schema_migrations SET version = 9"
 NEWER = "UPDATE schema_migrations SET version = version + 2"
-# Many migration tools use this table name, and another application can be at version 9 too.
+# Many migration tools use this table name, and another application can be at version 10 too.
 OTHER_MIGRATIONS = ("CREATE TABLE schema_migrations (version bigint, name text, applied_at text);"
-                    "INSERT INTO schema_migrations VALUES (9, 'orders', '')")
+                    "INSERT INTO schema_migrations VALUES (10, 'orders', '')")
 OTHER_TABLES = "CREATE TABLE orders (id integer); INSERT INTO orders VALUES (1)"
 
 
@@ -49,10 +49,12 @@ class Formats:
             self.assertEqual(self.run_migrate().returncode, 0)
         self.change(sql)
 
-    def assert_refuses(self, proxy, advice):
+    def assert_refuses(self, proxy, advice, is_whole_store=True):
+        """A fault in a partition affects only its keys, so the instance stays ready."""
         for key in ('"a"', '"b"'):
             self.assert_problem(proxy.post(key, BODY), "store-unavailable")
-        wait_until(lambda: self.has_advice(proxy, advice), "/readyz says what to do")
+        if is_whole_store:
+            wait_until(lambda: self.has_advice(proxy, advice), "/readyz says what to do")
         self.assertRegex(proxy.stderr_text(), advice)
         self.assertEqual(proxy.request("GET", "/other").status, 201)
         self.assertEqual(self.app.hits('"a"') + self.app.hits('"b"'), 0)
@@ -115,7 +117,7 @@ class Formats:
     def test_a_missing_table_is_not_an_outage(self):
         proxy = self.proxy(self.config(self.app, PASS))
         self.change("ALTER TABLE records RENAME TO other")
-        self.assert_refuses(proxy, "records")
+        self.assert_refuses(proxy, "records", is_whole_store=self.partitions() == 1)
 
     def test_stored_requests_are_not_accepted_or_delivered(self):
         self.app.respond_with(response_bytes(429, b"", [("Retry-After", "1")]))

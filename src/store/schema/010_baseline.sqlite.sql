@@ -1,4 +1,4 @@
--- The SQLite schema of the first release. Tables and columns have the meaning that 009_baseline.postgres.sql describes,
+-- The SQLite schema of the first release. Tables and columns have the meaning that 010_baseline.postgres.sql describes,
 -- and the comments here explain the differences. IDs are stored in full. The schema contains no rules, because the
 -- program decides each write with store/transitions.
 

@@ -88,6 +88,10 @@ class SystemCase(unittest.TestCase):
         # The timeout must not expire on a busy machine. Tests that wait for it set a shorter one.
         return {"url": self.store_url(), "timeout": "10s"}
 
+    def partitions(self):
+        """Returns the number of partitions of the current store, which must have a schema."""
+        return 1
+
     def use_new_store(self):
         self._stores += 1
 
@@ -218,6 +222,9 @@ class OnPostgres:
     def sql(self, *commands):
         """Runs `commands` with the current store's schema as the search path, and returns the unaligned output."""
         return psql(self._url, f"SET search_path = {self.schema}", *commands)
+
+    def partitions(self):
+        return max(1, int(self.sql("SELECT cardinality(partition_schemas())")))
 
     def sql_in_partitions(self, *statements):
         """Runs `statements` in each partition of the current store, or in its schema if it is not partitioned."""

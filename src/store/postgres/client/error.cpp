@@ -72,7 +72,9 @@ StoreError to_store_error(const PgError& error) {
     result.certainty = error.maybe_committed ? StoreError::Certainty::uncertain : StoreError::Certainty::not_applied;
     result.detail = error.message;
     if (!error.sqlstate.empty()) result.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
-    if (error.in_partition && error.sqlstate != "OG002" && is_one_of(error.sqlstate, format_states)) {
+    // If a partition lacks a table, its name selects the view in the main schema, and a write fails with 55000.
+    const bool is_incomplete = is_one_of(error.sqlstate, format_states) || error.sqlstate == "55000";
+    if (error.in_partition && error.sqlstate != "OG002" && is_incomplete) {
         // The shard may have just moved. One partition must not make the instance refuse the whole store.
         result.kind = error.maybe_committed ? StoreError::Kind::unreachable : StoreError::Kind::locked;
     } else if (is_one_of(error.sqlstate, format_states)) {

@@ -57,6 +57,7 @@ TEST_CASE("an error after a possible commit is neither retried nor reported as n
 
 TEST_CASE("a missing shard is retried, but a new schema version in a partition refuses the store") {
     CHECK(to_store_error(PgError{"42P01", "no shard", false, false, true}).kind == StoreError::Kind::locked);
+    CHECK(to_store_error(PgError{"55000", "a view", false, false, true}).kind == StoreError::Kind::locked);
     CHECK(to_store_error(PgError{"OG002", "version", false, false, true}).kind == StoreError::Kind::incompatible);
 }
 

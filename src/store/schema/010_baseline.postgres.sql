@@ -626,7 +626,7 @@ BEGIN
     FOREACH name IN ARRAY partition_schemas() LOOP
         PERFORM citus_schema_distribute(quote_ident(name)::regnamespace);
     END LOOP;
-    PERFORM in_each_partition('INSERT INTO schema_migrations VALUES (9)');
+    PERFORM in_each_partition('INSERT INTO schema_migrations VALUES (10)');
     PERFORM citus_add_local_table_to_metadata('log_secret');  -- see the function apply_pending
     FOREACH name IN ARRAY
         ARRAY['records', 'record_status', 'responses', 'chunks', 'requests', 'entity_locks', 'invalidations']
