@@ -7,15 +7,15 @@ namespace oncegate::async {
 /// A queued acquire() call.
 /// If the waiting coroutine is cancelled after a permit was granted, destroying `permit` passes it to the next waiter.
 struct Semaphore::Waiter {
-    explicit Waiter(Semaphore& owner)
-        : queue(owner.queue_), permit(owner.executor_), position(queue.insert(queue.end(), this)) {}
+    Waiter(Semaphore& owner, ClientId client)
+        : queue(owner.queue_), permit(owner.executor_), position(queue.push(client, this)) {}
     ~Waiter() {
         if (!permit.is_set()) queue.erase(position);
     }
 
-    std::list<Waiter*>& queue;
+    FairQueue<Waiter*>& queue;
     OneShot<Permit> permit;
-    std::list<Waiter*>::iterator position;
+    FairQueue<Waiter*>::Position position;
 };
 
 Semaphore::Preemption::Preemption(Semaphore& semaphore)
@@ -39,10 +39,10 @@ Semaphore::Permit Semaphore::try_acquire() {
     return Permit(this);
 }
 
-Task<Semaphore::Permit> Semaphore::acquire(std::chrono::milliseconds timeout, Event* interrupt) {
+Task<Semaphore::Permit> Semaphore::acquire(std::chrono::milliseconds timeout, Event* interrupt, ClientId client) {
     constexpr std::size_t max_waiters = 4096;
-    if (in_use_ < capacity_ || queue_.size() >= max_waiters) co_return try_acquire();
-    Waiter waiter(*this);
+    if (in_use_ < capacity_ || queue_.size(client) >= max_waiters) co_return try_acquire();
+    Waiter waiter(*this, client);
     preempt();
     auto permit = co_await waiter.permit.get_within(timeout, interrupt);
     co_return std::move(permit).value_or(nullptr);
@@ -58,8 +58,7 @@ void Semaphore::release() {
         --in_use_;
         return;
     }
-    queue_.front()->permit.set(Permit(this));
-    queue_.pop_front();
+    queue_.pop()->permit.set(Permit(this));
 }
 
 Task<std::optional<KeyedSemaphore::Permit>> KeyedSemaphore::acquire(std::string key, std::size_t capacity) {

@@ -1,5 +1,5 @@
 #pragma once
-// Counting semaphores with a bounded first-in, first-out queue, for one resource or for each of many keys.
+// Counting semaphores with a bounded queue in which clients take turns, for one resource or for each of many keys.
 
 #include <list>
 #include <map>
@@ -7,6 +7,7 @@
 #include <string>
 
 #include "async/event.hpp"
+#include "async/fair_queue.hpp"
 
 namespace oncegate::async {
 
@@ -44,8 +45,8 @@ class Semaphore {
     std::size_t capacity() const { return capacity_; }
 
     Permit try_acquire();
-    /// Waits for a permit. Fails if the queue is full, `timeout` expires or `interrupt` is set.
-    Task<Permit> acquire(std::chrono::milliseconds timeout, Event* interrupt = nullptr);
+    /// Waits for a permit. Fails if `client` has too many waiters, `timeout` expires or `interrupt` is set.
+    Task<Permit> acquire(std::chrono::milliseconds timeout, Event* interrupt = nullptr, ClientId client = {});
 
  private:
     struct Waiter;
@@ -55,7 +56,7 @@ class Semaphore {
     Executor executor_;
     std::size_t capacity_;
     std::size_t in_use_ = 0;
-    std::list<Waiter*> queue_;
+    FairQueue<Waiter*> queue_;
     std::list<Preemption*> preemptible_;
 };
 

@@ -8,6 +8,7 @@
 #include <optional>
 #include <string_view>
 
+#include "async/overload.hpp"
 #include "async/task.hpp"
 #include "base/result.hpp"
 #include "http/message.hpp"
@@ -111,6 +112,9 @@ class ServerStream : public Stream {
     /// Returns the number of bytes sent for this request, including heads.
     virtual std::uint64_t bytes_sent() const = 0;
 
+    /// Returns true if a read or a write waits for the client, or if the connection has been upgraded.
+    virtual bool waits_for_client() const = 0;
+
     /// Aborts the response so that the client cannot mistake it for a complete one.
     virtual void reset() = 0;
     /// Stops accepting further requests on the connection.
@@ -135,6 +139,9 @@ class RequestHandler {
 
     /// Returns the current limits. The server calls it for each request, so that a reload applies to open connections.
     virtual ServerLimits limits() const { return {}; }
+    /// Returns the consumer whose turns the connection uses and whose account holds its buffers, or null.
+    virtual async::Consumer* consumer() { return nullptr; }
+
     /// Sends one final response or resets the stream.
     virtual Task<void> handle(ServerStream& stream) = 0;
     /// Sends the error response for a request that cannot be served. `stream.request()` is empty unless the error

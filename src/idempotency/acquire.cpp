@@ -160,12 +160,12 @@ class Acquisition {
         base::require(leader_.has_value(), "only the leader may claim a key");
         const auto& identity = keyed_.identity;
         const auto& target = request_.upstream();
+        if (const auto resource = scarce_resource()) co_return co_await lookup_or_refuse(previous, resource);
         async::KeyedLimiter::Permit permit;
         if (const auto limit = core::scope_limit(identity.credentials(request_), identity.scope, target.name,
                                                  target.max_connections)) {
             permit = engine_.shared.in_flight_per_scope.try_acquire(limit->group, limit->requests);
-            if (!permit && previous != nullptr) co_return reject_at_scope_limit();
-            if (!permit) co_return co_await lookup_at_scope_limit();
+            if (!permit) co_return co_await lookup_or_refuse(previous, std::nullopt);
         }
         if (policy_.stores_requests() && !stored_request_) {
             auto stored = make_stored_request(keyed_);
@@ -198,14 +198,25 @@ class Acquisition {
         co_return proxy::closed_route_rejection();
     }
 
-    /// Reads the record instead of claiming the key when the caller has reached `max_in_flight_per_scope`, so that
-    /// retries still receive replays.
-    Task<Step> lookup_at_scope_limit() {
-        auto found = co_await lookup(request_, engine_.store, id_);
-        if (!found) co_return reject(ProblemKind::store_unavailable);
-        if (!*found || ((*found)->state == core::State::tombstone && policy_.after_ttl == core::AfterTtl::execute))
-            co_return reject_at_scope_limit();
-        co_return DecideAgain{std::make_shared<const core::Record>(std::move(**found))};
+    /// Returns a resource that a recording needs and of which the client already holds too much.
+    std::optional<async::Resource> scarce_resource() const {
+        if (is_shadow_) return std::nullopt;
+        for (const auto resource : {async::Resource::memory, async::Resource::files, async::Resource::storage}) {
+            if (!request_.process.budget.admits(request_.client.account().client(), resource, 0)) return resource;
+        }
+        return std::nullopt;
+    }
+
+    /// Reads the record instead of claiming the key, so that retries still receive replays. Refuses a request that
+    /// needs a claim, for lack of `resource` or else because of `max_in_flight_per_scope`.
+    Task<Step> lookup_or_refuse(const core::Record* previous, std::optional<async::Resource> resource) {
+        if (previous == nullptr) {
+            auto found = co_await lookup(request_, engine_.store, id_);
+            if (!found) co_return reject(ProblemKind::store_unavailable);
+            if (*found && ((*found)->state != core::State::tombstone || policy_.after_ttl != core::AfterTtl::execute))
+                co_return DecideAgain{std::make_shared<const core::Record>(std::move(**found))};
+        }
+        co_return resource ? request_.refuse(*resource) : reject_at_scope_limit();
     }
 
     proxy::Rejection reject_at_scope_limit() const {

@@ -162,7 +162,7 @@ Task<Write> Attempt::end(const proxy::RouteContext& request, FinalWrite write, s
     if (!written) {
         ++request.metrics().unrecorded;
         engine_.finalizer.retry(PendingWrite{std::move(write), std::move(pending), std::move(leader_),
-                                             std::move(lease_), request.metrics()});
+                                             std::move(lease_), request.metrics(), request.new_account()});
         co_return Write::deferred;
     }
     const auto* complete = std::get_if<store::Complete>(&write);

@@ -10,8 +10,8 @@ namespace oncegate::idempotency {
 namespace {
 
 constexpr std::uint64_t max_pending_writes = 10'000;
-constexpr std::uint64_t max_pending_memory = 64ULL << 20;
-constexpr std::uint64_t max_pending_file_bytes = 4ULL << 30;
+/// The estimated memory of a pending result, apart from its response.
+constexpr std::size_t pending_result_bytes = 4U << 10;
 
 class Backoff {
  public:
@@ -54,13 +54,9 @@ Task<void> Finalizer::retry_write(PendingWrite pending) {
             process_.log_ids.encode_record(token.id)));
     };
     const auto* complete = std::get_if<store::Complete>(&pending.write);
-    async::Reservation slot(pending_);
-    async::Reservation memory(memory_bytes_);
-    async::Reservation file(file_bytes_);
-    const auto inline_bytes = complete != nullptr && complete->response ? complete->response->body.size() : 0;
-    if (!slot.grow_to(1, max_pending_writes) || !memory.grow_to(inline_bytes, max_pending_memory) ||
-        !file.grow_to(pending.body ? pending.body->size() : 0, max_pending_file_bytes))
-        co_return give_up("too many pending store writes");
+    const auto* response = complete != nullptr ? complete->response.get() : nullptr;
+    const auto response_bytes = response != nullptr ? response->body.capacity() + response->fields.memory_bytes() : 0;
+    pending.account.add(async::Resource::memory, pending_result_bytes + response_bytes);
 
     for (Backoff backoff; !backoff.expired();) {
         co_await backoff.wait();

@@ -28,10 +28,11 @@ struct PendingWrite {
     SingleFlight::Leader leader;
     LeaseRenewer::Guard lease;
     telemetry::Metrics::Route& route;
+    async::Account account;  ///< Holds the memory of this object.
 };
 
-/// Retries failed store writes for up to an hour. If too many are pending, a new write is dropped; the record's lease
-/// then expires and its outcome becomes unknown. Not thread-safe: each worker has its own finalizer.
+/// Retries failed store writes for up to an hour. Results count towards the budget, so new keys are refused while they
+/// fill it. Other writes are dropped if too many are pending. Not thread-safe: each worker has its own finalizer.
 class Finalizer {
  public:
     Finalizer(store::Store& store, async::TaskSet& tasks, proxy::ProcessContext& process, async::Event& draining)
@@ -52,8 +53,6 @@ class Finalizer {
     proxy::ProcessContext& process_;
     async::Event& draining_;
     std::atomic<std::uint64_t> pending_ = 0;
-    std::atomic<std::uint64_t> memory_bytes_ = 0;
-    std::atomic<std::uint64_t> file_bytes_ = 0;
 };
 
 }  // namespace oncegate::idempotency

@@ -42,6 +42,9 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
     co_await exchange.connect(keyed.upstream_head(), keyed.body.to_forward());
     auto result = co_await exchange.send();
     const auto finished = co_await attempt.finish(request, result);
+    const bool is_recorded =
+        finished.write == Finished::Write::applied && finished.disposition == core::Disposition::complete;
+    if (is_recorded) request.client.protect_from_shedding(false);
     start_late_reader(request, std::move(attempt), result, finished);
 
     if (auto* relay = exchange.relay()) {
@@ -71,6 +74,7 @@ Task<void> handle(Engine& engine, proxy::RequestContext& request, proxy::Buffere
         co_return co_await respond_without_attempt(engine, request, body, *reply);
     auto& attempt = std::get<Attempt>(acquired);
 
+    request.client.protect_from_shedding(true);
     Exchange exchange(request, attempt);
     co_await exchange.run(execute(keyed, attempt, exchange));
 }

@@ -151,6 +151,13 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
     auto identity = co_await read_identity(engine, request, body);
     if (!identity) co_return std::move(identity).error();
     if (!*identity) co_return Bypass();
+    if (const auto name = core::verified_identity(policy.scope, (*identity)->scope); !name.empty()) {
+        auto& account = request.client.account();
+        account.move_to(account.budget().client(name));
+        for (const auto resource : {async::Resource::requests, async::Resource::memory}) {
+            if (!account.budget().admits(account.client(), resource, 0)) co_return request.refuse(resource);
+        }
+    }
     if (auto read = co_await body.read(); !read) co_return std::move(read).error();
     if (policy.delivery == core::Delivery::async && body.size() > max_stored_request_bytes) {
         const auto detail =

@@ -14,6 +14,8 @@ namespace oncegate::idempotency {
 
 namespace {
 
+constexpr std::size_t small_response_bytes = 2U << 10;
+
 http::Fields stored_fields(const core::Policy& policy, http::Fields fields) {
     for (const auto& name : policy.record.exclude_headers) fields.remove(name);
     return fields;
@@ -41,6 +43,14 @@ bool repeats_request(const http::RequestHead& request, const http::ResponseHead&
     return new_path != path && with_slash(new_path) == with_slash(path);
 }
 
+bool PendingBody::append(std::string_view data) {
+    constexpr auto files = async::Resource::files;
+    const auto& budget = account_.budget();
+    if (async::allowance(budget.limit(files), budget.total(files) + data.size()) == 0) return false;
+    account_.add(files, data.size());
+    return !bytes_.append(data);
+}
+
 std::optional<store::PutChunk> PendingBody::next_chunk(const store::FencingToken& token) const {
     store::PutChunk chunk{token, next_index_, {}};
     const auto size = std::min<std::uint64_t>(chunk_bytes, bytes_.size() - offset_);
@@ -53,6 +63,7 @@ std::optional<store::PutChunk> PendingBody::next_chunk(const store::FencingToken
 Recording::Recording(const proxy::RouteContext& request, http::ResponseHead received, codec::BodyLength length,
                      std::optional<std::chrono::nanoseconds> delay)
     : policy_(&*request.route.policy),
+      account_(request.new_account()),
       received_(std::move(received)),
       head_(http::for_client(received_, proxy::http_date_now())),
       declared_length_(length),
@@ -72,6 +83,10 @@ Recording::Recording(const proxy::RouteContext& request, http::ResponseHead rece
 void Recording::append(std::string_view data) {
     stored_->body.append(data);
     stored_->body_bytes += data.size();
+    // The store's queue has a copy of the buffer, and the relay of a streamed response has another. The estimate for
+    // the request covers a small response.
+    if (stored_->body.size() > small_response_bytes)
+        account_.raise_to(async::Resource::memory, stored_->body.capacity() + 2 * stored_->body.size());
 }
 
 void Recording::end(const http::Fields& trailers) {
@@ -115,7 +130,7 @@ Task<void> Recording::store_chunks(const proxy::RouteContext& request, store::St
             buffer.erase(0, chunk_bytes);
             ++stored_->chunks;
         } else {
-            pending_ = std::make_unique<PendingBody>(stored_->chunks);
+            pending_ = std::make_unique<PendingBody>(stored_->chunks, request.new_account());
         }
     }
     if (pending_) {

@@ -22,11 +22,13 @@ bool repeats_request(const http::RequestHead& request, const http::ResponseHead&
 /// does not wait for the store to recover.
 class PendingBody {
  public:
-    /// `first_index` is the index of the chunk that failed.
-    explicit PendingBody(std::uint32_t first_index) : next_index_(first_index) {}
+    /// `first_index` is the index of the chunk that failed. The file is charged to `account`.
+    PendingBody(std::uint32_t first_index, async::Account account)
+        : account_(std::move(account)), next_index_(first_index) {}
 
-    /// Returns false if the file cannot be written.
-    bool append(std::string_view data) { return !bytes_.append(data); }
+    /// Returns false if the file cannot be written, or if the temporary files are so far above their limit that no
+    /// client has an allowance. Until then, the data is accepted, and new keys are refused instead.
+    bool append(std::string_view data);
     std::uint64_t size() const { return bytes_.size(); }
     bool is_stored() const { return offset_ >= bytes_.size(); }
     /// Returns the write of the first chunk that is not stored, or nullopt if the file cannot be read.
@@ -38,6 +40,7 @@ class PendingBody {
     }
 
  private:
+    async::Account account_;
     net::Spool bytes_{0};
     std::uint64_t offset_ = 0;
     std::uint32_t next_index_;
@@ -86,6 +89,7 @@ class Recording {
     void update_evidence();
 
     const core::Policy* policy_;
+    async::Account account_;
     http::ResponseHead received_;
     http::ResponseHead head_;
     http::Fields trailers_;

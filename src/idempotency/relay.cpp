@@ -17,6 +17,14 @@ constexpr std::uint64_t relay_segment_bytes = 4U << 20;
 /// The queue of one response holds up to `record.body_limit`, but at least this much.
 constexpr std::uint64_t min_relay_capacity = 64U << 20;
 
+/// Slow clients must leave space for request bodies and recordings, so their limit is half of `limits.spool`.
+bool may_spool_response(const async::Account& account, std::uint64_t bytes) {
+    constexpr auto files = async::Resource::files;
+    const auto& budget = account.budget();
+    return budget.held(account.client(), files) + bytes <=
+           async::allowance(budget.limit(files) / 2, budget.total(files) + bytes);
+}
+
 }  // namespace
 
 ResponseRelay::ResponseRelay(const Executor& executor, proxy::RequestContext& request, http::ResponseHead head,
@@ -56,14 +64,15 @@ bool ResponseRelay::try_push(std::string_view data) {
     if (queue_.empty() || queue_.back().data.size() >= relay_segment_bytes) {
         const auto capacity = std::max(request_.route.policy->record.body_limit, min_relay_capacity);
         if (queue_.size() * relay_segment_bytes > capacity) return false;
-        queue_.emplace_back(std::max(relay_memory_bytes, data.size()), request_.process.spooled_bytes);
+        queue_.emplace_back(std::max(relay_memory_bytes, data.size()), request_.client.account());
         return !queue_.back().data.append(data);
     }
     auto& segment = queue_.back();
     const auto size = segment.data.size() + data.size();
-    // Slow clients must leave space for request bodies, so responses use only half of the limit.
-    if (size > relay_memory_bytes && !segment.file_bytes.grow_to(size, request_.server().limits.spool / 2))
-        return false;
+    if (size > relay_memory_bytes) {
+        if (!may_spool_response(request_.client.account(), size - segment.file.size())) return false;
+        segment.file.resize(size);
+    }
     return !segment.data.append(data);
 }
 

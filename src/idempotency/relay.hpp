@@ -40,9 +40,9 @@ class ResponseRelay {
  private:
     /// A part of the queue. The queue is divided so that space is freed while the client reads.
     struct Segment {
-        Segment(std::size_t memory, std::atomic<std::uint64_t>& spooled) : data(memory), file_bytes(spooled) {}
+        Segment(std::size_t memory, async::Account& account) : data(memory), file(&account, async::Resource::files) {}
         net::Spool data;
-        async::Reservation file_bytes;
+        async::Charge file;
         std::uint64_t sent = 0;
     };
 

@@ -45,6 +45,7 @@ void BufferedStream::consume(std::size_t bytes) { start_ += std::min(bytes, end_
 void BufferedStream::trim() {
     if (start_ != end_ || !buffer_) return;
     buffer_.reset();
+    memory_.resize(0);
     capacity_ = start_ = end_ = 0;
     last_read_full_ = false;
 }
@@ -59,6 +60,7 @@ void BufferedStream::reserve(std::size_t limit) {
         if (unread != 0) std::memcpy(larger.get(), buffer_.get() + start_, unread);
         buffer_ = std::move(larger);
         capacity_ = new_capacity;
+        memory_.resize(capacity_ > min_buffer_bytes ? capacity_ : 0);
     } else if (start_ != 0 && unread != 0) {
         std::memmove(buffer_.get(), buffer_.get() + start_, unread);
     }

@@ -9,6 +9,7 @@
 #include <memory>
 #include <string_view>
 
+#include "async/budget.hpp"
 #include "async/counters.hpp"
 #include "async/task.hpp"
 #include "net/stream.hpp"
@@ -28,6 +29,8 @@ class BufferedStream {
         : stream_(std::move(stream)), guard_(std::move(guard)) {}
 
     Stream& stream() { return *stream_; }
+    /// Charges the buffer to `account` whenever it is larger than its initial size. `account` must outlive this object.
+    void charge_to(async::Account& account) { memory_ = {&account, async::Resource::memory}; }
     /// Stops counting a connection that has been closed but is not yet destroyed.
     void stop_counting() { guard_ = {}; }
 
@@ -61,6 +64,7 @@ class BufferedStream {
 
     std::unique_ptr<Stream> stream_;
     async::CounterGuard guard_;
+    async::Charge memory_;
     std::unique_ptr<char[], BufferRecycler> buffer_;
     std::size_t capacity_ = 0;
     std::size_t start_ = 0;

@@ -17,7 +17,6 @@ using asio::ip::tcp;
 
 constexpr int backlog = 4096;  // The kernel caps this at somaxconn.
 constexpr milliseconds accept_retry_delay{100};
-constexpr milliseconds capacity_poll_interval{10};
 
 /// The SO_REUSEPORT socket option, which Asio does not provide.
 struct ReusePort {
@@ -144,13 +143,9 @@ Task<void> Listener::pause(milliseconds duration) {
     co_await pause_timer_.async_wait(as_result);
 }
 
-Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept, std::function<bool()> is_full) {
+Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept) {
     on_accept_ = std::move(on_accept);
     while (acceptor_.is_open()) {
-        if (is_full && is_full()) {
-            co_await pause(capacity_poll_interval);
-            continue;
-        }
         auto [error, socket] = co_await acceptor_.async_accept(as_result);
         if (!error) {
             on_accept_(make_socket_stream(std::move(socket)));

@@ -57,9 +57,9 @@ class Listener {
     std::uint16_t port() const { return port_; }
 
     /// Accepts connections and passes them to `on_accept` until close() is called. Accepting pauses while the process
-    /// is out of file descriptors or the optional `is_full` returns true. Clients then wait in the listen backlog.
+    /// is out of file descriptors. Clients then wait in the listen backlog.
     /// Throws boost::system::system_error if the socket stops listening.
-    Task<void> run(std::function<void(std::unique_ptr<Stream>)> on_accept, std::function<bool()> is_full = {});
+    Task<void> run(std::function<void(std::unique_ptr<Stream>)> on_accept);
 
     /// Closes the socket. Connections in the listen backlog are first passed to the callback of run(), so that their
     /// clients get a response instead of a reset.

@@ -39,6 +39,9 @@ class Spool {
     /// Appends `data`. On a file system error, such as a full disk, the body is unchanged.
     error_code append(std::string_view data);
 
+    /// Makes the next append() move the body to a file.
+    void leave_memory() { memory_bytes_ = memory_.size(); }
+
     std::uint64_t size() const { return size_; }
     bool in_memory() const { return file_ < 0; }
     /// Returns the body if in_memory() is true, and an empty view otherwise.

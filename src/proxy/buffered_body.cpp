@@ -20,21 +20,30 @@ struct DetachedRequest {
 
 }  // namespace
 
+Result<void, Rejection> BufferedBody::append(std::string_view data) {
+    const auto size = spool_.size() + data.size();
+    // A string that grows by doubling can take twice the size of its contents.
+    if (!spool_.in_memory() || size > request_.server().limits.memory_body || !memory_.try_resize(2 * size)) {
+        if (!file_.try_resize(size)) return request_.refuse(async::Resource::files);
+        spool_.leave_memory();
+    }
+    if (const auto error = spool_.append(data)) {
+        request_.process.log.warn_throttled("spool",
+                                            "cannot write a request body to a temporary file: " + error.message());
+        return rejection(core::ProblemKind::overloaded, "There is no space to buffer the request body. Retry later.");
+    }
+    if (!spool_.in_memory()) memory_.resize(0);
+    return {};
+}
+
 Task<Result<void, Rejection>> BufferedBody::read() {
-    const auto& limits = request_.server().limits;
     base::Sha256 hash;
     while (!digest_) {
         auto part = co_await request_.client.read();
         if (!part) co_return std::move(part).error();
-        const auto size = spool_.size() + part->data.size();
-        const bool within_limit = size <= limits.memory_body || spooled_bytes_.grow_to(size, limits.spool);
-        if (!within_limit || spool_.append(part->data)) {
-            request_.process.log.warn_throttled("spool", within_limit
-                                                             ? "cannot write a request body to a temporary file"
-                                                             : "buffered request bodies exceed server.limits.spool");
+        if (auto appended = append(part->data); !appended) {
             request_.client.stream().close_after_response();
-            co_return rejection(core::ProblemKind::overloaded,
-                                "There is no space to buffer the request body. Retry later.");
+            co_return std::move(appended).error();
         }
         hash.update(part->data);
         if (part->last) digest_ = hash.finish();

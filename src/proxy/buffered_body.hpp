@@ -10,14 +10,15 @@
 
 namespace oncegate::proxy {
 
-/// Buffers a request body in memory. A body above `limits.memory_body` is written to a temporary file instead and
-/// counts toward `limits.spool`.
+/// Buffers a request body in memory, or in a temporary file if it is large or memory is short. Both count towards the
+/// client's share of the budget.
 class BufferedBody {
  public:
     explicit BufferedBody(RequestContext& request)
         : request_(request),
           spool_(request.server().limits.memory_body),
-          spooled_bytes_(request.process.spooled_bytes) {}
+          memory_(&request.client.account(), async::Resource::memory),
+          file_(&request.client.account(), async::Resource::files) {}
 
     /// Reads and hashes the body if it has not been read yet. Must succeed before the body is accessed.
     Task<Result<void, Rejection>> read();
@@ -45,6 +46,8 @@ class BufferedBody {
     RequestBody to_forward() const;
 
  private:
+    Result<void, Rejection> append(std::string_view data);
+
     /// Returns the result of `inspect(head, body)`, which runs on `thread`. It must own any other data that it uses,
     /// because it continues if the request is cancelled.
     template <class Value, class Inspect>
@@ -52,7 +55,8 @@ class BufferedBody {
 
     RequestContext& request_;
     net::Spool spool_;
-    async::Reservation spooled_bytes_;
+    async::Charge memory_;
+    async::Charge file_;
     std::optional<base::Digest> digest_;
     std::optional<base::Digest> content_digest_;
 };

@@ -28,8 +28,9 @@ bool is_loopback(std::string_view address) {
 
 }  // namespace
 
-Downstream::Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener& listener)
-    : stream_(stream), request_(stream.request()), server_(server) {
+Downstream::Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener& listener,
+                       async::OverloadManager& overload, async::ClientId client)
+    : Consumer(overload, client), stream_(stream), request_(stream.request()), server_(server) {
     const auto peer = stream.peer();
     peer_.address = peer.address;
     peer_.scheme = peer.encrypted ? "https" : "http";
@@ -53,7 +54,13 @@ Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes)
     if (stream_.declared_length().value_or(0) <= body_limit_) {
         auto part = stream_.try_read(min_bytes);
         if (!part && min_bytes == 0) co_return codec::BodyPart();
-        if (!part) part = co_await stream_.read(body_idle_, min_bytes);
+        if (!part) {
+            part = co_await stream_.read(body_idle_, min_bytes);
+            if (!has_turn()) co_await wait_turn();
+        }
+        if (part->has_error() && was_shed())
+            co_return rejection(core::ProblemKind::overloaded,
+                                "The proxy is overloaded and stopped waiting for the request body. Retry later.");
         if (part->has_error())
             co_return rejection(core::ProblemKind::bad_request, part->error().detail, part->error().status);
         bytes_received_ += (*part)->data.size();
@@ -74,6 +81,18 @@ void Downstream::start_response(http::ResponseHead head, codec::BodyLength lengt
     if (trailers.empty()) return stream_.start_response(std::move(head), length);
     stream_.start_response(std::move(head), std::nullopt);
     set_trailers(std::move(trailers));
+}
+
+Task<void> Downstream::write_part(codec::BodyPart part) {
+    // The source of a body that is sent in parts usually holds the next part too.
+    const auto bytes = part.last ? part.data.size() : 2 * part.data.size();
+    response_memory_.resize(std::max<std::uint64_t>(response_memory_.size(), bytes));
+    return stream_.write(part, server_.timeouts.write_idle);
+}
+
+void Downstream::shed() {
+    if (status_ == 0) return stream_.cancel();  // The failed read leads to a 503 response.
+    stream_.reset();
 }
 
 void Downstream::set_trailers(http::Fields trailers) {

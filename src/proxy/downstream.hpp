@@ -10,11 +10,12 @@
 namespace oncegate::proxy {
 
 /// The client side of one request. Writes after a client disconnect are ignored, so that the caller can still read and
-/// record the upstream response.
-class Downstream {
+/// record the upstream response. Its account holds the resources of the request.
+class Downstream final : public async::Consumer {
  public:
     /// The arguments must outlive the object.
-    Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener& listener);
+    Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener& listener,
+               async::OverloadManager& overload, async::ClientId client);
 
     codec::ServerStream& stream() const { return stream_; }
     const http::RequestHead& request() const { return request_; }
@@ -49,8 +50,12 @@ class Downstream {
     void start_response(http::ResponseHead head, codec::BodyLength length, http::Fields trailers = http::Fields());
     /// Sets the trailers of a response that has started.
     void set_trailers(http::Fields trailers);
-    Task<void> write(std::string_view data) { return stream_.write({data, false}, server_.timeouts.write_idle); }
-    Task<void> finish(std::string_view data) { return stream_.write({data, true}, server_.timeouts.write_idle); }
+    Task<void> write(std::string_view data) { return write_part({data, false}); }
+    Task<void> finish(std::string_view data) { return write_part({data, true}); }
+
+    /// While the request has a claim, or a response that a retry would not get, it is never shed.
+    void protect_from_shedding(bool is_protected) { is_protected_ = is_protected; }
+    bool can_shed() const override { return !is_protected_ && stream_.waits_for_client(); }
     bool disconnected() const { return stream_.write_failed(); }
 
     /// Returns the status of the response, or zero if none was started.
@@ -61,6 +66,9 @@ class Downstream {
     void count_received(std::uint64_t bytes) { bytes_received_ += bytes; }
 
  private:
+    Task<void> write_part(codec::BodyPart part);
+    void shed() override;
+
     codec::ServerStream& stream_;
     const http::RequestHead& request_;
     const config::Server& server_;
@@ -71,6 +79,8 @@ class Downstream {
     std::uint64_t bytes_received_ = 0;
     int status_ = 0;
     std::optional<unsigned> grpc_status_;
+    async::Charge response_memory_{&account(), async::Resource::memory};
+    bool is_protected_ = false;
 };
 
 /// Returns the URL of the built-in policy page, using the scheme and host of the client's request.

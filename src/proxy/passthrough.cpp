@@ -40,6 +40,8 @@ struct Tunnel {
     Task<void> copy(net::BufferedStream& from, net::BufferedStream& to) {
         constexpr std::size_t max_read_bytes = 64U << 10;
         while (!error) {
+            if (!client.has_turn()) co_await client.wait_turn();
+            if (error) break;
             set_deadlines(idle);
             const std::array<asio::const_buffer, 1> data{asio::buffer(from.buffered())};
             net::IoResult step;
@@ -173,6 +175,7 @@ Task<Result<void, core::Failure>> relay_response(RequestContext& request, Upstre
     while (part && !part->last) {
         co_await client.write(part->data);
         if (client.disconnected()) break;
+        if (!client.has_turn()) co_await client.wait_turn();
         part = co_await read_response(request, upstream, is_call);
     }
     if (!part) {

@@ -3,6 +3,7 @@
 
 #include <atomic>
 
+#include "async/budget.hpp"
 #include "core/record/log_id.hpp"
 #include "proxy/filters/preflight_cache.hpp"
 #include "telemetry/access_log.hpp"
@@ -25,12 +26,13 @@ struct ProcessContext {
     PreflightCache preflights{};
     std::atomic<bool> draining{false};
 
-    // The current usage of the resources that `server.limits` bounds.
-    std::atomic<std::uint64_t> requests{0};
-    std::atomic<std::uint64_t> connections{0};
-    std::atomic<std::uint64_t> spooled_bytes{0};
+    async::Budget budget{};
     std::atomic<std::uint64_t> own_preflights{0};  ///< See send_own_preflight(). The limit is fixed.
-    std::atomic<int> excess_connections{0};        ///< Connections over the limit, accepted only to send a 503.
+
+    /// Returns the client with the IP address `address`. One IPv6 subscriber has a whole /64 network (RFC 6177).
+    async::ClientId client_at(std::string_view address) const;
+    /// Counts and logs a connection or request that is refused for lack of `resource`.
+    void count_refusal(async::Resource resource, std::string_view address);
 };
 
 }  // namespace oncegate::proxy

@@ -61,6 +61,11 @@ void RequestContext::report_unprotected() const {
                      head().method, header));
 }
 
+Rejection RouteContext::refuse(async::Resource resource) const {
+    process.count_refusal(resource, info.client);
+    return rejection(core::ProblemKind::overloaded);
+}
+
 void RouteContext::warn(std::string_view subject, std::string_view message) const {
     process.log.warn_throttled(fmt::format("{} {}", subject, route.name), message);
 }

@@ -32,6 +32,13 @@ struct RouteContext {
     telemetry::Metrics::Route& metrics() const { return snapshot().route_metrics(route_index); }
     RouteGate& gate() const { return (*snapshot().gates())[route_index]; }
 
+    /// Returns an empty account for resources that can outlive the request. It belongs to the request's client.
+    async::Account new_account() const {
+        return {process.budget, downstream != nullptr ? downstream->account().client() : async::ClientId()};
+    }
+    /// Counts a refusal for lack of `resource`, and returns the 503 error for it.
+    Rejection refuse(async::Resource resource) const;
+
     /// Logs a rate-limited warning that starts with `subject` and the route name.
     void warn(std::string_view subject, std::string_view message) const;
     /// Must be called for each upstream response before it is recorded or sent. See CorsHeaders::mark_if_private().

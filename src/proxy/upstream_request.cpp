@@ -85,7 +85,7 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
     }
     connection_ = pool.try_acquire(reuse, purpose_);
     while (!connection_) {
-        auto acquired = co_await pool.acquire(reuse, purpose_);
+        auto acquired = co_await pool.acquire(reuse, purpose_, request_.downstream);
         if (acquired) {
             connection_.emplace(std::move(*acquired));
             break;
@@ -95,6 +95,7 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
         if (retry) retry = co_await back_off();
         if (!retry) co_return fail_unsent(acquired.error().text);
     }
+    if (request_.downstream != nullptr) request_.downstream->hold_permit(&pool.permits());
     const auto& server = connection_->server();
     request_.info.upstream.current().server = &server;
     if (!has_host_) head_.fields.set("Host", server.authority);
@@ -249,6 +250,7 @@ Task<void> UpstreamRequest::stop_pump() {
 Task<void> UpstreamRequest::finish() {
     timer_.reset();
     if (pump_) co_await stop_pump();
+    if (request_.downstream != nullptr) request_.downstream->hold_permit(nullptr);
     if (connection_) std::move(*connection_).finish();
     connection_.reset();
 }

@@ -8,24 +8,46 @@
 
 namespace oncegate::server {
 
+using async::Resource;
 using HandshakeStage = telemetry::Metrics::HandshakeStage;
 
 /// How long a connection beyond the limit may take to show its protocol.
 constexpr codec::Timeout excess_preface_timeout{100};
 
+/// The number of refused connections per worker that may wait for their client.
+constexpr std::size_t max_refused_connections = 64;
+
+// The estimated memory of a connection, apart from the buffers that grow with its traffic.
+constexpr std::uint64_t connection_bytes = 8U << 10;
+constexpr std::uint64_t tls_connection_bytes = 32U << 10;
+constexpr std::uint64_t http2_connection_bytes = 40U << 10;
+
+Connection::~Connection() {
+    if (refusal_) worker_.refused_connections.erase(*refusal_);
+}
+
 Task<void> Connection::run(std::unique_ptr<net::Stream> stream) {
     auto& process = worker_.process;
-    async::Reservation admission(process.connections);
-    const bool admitted = admission.grow_to(1, worker_.config->config().server.limits.connections);
-    async::CounterGuard connection_count(admitted ? &process.metrics.client_connections()
-                                                  : &process.excess_connections);
-
-    handshaking_ = stream.get();
+    handshaking_ = transport_ = stream.get();
+    // The socket can be destroyed before this object.
+    struct Forget {
+        net::Stream*& transport;
+        ~Forget() { transport = nullptr; }
+    } const forget{transport_};
+    if (worker_.config->config().server.listeners[listener_].proxy_protocol) {
+        const bool has_header = co_await read_proxy_header();
+        if (!has_header) co_return;
+    }
+    const bool admitted = admit();
+    async::CounterGuard connection_count(admitted ? &process.metrics.client_connections() : nullptr);
     stream = co_await handshake(std::move(stream));
     handshaking_ = nullptr;
     if (!stream) co_return;
+    if (const auto* certificate = stream->peer_certificate())
+        account().move_to(process.budget.client(certificate->fingerprint));
 
     net::BufferedStream connection(std::move(stream));
+    connection.charge_to(account());
     const auto accepted = protocols();
     bool is_http2 = connection.stream().negotiated_http2();
     if (accepted.http2 && !connection.stream().encrypted()) {
@@ -36,6 +58,7 @@ Task<void> Connection::run(std::unique_ptr<net::Stream> stream) {
         if (!accepted.http1 && connection.buffered().find(" HTTP/1.") == std::string_view::npos) is_http2 = true;
     }
     if (is_http2) {
+        account().add(Resource::memory, http2_connection_bytes);
         http2_.emplace(std::move(connection), dispatcher_);
         if (!admitted) http2_->refuse();
         if (worker_.draining.is_set()) http2_->drain();
@@ -51,8 +74,32 @@ Task<void> Connection::run(std::unique_ptr<net::Stream> stream) {
         codec::StreamError error{.status = 503};
         if (admitted) error = codec::malformed("This listener accepts only HTTP/2.", 505);
         co_await http1_->reject(error);
+        if (is_hurried_) co_return transport_->close();
     }
     co_await http1_->close();
+}
+
+/// Charges the connection to its client. If the budget does not admit it, queues it for a refusal and returns false.
+bool Connection::admit() {
+    auto& process = worker_.process;
+    account().move_to(process.client_at(transport_->peer_address()));
+    const bool is_tls = worker_.config->snapshot().listener_tls(listener_) != nullptr;
+    const bool has_memory = account().try_add(Resource::memory, connection_bytes + (is_tls ? tls_connection_bytes : 0));
+    if (has_memory && account().try_add(Resource::connections, 1)) return true;
+
+    process.count_refusal(has_memory ? Resource::connections : Resource::memory, transport_->peer_address());
+    auto& refused = worker_.refused_connections;
+    if (refused.size() >= max_refused_connections) refused.front()->hurry_refusal();
+    refusal_ = refused.insert(refused.end(), this);
+    return false;
+}
+
+/// Ends a refused connection without waiting for its client. Pausing the listener instead would delay all clients.
+void Connection::hurry_refusal() {
+    worker_.refused_connections.erase(*std::exchange(refusal_, std::nullopt));
+    is_hurried_ = true;
+    if (handshaking_ != nullptr) return handshaking_->deadline(codec::Timeout(0));
+    if (can_shed()) shed();
 }
 
 void Connection::drain() {
@@ -82,17 +129,21 @@ Task<bool> Connection::has_http2_preface(net::BufferedStream& connection, codec:
     co_return connection.buffered().starts_with(preface);
 }
 
-/// Reads the PROXY header and performs the TLS handshake, if configured. Returns the stream for HTTP, or null on error.
+/// Returns false if the connection has failed. Until the header names the client, the load balancer is charged.
+Task<bool> Connection::read_proxy_header() {
+    account().move_to(worker_.process.client_at(transport_->peer_address()));
+    account().add(Resource::connections, 1);
+    transport_->deadline(handshake_timeout());
+    const auto error = co_await net::read_proxy_header(*transport_);
+    account().release(Resource::connections, 1);
+    if (!error) co_return true;
+    log_handshake_error(HandshakeStage::proxy_header, error);
+    transport_->close();
+    co_return false;
+}
+
+/// Performs the TLS handshake, if configured. Returns the stream for HTTP, or null on error.
 Task<std::unique_ptr<net::Stream>> Connection::handshake(std::unique_ptr<net::Stream> stream) {
-    if (worker_.config->config().server.listeners[listener_].proxy_protocol) {
-        stream->deadline(handshake_timeout());
-        const auto error = co_await net::read_proxy_header(*stream);
-        if (error) {
-            log_handshake_error(HandshakeStage::proxy_header, error);
-            stream->close();
-            co_return nullptr;
-        }
-    }
     const auto tls = worker_.config->snapshot().listener_tls(listener_);
     if (!tls) co_return std::move(stream);
     auto encrypted = co_await tls->accept(std::move(stream), handshake_timeout(), protocols());
@@ -103,6 +154,7 @@ Task<std::unique_ptr<net::Stream>> Connection::handshake(std::unique_ptr<net::St
 
 void Connection::log_handshake_error(HandshakeStage stage, const error_code& error) const {
     ++worker_.process.metrics.handshake_errors[stage];
+    if (was_shed() || is_hurried_) return;
     // Do not log disconnects, because load balancers check the port by connecting and closing.
     if (error == asio::error::eof || error == asio::error::connection_reset || error == net::tls_truncated()) return;
     worker_.process.log.warn_throttled(

@@ -9,19 +9,29 @@
 
 namespace oncegate::server {
 
+using ConnectionHook = boost::intrusive::list_base_hook<boost::intrusive::tag<Connection>,
+                                                        boost::intrusive::link_mode<boost::intrusive::auto_unlink>>;
+
 /// One client connection. It removes itself from its ConnectionList when it is destroyed.
-class Connection : public boost::intrusive::list_base_hook<boost::intrusive::link_mode<boost::intrusive::auto_unlink>> {
+class Connection final : public ConnectionHook, private async::Consumer {
  public:
     /// `listener` is the index of the listener in the configuration.
     Connection(Worker& worker, std::size_t listener)
-        : worker_(worker), dispatcher_(worker, listener), listener_(listener) {}
+        : Consumer(worker.overload, {}), worker_(worker), dispatcher_(worker, listener, *this), listener_(listener) {}
+    ~Connection();
 
-    /// Serves `stream` until it closes. A connection beyond `limits.connections` gets a 503 or a GOAWAY.
+    /// Serves `stream` until it closes. A connection that the budget does not admit gets a 503 or a GOAWAY.
     Task<void> run(std::unique_ptr<net::Stream> stream);
     /// Closes the connection after its current requests.
     void drain();
 
  private:
+    bool can_shed() const override { return transport_ != nullptr && !dispatcher_.has_requests(); }
+    void shed() override { transport_->close(); }
+
+    Task<bool> read_proxy_header();
+    bool admit();
+    void hurry_refusal();
     Task<std::unique_ptr<net::Stream>> handshake(std::unique_ptr<net::Stream> stream);
     Task<bool> has_http2_preface(net::BufferedStream& connection, codec::Timeout timeout);
     codec::Timeout handshake_timeout() const;
@@ -31,11 +41,15 @@ class Connection : public boost::intrusive::list_base_hook<boost::intrusive::lin
     Worker& worker_;
     Dispatcher dispatcher_;
     std::size_t listener_;
+    net::Stream* transport_ = nullptr;  ///< The socket, while run() uses it.
     net::Stream* handshaking_ = nullptr;
+    std::optional<std::list<Connection*>::iterator> refusal_;  ///< The position in Worker::refused_connections.
+    bool is_hurried_ = false;
     std::optional<codec::http1::ServerConnection> http1_;
     std::optional<codec::http2::ServerConnection> http2_;
 };
 
-using ConnectionList = boost::intrusive::list<Connection, boost::intrusive::constant_time_size<false>>;
+using ConnectionList = boost::intrusive::list<Connection, boost::intrusive::base_hook<ConnectionHook>,
+                                              boost::intrusive::constant_time_size<false>>;
 
 }  // namespace oncegate::server

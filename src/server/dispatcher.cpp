@@ -24,21 +24,33 @@ namespace oncegate::server {
 
 namespace {
 
+using async::Resource;
 using core::ProblemKind;
 using proxy::rejection;
+
+/// Returns the memory of a request without its bodies: its coroutine frames, and the copies of the head for the
+/// upstream and the store.
+std::uint64_t estimated_memory(const http::RequestHead& head) {
+    return (20U << 10) + 3 * (head.target.size() + head.fields.memory_bytes());
+}
 
 /// The state of one request. It keeps the configuration with which the request started.
 class ActiveRequest {
  public:
-    ActiveRequest(Worker& worker, std::size_t listener, codec::ServerStream& stream)
+    ActiveRequest(Worker& worker, std::size_t listener, async::Consumer& connection, codec::ServerStream& stream)
         : engine_(worker.engine),
           process_(worker.process),
           worker_config_(worker.config),
           listener_(config_.server.listeners[listener]),
-          client_(stream, config_.server, listener_) {
+          connection_(connection),
+          client_(stream, config_.server, listener_, worker.overload, connection.account().client()) {
         info_.tracing = telemetry::begin_trace(head_.fields, config_.tracing);
         info_.client = client_.address();
+        if (info_.client != client_.peer().address) client_.account().move_to(process_.client_at(info_.client));
+        // The head is already in memory, so it also counts if the request is refused.
+        client_.account().add(Resource::memory, estimated_memory(head_));
     }
+    ~ActiveRequest() { connection_.reset_age(); }
 
     /// Returns the task that produces the response.
     Task<void> dispatch() {
@@ -91,14 +103,20 @@ class ActiveRequest {
         return error;
     }
 
+    proxy::Rejection refuse(Resource resource) {
+        process_.count_refusal(resource, info_.client);
+        return close_after(rejection(ProblemKind::overloaded));
+    }
+
     Result<void, proxy::Rejection> admit() {
         if (process_.draining) {
             return close_after(
                 rejection(ProblemKind::overloaded,
                           "The proxy is shutting down and did not forward the request. Retry with the same key."));
         }
-        if (!admission_.grow_to(1, config_.server.limits.in_flight))
-            return close_after(rejection(ProblemKind::overloaded));
+        auto& account = client_.account();
+        if (!process_.budget.admits(account.client(), Resource::memory, 0)) return refuse(Resource::memory);
+        if (!account.try_add(Resource::requests, 1)) return refuse(Resource::requests);
         if (const auto expect = head_.fields.combined("Expect"); expect && !base::iequals(*expect, "100-continue")) {
             return rejection(ProblemKind::bad_request, "The only supported value of the Expect header is 100-continue.",
                              417);
@@ -250,10 +268,10 @@ class ActiveRequest {
     std::shared_ptr<proxy::WorkerConfig> worker_config_;
     const config::Config& config_ = worker_config_->config();
     const config::Listener& listener_;
+    async::Consumer& connection_;
     proxy::Downstream client_;
     const http::RequestHead& head_ = client_.request();
     telemetry::RequestInfo info_;
-    async::Reservation admission_{process_.requests};
     async::CounterGuard in_flight_;
     std::optional<proxy::RequestContext> context_;
     std::optional<proxy::BufferedBody> body_;     ///< Set if the body had to be read before the request was handled.
@@ -271,7 +289,8 @@ codec::ServerLimits Dispatcher::limits() const {
 }
 
 Task<void> Dispatcher::handle(codec::ServerStream& stream) {
-    ActiveRequest request(worker_, listener_, stream);
+    const async::CounterGuard counted(&requests_);
+    ActiveRequest request(worker_, listener_, connection_, stream);
     try {
         co_await request.dispatch();
     } catch (...) {
@@ -287,7 +306,8 @@ Task<void> Dispatcher::reject(codec::ServerStream& stream, codec::StreamError er
     auto kind = ProblemKind::bad_request;
     if (error.status == 431) kind = ProblemKind::head_too_large;
     if (error.status == 503) kind = ProblemKind::overloaded;
-    ActiveRequest request(worker_, listener_, stream);
+    const async::CounterGuard counted(&requests_);
+    ActiveRequest request(worker_, listener_, connection_, stream);
     co_await request.reject(rejection(kind, error.detail, error.status));
     request.log();
 }

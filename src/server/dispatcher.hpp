@@ -8,16 +8,22 @@ namespace oncegate::server {
 
 class Dispatcher final : public codec::RequestHandler {
  public:
-    /// `listener` is the index of the listener in the configuration.
-    Dispatcher(Worker& worker, std::size_t listener) : worker_(worker), listener_(listener) {}
+    /// `listener` is the index of the listener in the configuration. `connection` must outlive the dispatcher.
+    Dispatcher(Worker& worker, std::size_t listener, async::Consumer& connection)
+        : worker_(worker), listener_(listener), connection_(connection) {}
+
+    bool has_requests() const { return requests_ > 0; }
 
     codec::ServerLimits limits() const override;
+    async::Consumer* consumer() override { return &connection_; }
     Task<void> handle(codec::ServerStream& stream) override;
     Task<void> reject(codec::ServerStream& stream, codec::StreamError error) override;
 
  private:
     Worker& worker_;
     std::size_t listener_;
+    async::Consumer& connection_;
+    std::atomic<int> requests_ = 0;
 };
 
 }  // namespace oncegate::server

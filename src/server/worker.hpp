@@ -5,6 +5,8 @@
 
 namespace oncegate::server {
 
+class Connection;
+
 /// The store, configuration and tasks of one worker thread. `tasks` must be empty before destruction. Not thread-safe.
 struct Worker {
     Worker(Executor executor, proxy::ProcessContext& process_context, idempotency::SharedState& shared,
@@ -16,6 +18,8 @@ struct Worker {
 
     proxy::ProcessContext& process;
     proxy::WorkerIndex index;
+    async::OverloadManager overload;
+    std::list<Connection*> refused_connections;  ///< Accepted only to send a 503. The oldest is first.
     std::unique_ptr<store::Store> store;
     std::shared_ptr<proxy::WorkerConfig> config;
     async::TaskSet tasks;  ///< Connections, pending writes and deliveries. A drain waits for them.

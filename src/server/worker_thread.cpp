@@ -15,13 +15,9 @@ void WorkerThread::start() {
 }
 
 void WorkerThread::start_services() {
-    // Connections over `limits.connections` are accepted only to send a 503, but they still use resources. While this
-    // many are open, the listener stops accepting, and new connections wait in the kernel's listen backlog.
-    constexpr int max_excess_connections = 64;
     for (std::size_t index = 0; auto& listener : listeners_) {
         auto on_accept = [this, index](std::unique_ptr<net::Stream> stream) { accept(std::move(stream), index); };
-        auto is_full = [this] { return worker_->process.excess_connections >= max_excess_connections; };
-        services_.require("listener", listener.run(on_accept, is_full));
+        services_.require("listener", listener.run(on_accept));
         ++index;
     }
     services_.require("lease renewal", worker_->engine.leases.run());

@@ -315,10 +315,13 @@ std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose) 
     return acquired;
 }
 
-Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose purpose) {
+Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose purpose, async::Consumer* consumer) {
     if (auto reused = try_acquire(reuse, purpose)) co_return std::move(*reused);
     State& state = *state_;
-    auto permit = co_await state.permits.acquire(state.options.connect);
+    if (consumer != nullptr && in_use() >= capacity()) consumer->wait_for_permit(state.permits);
+    const auto client = consumer != nullptr ? consumer->account().client() : async::ClientId();
+    auto permit = co_await state.permits.acquire(state.options.connect, nullptr, client);
+    if (consumer != nullptr) consumer->hold_permit(permit ? &state.permits : nullptr);
     if (!permit) co_return exhausted();
     state.update_peers();
 

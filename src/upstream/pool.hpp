@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "async/overload.hpp"
 #include "async/semaphore.hpp"
 #include "base/endpoint.hpp"
 #include "base/result.hpp"
@@ -143,7 +144,9 @@ class Pool {
 
     /// Returns an idle connection or opens a new one. Each peer is tried at most once, for up to `connect`. If all
     /// connections are in use, the call queues for up to the `connect` timeout and then fails with `exhausted`.
-    Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain);
+    /// Clients take turns in that queue. `consumer` is told when it waits and when it holds a permit.
+    Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain,
+                                                         async::Consumer* consumer = nullptr);
 
     /// Returns true if no server has accepted a connection for longer than the `connect` timeout.
     bool is_unreachable() const;

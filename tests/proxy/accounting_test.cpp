@@ -31,10 +31,11 @@ ScriptedPeer::Script respond_with(std::string_view response) {
 
 void never_respond(RawSocket& socket) { socket.wait_end(); }
 
-bool reaches(const std::atomic<std::uint64_t>& counter, std::uint64_t value) {
+bool reaches(const ProxyUnderTest& proxy, async::Resource resource, std::uint64_t value) {
+    const auto& budget = proxy.process().budget;
     const auto deadline = std::chrono::steady_clock::now() + test::test_timeout;
-    while (counter != value && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
-    return counter == value;
+    while (budget.total(resource) != value && std::chrono::steady_clock::now() < deadline) std::this_thread::yield();
+    return budget.total(resource) == value;
 }
 
 enum class Path { keyed, passthrough, buffered_passthrough };
@@ -51,7 +52,7 @@ int observations(Path path, std::uint16_t upstream, std::chrono::milliseconds ti
     client.send(
         "POST /pay HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nConnection: close\r\nContent-Length: 2\r\n\r\n{}");
     client.wait_end();
-    REQUIRE(reaches(proxy.process().requests, 0));
+    REQUIRE(reaches(proxy, async::Resource::requests, 0));
     proxy.wait_for_metric(
         fmt::format("oncegate_unrecorded_total{{route=\"pay\"}} {:d}", path == Path::buffered_passthrough));
     constexpr std::string_view name = "oncegate_upstream_duration_seconds_count{upstream=\"target\"} ";
@@ -114,7 +115,7 @@ TEST_CASE("the connection gauge returns to zero when a connection task throws") 
     client.send(get);
     CHECK_THROWS_AS(client.read(1), test::PeerFailure);
     wait_for_connections(proxy, "client", 0);
-    CHECK(reaches(proxy.process().connections, 0));
+    CHECK(reaches(proxy, async::Resource::connections, 0));
 }
 
 TEST_CASE("the connection gauges return to zero when connection tasks are cancelled") {
@@ -132,14 +133,13 @@ TEST_CASE("the connection gauges return to zero when connection tasks are cancel
     proxy.cancel_tasks();
     wait_for_connections(proxy, "client", 0);
     wait_for_connections(proxy, "upstream", 0);
-    CHECK(reaches(proxy.process().connections, 0));
-    CHECK(reaches(proxy.process().requests, 0));
+    CHECK(reaches(proxy, async::Resource::connections, 0));
+    CHECK(reaches(proxy, async::Resource::requests, 0));
 }
 
 TEST_CASE("a body that exceeds the remaining spool space gets 503 until the space is freed") {
     ScriptedPeer upstream(respond_with(created));
     ProxyUnderTest proxy(upstream.port(), small_spool);
-    const auto& spooled = proxy.process().spooled_bytes;
     const auto send_partial = [&](std::string_view key, std::size_t bytes) {
         const auto request = pay(key, std::string(1000, 'x'));
         auto client = proxy.connect();
@@ -148,7 +148,7 @@ TEST_CASE("a body that exceeds the remaining spool space gets 503 until the spac
     };
     auto first = send_partial("first", 600);
     auto second = send_partial("second", 400);
-    REQUIRE(reaches(spooled, 1000));
+    REQUIRE(reaches(proxy, async::Resource::files, 1000));
     CHECK(status_code(proxy.send(pay("in-memory", std::string(100, 'x'))).head) == 201);
 
     second.send("x");
@@ -158,16 +158,16 @@ TEST_CASE("a body that exceeds the remaining spool space gets 503 until the spac
     CHECK(rejected.body.find("#overloaded") != std::string::npos);
     CHECK(upstream.connections() == 1);
     CHECK(proxy.store().records() == 1);
-    REQUIRE(reaches(spooled, 600));
+    REQUIRE(reaches(proxy, async::Resource::files, 600));
 
     SECTION("the first request completes") {
         first.send(std::string(400, 'x'));
         CHECK(status_code(first.read_message().head) == 201);
     }
     SECTION("the first client disconnects") { first.reset(); }
-    REQUIRE(reaches(spooled, 0));
+    REQUIRE(reaches(proxy, async::Resource::files, 0));
     CHECK(status_code(proxy.send(pay("second", std::string(1000, 'x'))).head) == 201);
-    CHECK(reaches(spooled, 0));
+    CHECK(reaches(proxy, async::Resource::files, 0));
 }
 
 }  // namespace accounting_test

@@ -23,7 +23,10 @@ class MessageStream : public Interface {
     const http::Fields& trailers() const override { return parser_->trailers(); }
     void set_trailers(http::Fields trailers) override { outgoing_trailers_ = std::move(trailers); }
     bool write_failed() const override { return write_failed_; }
-    net::BufferedStream& upgraded() override { return connection_; }
+    net::BufferedStream& upgraded() override {
+        is_upgraded_ = true;
+        return connection_;
+    }
 
     std::optional<ReadResult> try_read(std::size_t min_bytes) override {
         if (read_error_) return *read_error_;
@@ -100,6 +103,7 @@ class MessageStream : public Interface {
     /// Called after each write, whether or not it succeeded.
     virtual void on_written(bool last) = 0;
 
+    bool waits_for_peer() const { return read_timeout_ || write_timeout_ || is_upgraded_; }
     std::uint64_t bytes_written() const { return connection_.stream().bytes_written() - bytes_before_; }
 
     net::BufferedStream& connection_;
@@ -140,6 +144,7 @@ class MessageStream : public Interface {
     std::optional<Timeout> read_timeout_;  ///< Set while a read is waiting.
     std::uint64_t bytes_before_;
     std::uint64_t bytes_read_ = 0;
+    bool is_upgraded_ = false;
 };
 
 }  // namespace oncegate::codec::http1

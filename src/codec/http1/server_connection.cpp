@@ -39,6 +39,7 @@ class IncomingRequest final : public MessageStream<ServerStream, true> {
 
     const http::RequestHead& request() const override { return parser_->head(); }
     std::uint64_t bytes_sent() const override { return bytes_written(); }
+    bool waits_for_client() const override { return waits_for_peer(); }
     void close_after_response() override { keep_alive_ = false; }
 
     PeerInfo peer() const override {
@@ -151,6 +152,8 @@ Task<void> ServerConnection::serve() {
 }
 
 Task<ServerConnection::State> ServerConnection::serve_request() {
+    auto* consumer = handler_.consumer();
+    if (consumer != nullptr && !consumer->has_turn()) co_await consumer->wait_turn();
     const auto limits = handler_.limits();
     IncomingRequest request(connection_, limits, draining_);
     if (connection_.buffered().empty()) connection_.try_fill(limits.head_bytes);
@@ -164,6 +167,7 @@ Task<ServerConnection::State> ServerConnection::serve_request() {
         const auto filled = co_await connection_.fill(limits.head_bytes);
         state_ = State::busy;
         if (!filled.error) {
+            if (consumer != nullptr && !consumer->has_turn()) co_await consumer->wait_turn();
             complete = request.parse_head();
         } else if (filled.error == asio::error::timed_out && started) {
             request.discard_head();

@@ -22,6 +22,7 @@ constexpr std::uint32_t max_streams = 128;
 /// that is followed by a reset, although RFC 9113, section 8.1, forbids that.
 constexpr std::uint64_t max_discarded_body_bytes = 256U << 10;
 constexpr Timeout discard_timeout{2'000};
+constexpr std::size_t discarding_stream_bytes = 4U << 10;
 constexpr net::LingerTimeouts linger_timeouts{std::chrono::seconds(1), std::chrono::seconds(2)};
 
 class ReceivedRequest final : public MessageStream<ServerStream> {
@@ -41,8 +42,17 @@ class ReceivedRequest final : public MessageStream<ServerStream> {
                declared_length_ <= max_discarded_body_bytes;
     }
 
+    /// Frees the heads after the handler has returned, because the budget no longer counts them.
+    void start_discarding() {
+        std::exchange(request_, {});
+        std::exchange(response_, {});
+        fixed_bytes_ = discarding_stream_bytes;
+        update_charge();
+    }
+
     const http::RequestHead& request() const override { return request_; }
     std::uint64_t bytes_sent() const override { return bytes_sent_; }
+    bool waits_for_client() const override { return waits_for_peer(); }
     void reset() override { abort(NGHTTP2_INTERNAL_ERROR); }
     void cancel() override { fail_read({StreamError::Kind::truncated, "The body is incomplete."}); }
     /// An unread body does not affect other streams, so the connection stays open.
@@ -116,6 +126,7 @@ class ReceivedRequest final : public MessageStream<ServerStream> {
 
     bool on_head(bool is_too_large) override {
         if (!cookie_.empty() && request_.fields.find("cookie") != cookie_) request_.fields.set("cookie", cookie_);
+        std::string().swap(cookie_);
         if (request_.method == "CONNECT") request_.target = request_.fields.find("host").value_or("");
         if (has_received_end_) declared_length_ = 0;
         expects_continue_ =
@@ -178,7 +189,7 @@ class ServerSession final : public Session {
  public:
     ServerSession(net::BufferedStream connection, RequestHandler& handler, const ServerLimits& limits)
         : Session(std::move(connection), Role::server, {limits.head, limits.keep_alive, limits.write_idle},
-                  server_settings(limits)),
+                  server_settings(limits), handler.consumer()),
           handler_(handler),
           handlers_(executor(), [this](const std::exception_ptr& error) { handler_error_ = error; }),
           write_idle_(limits.write_idle) {}
@@ -247,6 +258,7 @@ class ServerSession final : public Session {
         const auto& error = request->head_error();
         auto response = error ? handler_.reject(*request, *error) : handler_.handle(*request);
         co_await std::move(response);
+        if (request->should_discard()) request->start_discarding();
         const auto deadline = base::SteadyClock::now() + discard_timeout;
         for (std::uint64_t discarded = 0; request->should_discard() && discarded < max_discarded_body_bytes;) {
             const auto remaining = std::chrono::ceil<Timeout>(deadline - base::SteadyClock::now());

@@ -11,6 +11,8 @@ namespace oncegate::codec::http2 {
 namespace {
 
 constexpr std::size_t max_input_bytes = 64U << 10;
+/// HPACK can expand a few bytes into a large head, so the size of the input does not limit the work of one turn.
+constexpr std::size_t max_decoded_bytes = 32U << 10;
 constexpr std::size_t max_output_bytes = 64U << 10;
 constexpr std::size_t max_idle_output_bytes = 16U << 10;
 constexpr std::size_t max_sent_head_bytes = 1U << 20;
@@ -80,7 +82,11 @@ struct Session::Callbacks {
 
     static int header(Session& self, std::int32_t id, std::string_view name, std::string_view value) {
         auto* stream = self.find_stream(id);
-        if (stream != nullptr && stream->on_field_received(name, value)) return 0;
+        if (stream != nullptr && stream->on_field_received(name, value)) {
+            self.decoded_bytes_ += name.size() + value.size() + field_overhead_bytes;
+            self.is_paused_ = self.consumer_ != nullptr && self.decoded_bytes_ > max_decoded_bytes;
+            return self.is_paused_ ? NGHTTP2_ERR_PAUSE : 0;
+        }
         if (stream != nullptr && !self.spend_credit(oversized_head_cost)) return NGHTTP2_ERR_CALLBACK_FAILURE;
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;  // nghttp2 skips the remaining fields.
     }
@@ -167,10 +173,11 @@ const nghttp2_session_callbacks* Session::Callbacks::table() {
 }
 
 Session::Session(net::BufferedStream connection, Role role, Timeouts timeouts,
-                 std::span<const nghttp2_settings_entry> settings)
+                 std::span<const nghttp2_settings_entry> settings, async::Consumer* consumer)
     : connection_(std::move(connection)),
       executor_(connection_.stream().executor()),
       timeouts_(timeouts),
+      consumer_(consumer),
       writer_(executor_, std::rethrow_exception),
       self_(std::make_shared<Session*>(this)),
       credit_(max_credit),
@@ -206,8 +213,9 @@ Task<void> Session::stop_writing() {
 Task<void> Session::read_frames() {
     flush();
     while (!has_ended_) {
-        if (!connection_.buffered().empty()) {
-            receive();
+        if (is_paused_ || !connection_.buffered().empty()) {
+            if (consumer_ != nullptr && !consumer_->has_turn()) co_await consumer_->wait_turn();
+            if (!has_ended_) receive();
             continue;
         }
         error_code error;
@@ -223,9 +231,11 @@ Task<void> Session::read_frames() {
 
 void Session::receive() {
     const auto input = connection_.buffered();
-    connection_.consume(input.size());
+    decoded_bytes_ = 0;
+    is_paused_ = false;
     const auto result =
         nghttp2_session_mem_recv(native(), reinterpret_cast<const std::uint8_t*>(input.data()), input.size());
+    connection_.consume(is_paused_ && result >= 0 ? static_cast<std::size_t>(result) : input.size());
     if (result == NGHTTP2_ERR_BAD_CLIENT_MAGIC) return terminate(NGHTTP2_PROTOCOL_ERROR);
     if (result < 0 || nghttp2_session_get_outbound_queue_size(native()) > max_queued_frames)
         return terminate(NGHTTP2_ENHANCE_YOUR_CALM);
@@ -242,6 +252,7 @@ void Session::serialize() {
         if (size < 0) end();
         if (size <= 0) return;
         output_.append(as_text(data, static_cast<std::size_t>(size)));
+        output_memory_.resize(output_.capacity());
     }
 }
 
@@ -292,6 +303,7 @@ void Session::update_deadline() {
     if (phase == Phase::active) return stream.no_deadline();
     stream.deadline(phase == Phase::idle ? timeouts_.idle : phase == Phase::head ? timeouts_.head : timeouts_.write);
     if (phase == Phase::idle && output_.capacity() > max_idle_output_bytes) output_.shrink_to_fit();
+    output_memory_.resize(output_.capacity());
 }
 
 void Session::terminate(std::uint32_t error_code) {

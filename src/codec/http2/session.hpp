@@ -14,6 +14,9 @@
 
 namespace oncegate::codec::http2 {
 
+/// The size that each field adds to a field section, apart from its name and value (RFC 9113, section 6.5.2).
+inline constexpr std::size_t field_overhead_bytes = 32;
+
 /// The events that a session reports to a stream. The functions run inside nghttp2 callbacks.
 class StreamListener {
  public:
@@ -77,6 +80,10 @@ class Session {
     nghttp2_session* native() const { return native_.get(); }
     net::BufferedStream& connection() { return connection_; }
     const Executor& executor() const { return executor_; }
+    /// Returns an empty charge for a buffer of this connection.
+    async::Charge memory_charge() const {
+        return {consumer_ != nullptr ? &consumer_->account() : nullptr, async::Resource::memory};
+    }
     bool has_ended() const { return has_ended_; }
     /// Returns true if terminate() was called with an error.
     bool has_failed() const { return has_failed_; }
@@ -84,9 +91,10 @@ class Session {
     bool is_blocked() const { return is_blocked_ || write_failed_; }
 
  protected:
-    /// `connection` may already hold buffered input. `settings` are sent in the first SETTINGS frame.
+    /// `connection` may already hold buffered input. `settings` are sent in the first SETTINGS frame. If `consumer` is
+    /// set, it must outlive the session, which processes input in its turns and charges buffers to its account.
     Session(net::BufferedStream connection, Role role, Timeouts timeouts,
-            std::span<const nghttp2_settings_entry> settings);
+            std::span<const nghttp2_settings_entry> settings, async::Consumer* consumer = nullptr);
 
     /// Called before each frame from the peer is processed, even if its stream is closed.
     virtual void before_frame(const nghttp2_frame_hd& header) = 0;
@@ -123,13 +131,17 @@ class Session {
     net::BufferedStream connection_;
     Executor executor_;
     Timeouts timeouts_;
+    async::Consumer* consumer_;
     std::unique_ptr<nghttp2_session, Delete> native_;
     async::TaskSet writer_;           ///< Holds a task while the socket is blocked.
     std::shared_ptr<Session*> self_;  ///< Lets a posted flush detect destruction.
     std::vector<StreamListener*> streams_;
     StreamListener* last_found_ = nullptr;
     std::string output_;
+    async::Charge output_memory_ = memory_charge();
     std::size_t output_written_ = 0;
+    std::size_t decoded_bytes_ = 0;  ///< The size of the fields that the current receive() has decoded.
+    bool is_paused_ = false;         ///< receive() stopped early, and must continue even if no input is left.
     int credit_;  ///< The number of frames that the peer may still send without transferring a message.
     std::uint64_t free_window_updates_ = 0;  ///< The number of WINDOW_UPDATE frames that cost no credit.
     std::chrono::steady_clock::time_point credit_refilled_at_;

@@ -10,8 +10,6 @@ namespace oncegate::codec::http2 {
 
 namespace {
 
-/// The size that each field adds to a field section, apart from its name and value (RFC 9113, section 6.5.2).
-constexpr std::size_t field_overhead_bytes = 32;
 /// A field section is still decoded up to this multiple of its limit, so that the client can get a 431 response.
 constexpr std::size_t decoded_head_factor = 2;
 
@@ -90,8 +88,15 @@ void StreamBase::fail_read(StreamError error) {
     wake(reader_);
 }
 
+void StreamBase::update_charge() {
+    // A string that grows by doubling can take twice the size of its contents.
+    memory_.resize(fixed_bytes_ + 2 * head_bytes_ + trailers_.memory_bytes() + incoming_.capacity() +
+                   returned_.capacity());
+}
+
 bool StreamBase::on_field_received(std::string_view name, std::string_view value) {
     head_bytes_ += name.size() + value.size() + field_overhead_bytes;
+    update_charge();
     if (head_bytes_ > max_head_bytes_) {
         if (has_head_) fail_read(malformed("The trailer fields are too large.", 431));
         if (head_bytes_ <= decoded_head_factor * max_head_bytes_) return true;
@@ -110,6 +115,7 @@ bool StreamBase::on_field_received(std::string_view name, std::string_view value
 void StreamBase::on_data_received(std::string_view bytes) {
     if (read_error_) return;
     incoming_.append(bytes);
+    update_charge();
     bytes_received_ += bytes.size();
     unreleased_bytes_ += bytes.size();
     wake(reader_);
@@ -120,6 +126,7 @@ void StreamBase::on_frame_received(bool is_headers, bool ends_stream) {
     has_received_end_ = ends_stream;
     const bool is_too_large = std::exchange(head_bytes_, 0) > max_head_bytes_;
     if (is_headers && !has_head_) has_head_ = on_head(is_too_large);
+    if (is_headers) update_charge();
     if (is_headers || ends_stream) wake(reader_);
 }
 

@@ -65,6 +65,9 @@ class StreamBase : public StreamListener {
     /// Queues a HEADERS frame. It starts a request if the stream has no identifier yet.
     void submit_head(const FieldList& fields, bool is_final, bool ends_stream);
     void fail_read(StreamError error);
+    bool waits_for_peer() const { return reader_ != nullptr || writer_ != nullptr; }
+    /// Charges the stream's buffers, and `fixed_bytes_` for the stream itself, to its connection.
+    void update_charge();
 
     /// Waits until wake() is called for `waiter`, or until `deadline`. Returns false after the deadline.
     Task<bool> wait(Timer*& waiter, Clock::time_point deadline);
@@ -80,6 +83,7 @@ class StreamBase : public StreamListener {
     std::optional<std::uint32_t> close_code_;  ///< Set if the stream was closed other than by abort().
     MinimumRate min_rate_{0};
     std::uint64_t bytes_sent_ = 0;
+    std::size_t fixed_bytes_ = 0;
     Timer* reader_ = nullptr;
     Timer* close_watcher_ = nullptr;
     bool has_head_ = false;
@@ -107,6 +111,7 @@ class StreamBase : public StreamListener {
     std::size_t head_bytes_ = 0;  ///< The size of the field section that is being received.
     std::string incoming_;
     std::string returned_;  ///< The data of the last read.
+    async::Charge memory_ = session_.memory_charge();
     std::uint64_t bytes_received_ = 0;
     std::size_t unreleased_bytes_ = 0;  ///< Received bytes for which the peer's window has not been reopened.
     BodyPart outgoing_;                 ///< The rest of the write in progress.

@@ -181,6 +181,17 @@ Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& 
     return values;
 }
 
+std::string verified_identity(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope) {
+    using Kind = ScopePart::Kind;
+    std::string identity;
+    for (std::size_t index = 0; index < scope.size(); ++index) {
+        const auto kind = parts[index].kind;
+        if (scope[index].value && (kind == Kind::jwt || kind == Kind::client_cert || kind == Kind::auth))
+            identity.append(scope[index].part).append("=").append(*scope[index].value).append("\n");
+    }
+    return identity;
+}
+
 bool auth_scope_matches(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,
                         const http::Fields& authorization) {
     return std::equal(

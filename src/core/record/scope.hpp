@@ -35,6 +35,10 @@ struct ScopeValue {
 /// Returns the scope values in policy order. The error message is the name of the first missing required part.
 Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& parts, const ScopeSource& source);
 
+/// Returns the values in `scope` that a client cannot choose: those from a JWT, a client certificate or the
+/// authorization service. Returns an empty string if there are none. `scope` must come from read_scope() with `parts`.
+std::string verified_identity(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope);
+
 /// Returns true if the `auth:` values in `scope` are unchanged in a later response from the authorization service.
 bool auth_scope_matches(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope,
                         const http::Fields& authorization);

@@ -1,0 +1,202 @@
+#include "async/overload.hpp"
+
+#include <algorithm>
+#include <boost/asio/any_completion_handler.hpp>
+#include <boost/asio/post.hpp>
+#include <map>
+#include <tuple>
+
+#include "async/fair_queue.hpp"
+
+namespace oncegate::async {
+
+namespace {
+
+using namespace std::chrono_literals;
+using SteadyTime = base::SteadyClock::time_point;
+
+/// How long one iteration of the event loop may start new work. A request needs several iterations, and the work that
+/// it has started continues outside the slice.
+constexpr auto time_slice = 2ms;
+/// The interval of shedding while a limit is exceeded or a consumer waits for a permit.
+constexpr auto shedding_interval = 10ms;
+/// A waiting client gets one of the next permits that are released. After this time, their holders have stalled.
+constexpr auto permit_wait_max = 25ms;
+
+}  // namespace
+
+class OverloadManager::State {
+ public:
+    State(const Executor& executor, Budget& budget) : executor_(executor), budget_(budget), timer_(executor) {}
+
+    std::weak_ptr<State> self;
+    boost::intrusive::list<Consumer, boost::intrusive::constant_time_size<false>> consumers;  ///< Oldest first.
+    FairQueue<asio::any_completion_handler<void()>> turns;
+
+    bool has_turn() {
+        const auto now = base::SteadyClock::now();
+        // An unused slice is renewed only now and then, because its end costs a handler and a poll of the sockets.
+        if (!is_slice_open_ && now - slice_start_ >= time_slice / 2) start_slice(now);
+        return now - slice_start_ < time_slice;
+    }
+
+    /// Thread-safe.
+    void shed_soon() {
+        if (is_shedding_posted_.exchange(true)) return;
+        post([](State& state) {
+            state.is_shedding_posted_ = false;
+            state.shed();
+        });
+    }
+
+    void shed_later() {
+        if (std::exchange(is_timer_armed_, true)) return;
+        timer_.expires_after(shedding_interval);
+        timer_.async_wait([weak = self](const error_code&) {
+            const auto state = weak.lock();
+            if (!state) return;
+            state->is_timer_armed_ = false;
+            state->shed();
+        });
+    }
+
+ private:
+    template <class Function>
+    void post(Function function) {
+        asio::post(executor_, [weak = self, function] {
+            if (const auto state = weak.lock()) function(*state);
+        });
+    }
+
+    /// The posted handler runs after the loop has run all ready handlers and polled the sockets.
+    void start_slice(SteadyTime now) {
+        slice_start_ = now;
+        is_slice_open_ = true;
+        post([](State& state) { state.end_slice(); });
+    }
+
+    void end_slice() {
+        is_slice_open_ = false;
+        if (turns.empty()) return;
+        start_slice(base::SteadyClock::now());
+        do {
+            turns.pop()();
+        } while (!turns.empty() && has_turn());
+    }
+
+    void shed() {
+        bool is_overloaded = shed_permit_holders();
+        for (const auto resource : {Resource::memory, Resource::files, Resource::requests, Resource::connections})
+            is_overloaded = shed_excess(resource) || is_overloaded;
+        if (is_overloaded) shed_later();
+    }
+
+    void shed(Consumer& consumer, Resource resource) {
+        if (!std::exchange(consumer.was_shed_, true)) ++budget_.counts(resource).shed;
+        consumer.shed();
+    }
+
+    /// Sheds until `resource` will be within its limit. Returns false if it already is.
+    bool shed_excess(Resource resource) {
+        const auto limit = budget_.limit(resource);
+        auto total = budget_.total(resource);
+        if (total <= limit) return false;
+
+        const auto started_before = base::SteadyClock::now() - shedding_age(limit, total);
+        std::map<ClientId, std::uint64_t> held;  // Other threads change the counts, so the sort needs a copy.
+        std::vector<std::tuple<std::uint64_t, std::uint64_t, Consumer*>> candidates;
+        for (auto& consumer : consumers) {
+            const auto& account = consumer.account();
+            if (account.held(resource) == 0 || consumer.since_ > started_before || !consumer.can_shed()) continue;
+            const auto entry = held.try_emplace(account.client(), budget_.held(account.client(), resource)).first;
+            candidates.emplace_back(entry->second, account.held(resource), &consumer);
+        }
+        std::ranges::stable_sort(candidates, std::greater(),
+                                 [](const auto& entry) { return std::pair(std::get<0>(entry), std::get<1>(entry)); });
+        for (const auto& [client_amount, amount, consumer] : candidates) {
+            auto& remaining = held[consumer->account().client()];
+            if (remaining <= allowance(limit, total)) continue;
+            shed(*consumer, resource);
+            remaining -= std::min(remaining, amount);
+            total -= std::min(total, amount);
+        }
+        return true;
+    }
+
+    /// Sheds a holder for each consumer that has waited too long for a permit, if the holder's client would still have
+    /// as many permits as the waiting one. Returns true if any consumer waits.
+    bool shed_permit_holders() {
+        struct Share {
+            std::size_t permits = 0;
+            std::size_t overdue = 0;
+            std::vector<Consumer*> sheddable;  ///< Oldest first.
+        };
+        std::map<const Semaphore*, std::map<ClientId, Share>> semaphores;
+        const auto now = base::SteadyClock::now();
+        bool has_waiter = false;
+        for (auto& consumer : consumers) {
+            if (consumer.semaphore_ == nullptr) continue;
+            auto& share = semaphores[consumer.semaphore_][consumer.account().client()];
+            has_waiter = has_waiter || !consumer.has_permit_;
+            if (!consumer.has_permit_ && now - consumer.waiting_since_ >= permit_wait_max) ++share.overdue;
+            if (consumer.has_permit_) ++share.permits;
+            if (consumer.has_permit_ && consumer.can_shed()) share.sheddable.push_back(&consumer);
+        }
+        for (auto& [semaphore, shares] : semaphores) {
+            auto& largest = std::ranges::max_element(shares, {}, [](const auto& entry) {
+                                return entry.second.sheddable.empty() ? 0 : entry.second.permits;
+                            })->second;
+            auto next = largest.sheddable.begin();
+            for (auto& [client, share] : shares) {
+                for (; share.overdue > 0 && share.permits + 1 < largest.permits && next != largest.sheddable.end();
+                     --share.overdue, ++share.permits, --largest.permits)
+                    shed(**next++, Resource::requests);
+            }
+        }
+        return has_waiter;
+    }
+
+    Executor executor_;
+    Budget& budget_;
+    SteadyTime slice_start_;
+    bool is_slice_open_ = false;
+    std::atomic<bool> is_shedding_posted_ = false;
+    Timer timer_;
+    bool is_timer_armed_ = false;
+};
+
+OverloadManager::OverloadManager(const Executor& executor, Budget& budget)
+    : budget_(budget),
+      state_([&] {
+          auto state = std::make_shared<State>(executor, budget);
+          state->self = state;
+          return state;
+      }()),
+      watcher_(budget, [state = state_.get()] { state->shed_soon(); }) {}
+
+OverloadManager::~OverloadManager() = default;
+
+Consumer::Consumer(OverloadManager& manager, ClientId client) : manager_(manager), account_(manager.budget_, client) {
+    manager_.state_->consumers.push_back(*this);
+}
+
+bool Consumer::has_turn() { return manager_.state_->has_turn(); }
+
+Task<void> Consumer::wait_turn() {
+    const auto enqueue = [this](auto handler) { manager_.state_->turns.push(account_.client(), std::move(handler)); };
+    return asio::async_initiate<decltype(use_task), void()>(enqueue, use_task);
+}
+
+void Consumer::wait_for_permit(const Semaphore& semaphore) {
+    semaphore_ = &semaphore;
+    has_permit_ = false;
+    waiting_since_ = base::SteadyClock::now();
+    manager_.state_->shed_later();
+}
+
+void Consumer::hold_permit(const Semaphore* semaphore) {
+    semaphore_ = semaphore;
+    has_permit_ = true;
+}
+
+}  // namespace oncegate::async

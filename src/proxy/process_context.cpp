@@ -1,0 +1,21 @@
+#include "proxy/process_context.hpp"
+
+#include <fmt/format.h>
+
+#include "base/cidr.hpp"
+
+namespace oncegate::proxy {
+
+async::ClientId ProcessContext::client_at(std::string_view address) const {
+    const auto parsed = address.find(':') == std::string_view::npos ? std::nullopt : base::Cidr::parse(address);
+    return parsed ? budget.client(base::Cidr{parsed->address, 64}.masked().text()) : budget.client(address);
+}
+
+void ProcessContext::count_refusal(async::Resource resource, std::string_view address) {
+    ++budget.counts(resource).refused;
+    log.warn_throttled(
+        fmt::format("{} limit", async::resource_name(resource)),
+        fmt::format("refusing the clients that hold most, such as {}", address.empty() ? "unix" : address));
+}
+
+}  // namespace oncegate::proxy
