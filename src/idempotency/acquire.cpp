@@ -186,6 +186,7 @@ class Acquisition {
         if (auto* record = std::get_if<RecordPtr>(&*result)) co_return DecideAgain{std::move(*record)};
 
         const auto& grant = std::get<Grant>(*result);
+        request_.client.protect_from_shedding(!is_async());  // A stored request does not depend on its client.
         Attempt attempt(engine_, grant, policy_.lease, keyed_.fingerprint, std::move(*leader_), std::move(permit));
         if (grant.took_over()) co_return std::move(attempt);
         if (is_open) {
@@ -200,7 +201,6 @@ class Acquisition {
 
     /// Returns a resource that a recording needs and of which the client already holds too much.
     std::optional<async::Resource> scarce_resource() const {
-        if (is_shadow_) return std::nullopt;
         for (const auto resource : {async::Resource::memory, async::Resource::files, async::Resource::storage}) {
             if (!request_.process.budget.admits(request_.client.account().client(), resource, 0)) return resource;
         }
@@ -210,6 +210,7 @@ class Acquisition {
     /// Reads the record instead of claiming the key, so that retries still receive replays. Refuses a request that
     /// needs a claim, for lack of `resource` or else because of `max_in_flight_per_scope`.
     Task<Step> lookup_or_refuse(const core::Record* previous, std::optional<async::Resource> resource) {
+        if (is_shadow_) co_return Bypass();
         if (previous == nullptr) {
             auto found = co_await lookup(request_, engine_.store, id_);
             if (!found) co_return reject(ProblemKind::store_unavailable);

@@ -36,15 +36,21 @@ Task<void> respond_without_attempt(Engine& engine, proxy::RequestContext& reques
     return respond(request, engine.store, reply);
 }
 
+/// Returns true if the client loses nothing by missing the response, because its retry is replayed or executed.
+bool is_repeatable(const Finished& finished) {
+    using enum core::Disposition;
+    const auto disposition = finished.disposition;
+    return finished.write == Finished::Write::applied &&
+           (disposition == complete || disposition == complete_failure || disposition == release);
+}
+
 Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchange) {
     auto& engine = attempt.engine();
     auto& request = keyed.request;
     co_await exchange.connect(keyed.upstream_head(), keyed.body.to_forward());
     auto result = co_await exchange.send();
     const auto finished = co_await attempt.finish(request, result);
-    const bool is_recorded =
-        finished.write == Finished::Write::applied && finished.disposition == core::Disposition::complete;
-    if (is_recorded) request.client.protect_from_shedding(false);
+    if (is_repeatable(finished)) request.client.protect_from_shedding(false);
     start_late_reader(request, std::move(attempt), result, finished);
 
     if (auto* relay = exchange.relay()) {
@@ -74,7 +80,6 @@ Task<void> handle(Engine& engine, proxy::RequestContext& request, proxy::Buffere
         co_return co_await respond_without_attempt(engine, request, body, *reply);
     auto& attempt = std::get<Attempt>(acquired);
 
-    request.client.protect_from_shedding(true);
     Exchange exchange(request, attempt);
     co_await exchange.run(execute(keyed, attempt, exchange));
 }

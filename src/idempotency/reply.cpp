@@ -174,6 +174,7 @@ Reply reply_to_store_error(proxy::RequestContext& request, const store::StoreErr
     if (policy.store_down != core::StoreDown::pass || !is_outage || policy.mode == core::Mode::shadow)
         return proxy::rejection(core::ProblemKind::store_unavailable);
     ++request.metrics().unrecorded;
+    request.client.protect_from_shedding(true);  // A retry would execute again.
     request.response_fields.add("Idempotency-Recorded", "false");
     return Bypass();
 }

@@ -58,6 +58,7 @@ Task<void> Connection::run(std::unique_ptr<net::Stream> stream) {
         if (!accepted.http1 && connection.buffered().find(" HTTP/1.") == std::string_view::npos) is_http2 = true;
     }
     if (is_http2) {
+        if (is_hurried_) co_return transport_->close();
         account().add(Resource::memory, http2_connection_bytes);
         http2_.emplace(std::move(connection), dispatcher_);
         if (!admitted) http2_->refuse();
