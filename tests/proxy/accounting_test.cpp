@@ -62,11 +62,17 @@ int observations(Path path, std::uint16_t upstream, std::chrono::milliseconds ti
 
 constexpr bool never_full = false;
 
-/// Makes the request handler throw when it reads the client's address.
+/// Makes the request handler throw when it reads the client's address. The first read admits the connection.
 class ThrowingStream final : public test::FullStream {
  public:
     explicit ThrowingStream(std::unique_ptr<net::Stream> stream) : FullStream(std::move(stream), never_full) {}
-    const std::string& peer_address() const override { throw std::runtime_error("injected failure"); }
+    const std::string& peer_address() const override {
+        if (std::exchange(is_admitted_, true)) throw std::runtime_error("injected failure");
+        return FullStream::peer_address();
+    }
+
+ private:
+    mutable bool is_admitted_ = false;
 };
 
 void wait_for_connections(const ProxyUnderTest& proxy, std::string_view side, int count) {
