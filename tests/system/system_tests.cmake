@@ -12,7 +12,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
         jwks scope_limit body_rate threads gateway proxy_command proxy_settings
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
-        http2_peers http2_hostile http2_conformance http2_upstream
+        http2_peers http2_hostile http2_conformance http2_upstream overload
         browser front_proxies
         init equivalent_requests incident grpc protocol_change
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
@@ -90,3 +90,4 @@ oncegate_python_test("bench: smoke run" system bench/run.py
     --binary $<TARGET_FILE:oncegate> --seconds 1 --rounds 1 --connections 8)
 oncegate_python_test("bench: shared database smoke run" system bench/shared_database.py
     $<TARGET_FILE:oncegate> --smoke FULL)
+oncegate_python_test("bench: hostile clients smoke run" system bench/hostile.py $<TARGET_FILE:oncegate> --smoke FULL)

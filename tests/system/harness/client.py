@@ -55,10 +55,11 @@ class Response(Head):
 
 
 class Connection:
-    """A TCP connection to the proxy. Each socket operation times out after `seconds`."""
+    """A TCP connection to the proxy. Each socket operation times out after `seconds`. `source` is the client's
+    loopback address."""
 
-    def __init__(self, port, seconds=DEFAULT_TIMEOUT, protocol="http1"):
-        self.sock = socket.create_connection(("127.0.0.1", port), timeout=seconds)
+    def __init__(self, port, seconds=DEFAULT_TIMEOUT, protocol="http1", source=None):
+        self.sock = socket.create_connection(("127.0.0.1", port), seconds, source and (source, 0))
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if protocol == "http2":
             from .http2 import Channel

@@ -35,6 +35,14 @@ def encode(fields):
     return hpack.Encoder().encode(literals, huffman=False)
 
 
+def repeated_field(name, value, count, is_indexed=False):
+    """Returns a field block with `count` copies of a field, each of which is a one-byte reference to the newest entry
+    of the dynamic table. The first copy creates that entry, unless `is_indexed` says that an earlier block has."""
+    reference = bytes([0x80 | 62])
+    first = reference if is_indexed else hpack.Encoder().encode([(name, value)], huffman=False)
+    return first + reference * (count - 1)
+
+
 def headers(stream, fields, end=True):
     """Returns a HEADERS frame and any CONTINUATION frames. `fields` is a list of pairs or an encoded field block."""
     block = fields if isinstance(fields, bytes) else encode(fields)
@@ -186,10 +194,10 @@ class FrameConnection:
 
 class FrameClient(FrameConnection):
     """A client connection. The constructor exchanges prefaces, with `initial` as the client's settings, unless
-    `handshake` is False. `tls` is an optional SSLContext."""
+    `handshake` is False. `tls` is an optional SSLContext, and `source` the client's loopback address."""
 
-    def __init__(self, port, *initial, handshake=True, tls=None):
-        sock = socket.create_connection(("127.0.0.1", port), timeout=DEFAULT_TIMEOUT)
+    def __init__(self, port, *initial, handshake=True, tls=None, source=None):
+        sock = socket.create_connection(("127.0.0.1", port), DEFAULT_TIMEOUT, source and (source, 0))
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         super().__init__(tls.wrap_socket(sock, server_hostname="localhost") if tls else sock)
         if handshake:
