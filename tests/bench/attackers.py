@@ -14,6 +14,7 @@ IP_BIND_ADDRESS_NO_PORT = 24  # Without this option, bind() becomes slow when th
 TICK_SECONDS = 0.01  # The attackers sleep between rounds, so that they leave the cores to the proxy.
 CONNECTS_PER_TICK = 40
 INITIAL_WINDOW = 65_535
+MAX_STREAMS = 128  # The proxy's limit for one connection.
 
 
 class Attacker:
@@ -58,15 +59,15 @@ class Http1(Attacker):
 
 
 class Http2(Attacker):
-    """Keeps `streams` streams open. `block(is_first)` returns the field block of the next request.
+    """Keeps MAX_STREAMS streams open. `block(is_first)` returns the field block of the next request.
 
     With `reads` false, the window of each stream is zero. With `ends` false, the announced body is never sent."""
 
     MAX_REQUESTS = 5_000  # The responses to this many requests fit into the window of the connection.
 
-    def __init__(self, block, streams=128, reads=True, ends=True):
+    def __init__(self, block, reads=True, ends=True):
         super().__init__()
-        self._block, self._streams, self._reads, self._ends = block, streams, reads, ends
+        self._block, self._reads, self._ends = block, reads, ends
         self._open, self._sent, self._input = set(), 0, b""
 
     def start(self):
@@ -76,7 +77,7 @@ class Http2(Attacker):
         self._open_streams()
 
     def _open_streams(self):
-        count = min(self._streams - len(self._open), self.MAX_REQUESTS - self._sent)
+        count = min(MAX_STREAMS - len(self._open), self.MAX_REQUESTS - self._sent)
         numbers = range(2 * self._sent + 1, 2 * (self._sent + count), 2)
         if numbers:
             self.output.append(b"".join(headers(number, self._block(number == 1), self._ends) for number in numbers))

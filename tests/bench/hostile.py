@@ -2,6 +2,7 @@
 """Measures what a hostile client costs the proxy and a well-behaved client. See tests/bench/README.md."""
 
 import argparse
+import collections
 import concurrent.futures
 import contextlib
 import dataclasses
@@ -23,7 +24,7 @@ from collections.abc import Callable
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
 
-from attackers import ADDRESS, Attacker, Http1, Http2, attack  # noqa: E402
+from attackers import ADDRESS, MAX_STREAMS, Attacker, Http1, Http2, attack  # noqa: E402
 from cpu import cpu_seconds  # noqa: E402
 from harness.cases import merge_config  # noqa: E402
 from harness.client import Connection, keyed  # noqa: E402
@@ -35,11 +36,7 @@ from report import Figure, print_figures, progress  # noqa: E402
 
 KIB, MIB = 1 << 10, 1 << 20
 BUDGET = 256 * MIB
-# A binary that rejects one of these sections is measured without it.
-BUDGET_SETTINGS = {"server.limits.memory": {"server": {"limits": {"memory": f"{BUDGET // MIB}MiB"}}},
-                   "store.max_size": {"store": {"max_size": "128MiB"}}}
 SIDECAR_LIMITS = {"server": {"limits": {"request_body": "16MiB", "connections": 1000, "in_flight": 1000}}}
-RECORDS = 128
 TIMEOUT_SECONDS = 30
 
 # nginx serves files only for GET, and error_page changes the method to that.
@@ -79,81 +76,88 @@ def cookie_blocks(value):
     return {is_first: repeated_field("cookie", value, 16, not is_first) for is_first in (False, True)}
 
 
-def expanded_heads():
+def expanded_heads(_):
     start, cookie = encode(request_fields()), cookie_blocks("a=" + "b" * 3900)
     return lambda: Http2(lambda is_first: start + cookie[is_first], reads=False)
 
 
-def many_cookies():
+def many_cookies(_):
     start, cookie = keyed_block("/pay"), cookie_blocks(";".join("a" * 1940))
     return lambda: Http2(lambda is_first: start() + cookie[is_first])
 
 
-def stalled_streams():
+def stalled_streams(_):
     block = keyed_block("/pay")
     return lambda: Http2(lambda _: block(), ends=False)
 
 
-def compressed_bodies():
+def compressed_bodies(_):
     return keyed_http1("/pay", gzip.compress(b"[" + b"0," * (30 * MIB) + b"0]"), [("Content-Encoding", "gzip")])
 
 
-def stored_errors():
+def stored_errors(_):
     return keyed_http1("/pay/missing")
 
 
-def partial_heads():
+def partial_heads(_):
     head = request_bytes("GET", "/", [(f"X-{number}", "v" * KIB) for number in range(60)])[:60 * KIB]
     return lambda: Http1(lambda: [head])
 
 
-def stalled_uploads():
+def stalled_uploads(_):
     return keyed_http1("/pay", bytes(MIB - 2 * KIB), length=MIB - KIB)
 
 
-def stalled_replays():
-    block = keyed_block("/pay/report", itertools.cycle(range(RECORDS)))
-    return lambda: Http2(lambda _: block(), reads=False)
-
-
-def record_reports(port):
-    request = with_keys(request_bytes("POST", "/pay/report", [("Idempotency-Key", KEY_MARK)], b""), itertools.count())
-    with Connection(port, source=ADDRESS) as connection:
-        for _ in range(RECORDS):
+def stalled_replays(target, records=None):
+    """By default, each stream has its own record, because concurrent replays of one record share their memory."""
+    keys = range(records or target.connections * MAX_STREAMS)
+    request = with_keys(request_bytes("POST", "/pay/report", [("Idempotency-Key", KEY_MARK)], b""), iter(keys))
+    with Connection(target.port, source=ADDRESS) as connection:
+        for _ in keys:
             connection.send(request())
             if len((response := connection.receive()).body) != FILES["report"]:
                 raise SystemExit(f"cannot record a response: {response}")
+    block = keyed_block("/pay/report", itertools.cycle(keys))
+    return lambda: Http2(lambda _: block(), reads=False)
 
 
-def stalled_downloads():
+def stalled_downloads(_):
     block = encode(request_fields("GET", "/files/download"))
     return lambda: Http2(lambda _: block, reads=False)
 
 
-def pipelined_requests():
+def pipelined_requests(_):
     request = [request_bytes("GET", "/")]
     return lambda: Http1(lambda: request, depth=256)
 
 
-def multiplexed_requests():
+def multiplexed_requests(_):
     block = encode(request_fields())
     return lambda: Http2(lambda _: block)
 
 
-def wrong_signatures():
+def multiplexed_keys(_):
+    block = keyed_block("/pay")
+    return lambda: Http2(lambda _: block())
+
+
+def wrong_signatures(_):
     fields = [("X-GitHub-Delivery", "1"), ("X-Hub-Signature-256", "sha256=" + "0" * 64)]
     return keyed_http1("/hook", bytes(60 * MIB), fields)
 
 
+Target = collections.namedtuple("Target", "port connections")
+
+
 @dataclasses.dataclass
 class Attack:
-    """`prepare()` returns a function that creates the Attacker for one connection. `settings` are sections of the
-    configuration, and `set_up(port)` runs before the measurement."""
+    """`prepare(Target)` runs before the measurement, and returns a function that creates the Attacker for one
+    connection. `settings` are sections of the configuration, and `storage` is the value of `store.max_size`."""
 
     prepare: Callable
     connections: int
     settings: dict = dataclasses.field(default_factory=dict)
-    set_up: Callable = lambda port: None
+    storage: str = "1GiB"
 
 
 ATTACKS = {
@@ -161,14 +165,17 @@ ATTACKS = {
     "many_cookies": Attack(many_cookies, 2),
     "stalled_streams": Attack(stalled_streams, 8, SIDECAR_LIMITS),
     "compressed_bodies": Attack(compressed_bodies, 24),
-    "stored_errors": Attack(stored_errors, 64),
+    "stored_errors": Attack(stored_errors, 64, storage="128MiB"),
     "partial_heads": Attack(partial_heads, 6000),
-    "idle_connections": Attack(lambda: Attacker, 3000, SIDECAR_LIMITS),
+    "idle_connections": Attack(lambda _: Attacker, 3000, SIDECAR_LIMITS),
     "stalled_uploads": Attack(stalled_uploads, 600),
-    "stalled_replays": Attack(stalled_replays, 16, {"store": {"cache": {"size": 0}}}, record_reports),
+    "stalled_replays": Attack(stalled_replays, 12),
+    "shared_replays": Attack(functools.partial(stalled_replays, records=MAX_STREAMS), 16,
+                             {"store": {"cache": {"size": 0}}}),
     "stalled_downloads": Attack(stalled_downloads, 16),
     "pipelined_requests": Attack(pipelined_requests, 256),
     "multiplexed_requests": Attack(multiplexed_requests, 32),
+    "multiplexed_keys": Attack(multiplexed_keys, 32),
     "wrong_signatures": Attack(wrong_signatures, 16),
 }
 
@@ -248,8 +255,9 @@ def with_sections(config, sections):
     return {**config, **{name: merge_config(config.get(name, {}), section) for name, section in sections.items()}}
 
 
-def configuration(directory, upstream):
-    """Returns the default configuration with a keyed, a signed and a pass-through route, and with the budgets."""
+def configuration(directory, upstream, storage):
+    """Returns the default configuration with a keyed, a signed and a pass-through route, and with those
+    budgets that the binary accepts."""
     secret, candidate = os.path.join(directory, "secret"), os.path.join(directory, "candidate.yaml")
     with open(secret, "w", encoding="ascii") as file:
         file.write(os.urandom(16).hex())
@@ -260,7 +268,9 @@ def configuration(directory, upstream):
                          {"name": "hook", "match": {"path": "/hook"}, "upstream": "app",
                           "signature": {"scheme": "github", "secret_file": secret}},
                          {"name": "plain", "match": {"path": "/**"}, "upstream": "app"}]}
-    for name, sections in BUDGET_SETTINGS.items():
+    budgets = {"server.limits.memory": {"server": {"limits": {"memory": f"{BUDGET // MIB}MiB"}}},
+               "store.max_size": {"store": {"max_size": storage}}}
+    for name, sections in budgets.items():
         extended = with_sections(config, sections)
         with open(candidate, "w", encoding="utf-8") as file:
             json.dump(with_sections(extended, {"server": {"listeners": [{"bind": "127.0.0.1:1"}]}}), file)
@@ -272,7 +282,7 @@ def configuration(directory, upstream):
 
 
 @contextlib.contextmanager
-def running_proxy(settings):
+def running_proxy(case):
     """Yields a new proxy and its directory."""
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="oncegate-bench-"))
@@ -282,7 +292,8 @@ def running_proxy(settings):
                 file.write(os.urandom(size))
         upstream = Nginx(directory, "upstream", template=UPSTREAM)
         stack.callback(upstream.stop)
-        proxy = Oncegate(directory, with_sections(configuration(directory, upstream), settings)).start()
+        config = with_sections(configuration(directory, upstream, case.storage), case.settings)
+        proxy = Oncegate(directory, config).start()
         stack.callback(proxy.kill)  # A drain would wait for the queued work of the attack.
         yield proxy, directory
 
@@ -300,12 +311,12 @@ def p99(latencies):
 def measure(options, binary, name):
     os.environ["ONCEGATE_BIN"] = os.path.abspath(binary)
     case = ATTACKS[name]
-    new_attacker = case.prepare()
-    with running_proxy(case.settings) as (proxy, directory), multiprocessing.Pool(1) as process:
-        case.set_up(proxy.port)
+    connections = math.ceil(case.connections * options.scale)
+    with running_proxy(case) as (proxy, directory), multiprocessing.Pool(1) as process:
+        new_attacker = case.prepare(Target(proxy.port, connections))
         start, cpu_before = time.monotonic(), cpu_seconds(proxy.process.pid)
         client = process.apply_async(good_client, (proxy.port, options.seconds))
-        counts = attack(proxy.port, new_attacker, math.ceil(case.connections * options.scale), client.ready)
+        counts = attack(proxy.port, new_attacker, connections, client.ready)
         if not proxy.running():
             raise SystemExit(f"{binary}, {name}: the proxy has exited\n{proxy.stderr_text()}")
         cores = (cpu_seconds(proxy.process.pid) - cpu_before) / (time.monotonic() - start)
