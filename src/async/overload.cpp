@@ -20,8 +20,10 @@ using SteadyTime = base::SteadyClock::time_point;
 constexpr auto time_slice = 2ms;
 /// The interval of shedding while a limit is exceeded or a consumer waits for a permit.
 constexpr auto shedding_interval = 10ms;
-/// A waiting client gets one of the next permits that are released. After this time, their holders have stalled.
+/// A waiting client gets one of the next permits that are released. After this time, a holder is shed for it.
 constexpr auto permit_wait_max = 25ms;
+/// A holder has stalled if it has transferred less than this in `permit_wait_max`.
+constexpr std::uint64_t progress_bytes_min = 1024;
 
 }  // namespace
 
@@ -92,7 +94,7 @@ class OverloadManager::State {
     }
 
     void shed(Consumer& consumer, Resource resource) {
-        if (!std::exchange(consumer.was_shed_, true)) ++budget_.counts(resource).shed;
+        if (!consumer.was_shed_) ++budget_.counts(resource).shed;
         consumer.shed();
     }
 
@@ -123,13 +125,23 @@ class OverloadManager::State {
         return true;
     }
 
-    /// Sheds a holder for each consumer that has waited too long for a permit, if the holder's client would still have
-    /// as many permits as the waiting one. Returns true if any consumer waits.
+    /// Progress is sampled only while the manager runs, so that transfers do no bookkeeping.
+    static bool has_stalled(Consumer& holder, SteadyTime now) {
+        const auto bytes = holder.bytes_transferred();
+        if (!holder.waiting_since_ || bytes - holder.bytes_seen_ >= progress_bytes_min) {
+            holder.waiting_since_ = now;
+            holder.bytes_seen_ = bytes;
+        }
+        return now - *holder.waiting_since_ >= permit_wait_max;
+    }
+
+    /// Sheds a stalled holder for each consumer that has waited too long for a permit, if the holder's client would
+    /// still have as many permits as the waiting one. Returns true if any consumer waits.
     bool shed_permit_holders() {
         struct Share {
             std::size_t permits = 0;
             std::size_t overdue = 0;
-            std::vector<Consumer*> sheddable;  ///< Oldest first.
+            std::vector<Consumer*> sheddable;
         };
         std::map<const Semaphore*, std::map<ClientId, Share>> semaphores;
         const auto now = base::SteadyClock::now();
@@ -138,14 +150,16 @@ class OverloadManager::State {
             if (consumer.semaphore_ == nullptr) continue;
             auto& share = semaphores[consumer.semaphore_][consumer.account().client()];
             has_waiter = has_waiter || !consumer.has_permit_;
-            if (!consumer.has_permit_ && now - consumer.waiting_since_ >= permit_wait_max) ++share.overdue;
+            if (!consumer.has_permit_ && now - *consumer.waiting_since_ >= permit_wait_max) ++share.overdue;
             if (consumer.has_permit_) ++share.permits;
-            if (consumer.has_permit_ && consumer.can_shed()) share.sheddable.push_back(&consumer);
+            if (consumer.has_permit_ && has_stalled(consumer, now) && consumer.can_shed())
+                share.sheddable.push_back(&consumer);
         }
         for (auto& [semaphore, shares] : semaphores) {
             auto& largest = std::ranges::max_element(shares, {}, [](const auto& entry) {
                                 return entry.second.sheddable.empty() ? 0 : entry.second.permits;
                             })->second;
+            std::ranges::stable_sort(largest.sheddable, {}, [](const auto* holder) { return *holder->waiting_since_; });
             auto next = largest.sheddable.begin();
             for (auto& [client, share] : shares) {
                 for (; share.overdue > 0 && share.permits + 1 < largest.permits && next != largest.sheddable.end();
@@ -197,6 +211,7 @@ void Consumer::wait_for_permit(const Semaphore& semaphore) {
 void Consumer::hold_permit(const Semaphore* semaphore) {
     semaphore_ = semaphore;
     has_permit_ = true;
+    waiting_since_.reset();
 }
 
 }  // namespace oncegate::async

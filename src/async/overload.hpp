@@ -3,6 +3,7 @@
 
 #include <boost/intrusive/list.hpp>
 #include <memory>
+#include <optional>
 
 #include "async/budget.hpp"
 #include "async/task.hpp"
@@ -27,8 +28,8 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
     /// Waits for a later iteration of the event loop. Clients take turns. The wait is short, and ignores cancellation.
     Task<void> wait_turn();
 
-    /// Reports that the consumer waits for a permit of `semaphore`. If that takes long, the manager sheds a holder
-    /// whose client has more permits.
+    /// Reports that the consumer waits for a permit of `semaphore`. If that takes long, the manager sheds a stalled
+    /// holder whose client has more permits.
     void wait_for_permit(const Semaphore& semaphore);
     /// Reports that the consumer holds a permit of `semaphore`. Null means that it neither holds nor waits for one.
     void hold_permit(const Semaphore* semaphore);
@@ -38,14 +39,21 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
 
     /// Returns true if the consumer waits for its client and can end without losing a result.
     virtual bool can_shed() const = 0;
+    /// Makes the consumer end soon. It destroys no consumer, and may be called again.
+    void shed() {
+        interrupt();
+        was_shed_ = true;
+    }
 
  protected:
     /// `manager` must outlive the consumer.
     Consumer(OverloadManager& manager, ClientId client);
     ~Consumer() = default;
 
-    /// Interrupts the wait for the client. It must not destroy a consumer, and may be called again.
-    virtual void shed() = 0;
+    /// Interrupts the wait for the client, on behalf of shed().
+    virtual void interrupt() = 0;
+    /// Returns the bytes received from and sent to the client so far.
+    virtual std::uint64_t bytes_transferred() const { return 0; }
     bool was_shed() const { return was_shed_; }
 
  private:
@@ -55,7 +63,9 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
     Account account_;
     base::SteadyClock::time_point since_ = base::SteadyClock::coarse_now();
     const Semaphore* semaphore_ = nullptr;
-    base::SteadyClock::time_point waiting_since_;
+    /// When the wait for the permit began, or when the manager last saw its holder make progress.
+    std::optional<base::SteadyClock::time_point> waiting_since_;
+    std::uint64_t bytes_seen_ = 0;
     bool has_permit_ = false;
     bool was_shed_ = false;
 };

@@ -174,6 +174,7 @@ class Acquisition {
         }
         auto operation = claim_for(request_.route, id_, keyed_.fingerprint);
         operation.trace = trace;
+        operation.client = request_.client_id();
         operation.summary = summarize(keyed_);
         operation.request = stored_request_;
         operation.take_over_unknown = policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async();

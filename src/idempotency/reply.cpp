@@ -23,6 +23,7 @@ Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, cons
     next.id = record.id;
     next.attempt = record.attempt;
     next.created_ms = record.created_ms;
+    next.client = request.client_id();
     // The first chunk is read before the head is sent, so that a store error can still become a 503.
     auto chunk = co_await call_store(request, store, next);
     if (!chunk || !*chunk) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));
@@ -122,6 +123,9 @@ struct ReplySender {
 
     Task<void> operator()(const Replayed& reply) const {
         const auto& record = *reply.record;
+        // A body in chunks is read one chunk at a time, while the previous one is still in memory.
+        const auto bytes = record.response->chunks > 0 ? 2 * chunk_bytes : record.response->body.size();
+        if (!request.client.reserve_response(bytes)) return request.reject(request.refuse(async::Resource::memory));
         request.info.outcome = telemetry::Outcome::replayed;
         request.info.replayed = true;
         request.info.attempt = record.attempt;

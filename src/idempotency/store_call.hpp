@@ -28,7 +28,7 @@ auto call_store(const proxy::RouteContext& request, store::Store& store, Call&& 
 }
 
 inline auto lookup(const proxy::RouteContext& request, store::Store& store, const core::RecordId& id) {
-    return call_store(request, store, store::Lookup{id});
+    return call_store(request, store, store::Lookup{.id = id, .client = request.client_id()});
 }
 
 }  // namespace oncegate::idempotency

@@ -17,6 +17,8 @@ using asio::ip::tcp;
 
 constexpr int backlog = 4096;  // The kernel caps this at somaxconn.
 constexpr milliseconds accept_retry_delay{100};
+/// With one connection per iteration of a busy event loop, a client would wait for seconds behind a full backlog.
+constexpr std::size_t accepts_per_iteration = 32;
 
 /// The SO_REUSEPORT socket option, which Asio does not provide.
 struct ReusePort {
@@ -149,6 +151,7 @@ Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept)
         auto [error, socket] = co_await acceptor_.async_accept(as_result);
         if (!error) {
             on_accept_(make_socket_stream(std::move(socket)));
+            accept_pending(accepts_per_iteration - 1);
         } else if (is_transient(error)) {
             co_await pause(accept_retry_delay);
         } else if (error == asio::error::operation_aborted) {
@@ -160,13 +163,18 @@ Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept)
     }
 }
 
-void Listener::close() {
+void Listener::accept_pending(std::size_t count) {
     error_code error;
-    if (on_accept_ && acceptor_.is_open()) acceptor_.non_blocking(true, error);
-    while (on_accept_ && !error) {
+    if (!acceptor_.non_blocking()) acceptor_.non_blocking(true, error);
+    for (; count > 0 && !error; --count) {
         auto socket = acceptor_.accept(error);
         if (!error) on_accept_(make_socket_stream(std::move(socket)));
     }
+}
+
+void Listener::close() {
+    if (on_accept_ && acceptor_.is_open()) accept_pending(SIZE_MAX);
+    error_code error;
     acceptor_.close(error);
     pause_timer_.cancel();
 }

@@ -67,6 +67,8 @@ class Listener {
 
  private:
     Task<void> pause(milliseconds duration);
+    /// Accepts up to `count` connections without waiting.
+    void accept_pending(std::size_t count);
 
     asio::basic_socket_acceptor<asio::generic::stream_protocol, Executor> acceptor_;
     std::uint16_t port_ = 0;

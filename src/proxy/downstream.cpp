@@ -90,7 +90,7 @@ Task<void> Downstream::write_part(codec::BodyPart part) {
     return stream_.write(part, server_.timeouts.write_idle);
 }
 
-void Downstream::shed() {
+void Downstream::interrupt() {
     if (status_ == 0) return stream_.cancel();  // The failed read leads to a 503 response.
     stream_.reset();
 }

@@ -46,6 +46,8 @@ class Downstream final : public async::Consumer {
     Task<void> send(http::ResponseHead head, std::string_view body, http::Fields trailers = http::Fields());
     /// Sends `rejection` in the error format of `route`, which may be null.
     Task<void> reject(Rejection rejection, const config::Route* route);
+    /// Returns false if the budget has no room for a response body of `bytes`. Writes are otherwise counted unchecked.
+    bool reserve_response(std::uint64_t bytes) { return response_memory_.try_resize(bytes); }
     /// Sets the response head. With `trailers`, the length is not declared, so that HTTP/1.1 can carry them.
     void start_response(http::ResponseHead head, codec::BodyLength length, http::Fields trailers = http::Fields());
     /// Sets the trailers of a response that has started.
@@ -67,7 +69,8 @@ class Downstream final : public async::Consumer {
 
  private:
     Task<void> write_part(codec::BodyPart part);
-    void shed() override;
+    void interrupt() override;
+    std::uint64_t bytes_transferred() const override { return bytes_received_ + stream_.bytes_sent(); }
 
     codec::ServerStream& stream_;
     const http::RequestHead& request_;

@@ -33,8 +33,9 @@ struct RouteContext {
     RouteGate& gate() const { return (*snapshot().gates())[route_index]; }
 
     /// Returns an empty account for resources that can outlive the request. It belongs to the request's client.
-    async::Account new_account() const {
-        return {process.budget, downstream != nullptr ? downstream->account().client() : async::ClientId()};
+    async::Account new_account() const { return {process.budget, client_id()}; }
+    async::ClientId client_id() const {
+        return downstream != nullptr ? downstream->account().client() : async::ClientId();
     }
     /// Counts a refusal for lack of `resource`, and returns the 503 error for it.
     Rejection refuse(async::Resource resource) const;

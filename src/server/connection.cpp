@@ -80,6 +80,16 @@ Task<void> Connection::run(std::unique_ptr<net::Stream> stream) {
     co_await http1_->close();
 }
 
+bool Connection::can_shed() const {
+    return transport_ != nullptr && std::ranges::all_of(dispatcher_.requests(), &async::Consumer::can_shed);
+}
+
+/// The first call gives the requests a chance to respond with 503.
+void Connection::interrupt() {
+    if (was_shed() || dispatcher_.requests().empty()) return transport_->close();
+    for (auto* request : dispatcher_.requests()) request->shed();
+}
+
 /// Charges the connection to its client. If the budget does not admit it, queues it for a refusal and returns false.
 bool Connection::admit() {
     auto& process = worker_.process;
@@ -147,6 +157,8 @@ Task<bool> Connection::read_proxy_header() {
 Task<std::unique_ptr<net::Stream>> Connection::handshake(std::unique_ptr<net::Stream> stream) {
     const auto tls = worker_.config->snapshot().listener_tls(listener_);
     if (!tls) co_return std::move(stream);
+    if (!has_turn()) co_await wait_turn();
+    if (is_hurried_) co_return nullptr;
     auto encrypted = co_await tls->accept(std::move(stream), handshake_timeout(), protocols());
     if (encrypted) co_return std::move(*encrypted);
     log_handshake_error(HandshakeStage::tls, encrypted.error());

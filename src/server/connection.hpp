@@ -26,8 +26,8 @@ class Connection final : public ConnectionHook, private async::Consumer {
     void drain();
 
  private:
-    bool can_shed() const override { return transport_ != nullptr && !dispatcher_.has_requests(); }
-    void shed() override { transport_->close(); }
+    bool can_shed() const override;
+    void interrupt() override;
 
     Task<bool> read_proxy_header();
     bool admit();

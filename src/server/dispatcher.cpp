@@ -37,20 +37,27 @@ std::uint64_t estimated_memory(const http::RequestHead& head) {
 /// The state of one request. It keeps the configuration with which the request started.
 class ActiveRequest {
  public:
-    ActiveRequest(Worker& worker, std::size_t listener, async::Consumer& connection, codec::ServerStream& stream)
+    ActiveRequest(Worker& worker, std::size_t listener, async::Consumer& connection,
+                  std::vector<async::Consumer*>& requests, codec::ServerStream& stream)
         : engine_(worker.engine),
           process_(worker.process),
           worker_config_(worker.config),
           listener_(config_.server.listeners[listener]),
           connection_(connection),
+          requests_(requests),
           client_(stream, config_.server, listener_, worker.overload, connection.account().client()) {
         info_.tracing = telemetry::begin_trace(head_.fields, config_.tracing);
         info_.client = client_.address();
         if (info_.client != client_.peer().address) client_.account().move_to(process_.client_at(info_.client));
         // The head is already in memory, so it also counts if the request is refused.
         client_.account().add(Resource::memory, estimated_memory(head_));
+        requests_.push_back(&client_);
+        connection_.reset_age();
     }
-    ~ActiveRequest() { connection_.reset_age(); }
+    ~ActiveRequest() {
+        std::erase(requests_, &client_);
+        connection_.reset_age();
+    }
 
     /// Returns the task that produces the response.
     Task<void> dispatch() {
@@ -269,6 +276,7 @@ class ActiveRequest {
     const config::Config& config_ = worker_config_->config();
     const config::Listener& listener_;
     async::Consumer& connection_;
+    std::vector<async::Consumer*>& requests_;  ///< The requests of the connection, which include this one.
     proxy::Downstream client_;
     const http::RequestHead& head_ = client_.request();
     telemetry::RequestInfo info_;
@@ -289,8 +297,7 @@ codec::ServerLimits Dispatcher::limits() const {
 }
 
 Task<void> Dispatcher::handle(codec::ServerStream& stream) {
-    const async::CounterGuard counted(&requests_);
-    ActiveRequest request(worker_, listener_, connection_, stream);
+    ActiveRequest request(worker_, listener_, connection_, requests_, stream);
     try {
         co_await request.dispatch();
     } catch (...) {
@@ -306,8 +313,7 @@ Task<void> Dispatcher::reject(codec::ServerStream& stream, codec::StreamError er
     auto kind = ProblemKind::bad_request;
     if (error.status == 431) kind = ProblemKind::head_too_large;
     if (error.status == 503) kind = ProblemKind::overloaded;
-    const async::CounterGuard counted(&requests_);
-    ActiveRequest request(worker_, listener_, connection_, stream);
+    ActiveRequest request(worker_, listener_, connection_, requests_, stream);
     co_await request.reject(rejection(kind, error.detail, error.status));
     request.log();
 }

@@ -12,7 +12,8 @@ class Dispatcher final : public codec::RequestHandler {
     Dispatcher(Worker& worker, std::size_t listener, async::Consumer& connection)
         : worker_(worker), listener_(listener), connection_(connection) {}
 
-    bool has_requests() const { return requests_ > 0; }
+    /// Returns the requests in progress.
+    const std::vector<async::Consumer*>& requests() const { return requests_; }
 
     codec::ServerLimits limits() const override;
     async::Consumer* consumer() override { return &connection_; }
@@ -23,7 +24,7 @@ class Dispatcher final : public codec::RequestHandler {
     Worker& worker_;
     std::size_t listener_;
     async::Consumer& connection_;
-    std::atomic<int> requests_ = 0;
+    std::vector<async::Consumer*> requests_;
 };
 
 }  // namespace oncegate::server

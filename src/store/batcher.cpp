@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "async/fair_queue.hpp"
 #include "base/clock.hpp"
 #include "store/batch_plan.hpp"
 
@@ -40,6 +41,19 @@ constexpr std::chrono::seconds idle_connection_timeout{30};
 /// try.
 constexpr milliseconds retry_delay_max{500};
 
+async::ClientId client_of(const Call& call) {
+    const auto client = []<class C>([[maybe_unused]] const C& alternative) {
+        if constexpr (requires { alternative.client; })
+            return alternative.client;
+        else
+            return async::ClientId();
+    };
+    return std::visit(client, call);
+}
+
+struct Pending;
+using Backlog = async::FairQueue<std::shared_ptr<Pending>>;
+
 /// A submitted call. The queue and the waiting coroutine share ownership, because either may be destroyed first.
 struct Pending {
     Pending(const Executor& executor, Call&& submitted)
@@ -56,6 +70,7 @@ struct Pending {
     RecordId id;  ///< set only if the call is batched
     std::size_t bytes;
     Clock::time_point queued_at;
+    std::optional<Backlog::Position> backlog_position;
     bool is_running = false;
     bool met_lock = false;  ///< another transaction has blocked this call, or an earlier one for the same record
     std::optional<CallResult> result;
@@ -101,8 +116,9 @@ struct Core {
     bool may_grow = true;  ///< a batch has ended normally since the last additional connection
     BatcherLimits limits;
     StoreObserver* observer;  ///< null after the batcher is destroyed
-    /// The queued calls of each kind, oldest first. The queue limits apply to these and `retries` together.
+    /// The queued calls of each kind. The queue limits apply to these, `backlog` and `retries` together.
     Queue operations, commands;
+    Backlog backlog;  ///< the operations of clients that arrived when a whole batch was already queued
     std::multimap<Clock::time_point, std::shared_ptr<Pending>> retries;  ///< locked calls, by the time of their retry
     /// Queued and running calls, oldest first. Finished calls are removed when they reach the front.
     Queue outstanding;
@@ -164,7 +180,7 @@ StoreError timeout_error(const Pending& item) {
                                                      : "store.timeout expired while the operation was queued");
 }
 
-/// Fails the calls that have timed out. Relies on all queues being ordered by enqueue time.
+/// Fails the calls that have timed out, and removes them from the queues.
 void expire(Core& core) {
     const auto now = Clock::now();
     for (const auto& item : core.outstanding) {
@@ -172,10 +188,15 @@ void expire(Core& core) {
         if (item->result) continue;
         if (item->is_running && item->is_batched && !item->met_lock) core.reachable = false;
         finish(core, *item, timeout_error(*item));
+        if (!item->backlog_position) continue;
+        core.backlog.erase(*std::exchange(item->backlog_position, std::nullopt));
+        core.queued_bytes -= item->bytes;
     }
     for (auto* queue : {&core.operations, &core.commands}) {
-        for (; !queue->empty() && queue->front()->result; queue->pop_front())
-            core.queued_bytes -= queue->front()->bytes;
+        std::erase_if(*queue, [&](const auto& item) {
+            if (item->result) core.queued_bytes -= item->bytes;
+            return item->result.has_value();
+        });
     }
     pop_finished(core);
 }
@@ -232,7 +253,7 @@ constexpr auto never = Clock::time_point::max();
 /// Returns the time from which the next batch of operations may start.
 Clock::time_point next_batch_at(const Core& core) {
     const auto is_runnable = [&](const auto& item) { return !core.busy.contains(item->id); };
-    if (std::ranges::none_of(core.operations, is_runnable)) return never;
+    if (core.backlog.empty() && std::ranges::none_of(core.operations, is_runnable)) return never;
     return core.last_batch_at + overlap_delay(core.running_operations, core.latency);
 }
 
@@ -336,10 +357,20 @@ void report_work(Core& core, Connection& connection, std::size_t operations) {
     if (core.observer) core.observer->batch_done(operations, delta);
 }
 
+/// Moves operations from the backlog to the queue until `count` can run.
+void refill_operations(Core& core, std::size_t count) {
+    if (core.backlog.empty()) return;
+    const auto is_runnable = [&](const auto& item) { return !core.busy.contains(item->id); };
+    auto runnable = static_cast<std::size_t>(std::ranges::count_if(core.operations, is_runnable));
+    for (; runnable < count && !core.backlog.empty(); ++runnable)
+        core.operations.emplace_back(core.backlog.pop())->backlog_position.reset();
+}
+
 Items take_operations(Core& core) {
     BatchBounds bounds;
     bounds.operations = core.limits.batch_operations;
     bounds.bytes = core.limits.batch_bytes;
+    refill_operations(core, bounds.operations);
     auto items = take_batch(core.operations, core.busy, bounds);
     for (const auto& item : items) core.busy.insert(item->id);
     return items;
@@ -435,6 +466,15 @@ Task<void> run_worker(std::shared_ptr<Core> core, Connection& connection) {
     release(core, connection, !backend.is_connected());
 }
 
+/// Returns true if the queues accept a call. Clients share three quarters of their length, so that the writes that end
+/// attempts always fit.
+bool has_room(const Core& core, async::ClientId client, std::size_t bytes) {
+    const auto length = core.operations.size() + core.commands.size() + core.backlog.size() + core.retries.size();
+    const auto limit = core.limits.queue_operations;
+    if (length >= limit || core.queued_bytes + bytes > core.limits.queue_bytes) return false;
+    return client == async::ClientId() || core.backlog.size(client) < async::allowance(limit - limit / 4, length + 1);
+}
+
 class BatchedStore final : public Store {
  public:
     BatchedStore(Executor executor, Database& database, BatcherLimits limits, StoreObserver& observer, Connect connect)
@@ -442,6 +482,7 @@ class BatchedStore final : public Store {
 
     ~BatchedStore() override {
         core_->observer = nullptr;
+        refill_operations(*core_, SIZE_MAX);
         for (auto* queue : {&core_->operations, &core_->commands}) {
             for (const auto& item : std::exchange(*queue, {}))
                 finish(*core_, *item, not_applied(StoreError::Kind::unreachable, "the store is shut down"));
@@ -470,16 +511,20 @@ class BatchedStore final : public Store {
             core_->observer->on_error(*refusal);
             co_return std::move(*refusal);
         }
-        if (core_->operations.size() + core_->commands.size() + core_->retries.size() >=
-                core_->limits.queue_operations ||
-            core_->queued_bytes + item->bytes > core_->limits.queue_bytes) {
+        const auto client = client_of(item->call);
+        if (!has_room(*core_, client, item->bytes)) {
             auto full = not_applied(StoreError::Kind::overloaded, "the store queue is full");
             core_->observer->on_error(full);
             co_return full;
         }
         item->queued_at = Clock::now();
         core_->queued_bytes += item->bytes;
-        (item->is_batched ? core_->operations : core_->commands).push_back(item);
+        const bool is_long = !core_->backlog.empty() || core_->operations.size() >= core_->limits.batch_operations;
+        if (is_long && client != async::ClientId()) {
+            item->backlog_position = core_->backlog.push(client, item);
+        } else {
+            (item->is_batched ? core_->operations : core_->commands).push_back(item);
+        }
         core_->outstanding.push_back(item);
         arm_timeout(core_);
         wake_backend(core_);

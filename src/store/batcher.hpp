@@ -2,6 +2,7 @@
 // Queues all store calls of one io_context, groups operations into batches, and runs them on a pool of connections.
 // The next batch accumulates while the previous one commits, so an idle store adds no delay and a busy store gets large
 // batches. Commands and retries never occupy the whole pool. With one connection, they get about half of its time.
+// If more than a batch is queued, the writes of running attempts go first, and clients take turns with the rest.
 
 #include <chrono>
 #include <cstddef>

@@ -16,6 +16,7 @@
 #include <variant>
 #include <vector>
 
+#include "async/budget.hpp"
 #include "base/result.hpp"
 #include "core/record/record.hpp"
 
@@ -149,6 +150,8 @@ struct Claim {
     /// attempt. A takeover stores it only if it is `acknowledged`, and keeps the delivery status of any earlier copy.
     std::shared_ptr<const StoredRequest> request;
     bool saw_record = false;  ///< set by the backend while the call runs; see StoreError::saw_record
+    /// If set, the call takes turns with those of other clients while the queue is long. Later calls may overtake it.
+    async::ClientId client{};
     using Output = ClaimOutcome;
     static constexpr std::string_view name = "claim";
     static constexpr bool is_batched = true;
@@ -224,7 +227,8 @@ struct Lookup {
     /// If true, the call succeeds only when its result, and everything that was read about the key before, would
     /// survive a failover. On PostgreSQL, such calls share a commit.
     bool must_be_durable = false;
-    bool saw_record = false;  ///< as in Claim
+    bool saw_record = false;   ///< as in Claim
+    async::ClientId client{};  ///< as in Claim
     using Output = std::optional<Record>;
     static constexpr std::string_view name = "lookup";
     static constexpr bool is_batched = true;
@@ -237,6 +241,7 @@ struct GetChunk {
     std::uint32_t attempt = 1;
     std::uint32_t index = 0;
     std::int64_t created_ms = 0;  ///< Record::created_ms
+    async::ClientId client{};     ///< as in Claim
     using Output = std::optional<std::string>;
     static constexpr std::string_view name = "get_chunk";
     static constexpr bool is_batched = true;

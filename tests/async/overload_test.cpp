@@ -17,7 +17,7 @@ struct Holder final : Consumer {
         account().add(Resource::memory, bytes);
     }
     bool can_shed() const override { return !is_protected; }
-    void shed() override {
+    void interrupt() override {
         account().release(Resource::memory, account().held(Resource::memory));
         hold_permit(nullptr);
     }

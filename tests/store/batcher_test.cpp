@@ -71,6 +71,33 @@ TEST_CASE("operations submitted during a batch form the next batch") {
     CHECK(client.observer.largest_batch == 50);
 }
 
+TEST_CASE("the backlog of one client neither delays another client nor fills the queue") {
+    MemoryDatabase database;
+    store::BatcherLimits limits = Client::relaxed_limits();
+    limits.batch_operations = 4;
+    limits.queue_operations = 100;
+    Client client(database, limits);
+    std::vector<std::uint32_t> completed;
+    std::size_t refused = 0;
+    const auto claim = [&](std::uint32_t number, std::uint16_t sender) {
+        auto call = make_claim(make_id(number));
+        call.client = async::ClientId{sender};
+        boost::asio::co_spawn(client.io, client.store->execute(std::move(call)),
+                              [&, number](const std::exception_ptr&, store::StoreResult<store::ClaimOutcome> outcome) {
+                                  if (outcome) return completed.push_back(number);
+                                  ++refused;
+                              });
+    };
+    database.pause();
+    for (std::uint32_t number = 0; number < 200; ++number) claim(number, 1);
+    claim(1000, 2);
+    poll(client);
+    database.resume();
+    run_until(client, [&] { return completed.size() + refused == 201; });
+    CHECK(refused >= 100);
+    CHECK(std::ranges::find(completed, 1000U) - completed.begin() < 12);
+}
+
 TEST_CASE("the batcher limits each batch by operation count and by size") {
     MemoryDatabase database;
     store::BatcherLimits limits;
