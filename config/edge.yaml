@@ -10,7 +10,7 @@ server:
     #     - { certificate: /etc/oncegate/hooks.crt, private_key: /etc/oncegate/hooks.key }
   # Forwarding headers from these addresses are trusted. The range must contain only your load balancers.
   trusted_proxies: [10.0.0.0/24]
-  limits: { request_head: 32KiB, request_body: 64MiB, memory_body: 1MiB, connections: 20000, in_flight: 10000 }
+  limits: { request_head: 32KiB, request_body: 64MiB, connections: 20000, in_flight: 10000 }
   timeouts: { head: 10s, body_idle: 30s, keep_alive: 75s, write_idle: 30s, drain: 60s }
 
 admin:

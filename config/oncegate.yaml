@@ -24,10 +24,10 @@ server:
   limits:
     request_head: 64KiB                        # a larger request line and headers get 431
     request_body: 64MiB                        # a larger body gets 413
-    memory_body: 1MiB                          # a larger body is spooled to a temporary file
-    spool: 1GiB                                # total size of those temporary files; at least request_body
+    memory: 0                                  # budget of the process; 0: 3/4 of the cgroup limit or physical memory
+    spool: 1GiB                                # temporary files for large bodies; at least request_body
     connections: 10000                         # maximum number of open client connections
-    in_flight: 10000                           # maximum number of concurrent requests; excess requests get 503
+    in_flight: 10000                           # maximum number of concurrent requests
     min_body_rate: 256B                        # per second; a slower request body gets 408; 0 disables the limit
   timeouts:
     head: 10s                                  # time to receive the request line and headers

@@ -2,7 +2,7 @@
 server:
   listeners:
     - bind: 0.0.0.0:8080
-  limits: { request_body: 16MiB, memory_body: 256KiB, connections: 2000, in_flight: 1000 }
+  limits: { request_body: 16MiB }
   timeouts: { drain: 30s }
 
 admin:

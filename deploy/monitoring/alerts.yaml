@@ -121,6 +121,14 @@ groups:
           summary: "The 99th percentile of claim latency exceeds 250 ms"
           runbook: deploy/docs/how-to/operations.md#slow-store
 
+      - alert: OncegateOverloaded
+        expr: sum by (instance, resource) (rate(oncegate_budget_refused_total[2m]) + rate(oncegate_budget_shed_total[2m])) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses or sheds work at its {{ $labels.resource }} limit"
+          runbook: deploy/docs/how-to/operations.md#overload
+
       - alert: OncegateJwksFetchFailing
         expr: sum by (instance) (increase(oncegate_jwks_fetches_total{result="failure"}[5m])) > 10
         labels: { severity: warning }

@@ -58,8 +58,7 @@ struct Listener {
 struct Limits {
     std::size_t request_head = 64U << 10;
     std::uint64_t request_body = 64ULL << 20;
-    std::uint64_t memory = 0;  ///< The memory budget of the process in bytes. 0 selects it automatically.
-    std::uint64_t memory_body = 1ULL << 20;
+    std::uint64_t memory = 0;          ///< The memory budget of the process in bytes. 0 selects it automatically.
     std::uint64_t spool = 1ULL << 30;  ///< Maximum total bytes of bodies in temporary files, per process.
     std::size_t connections = 10'000;
     std::size_t in_flight = 10'000;

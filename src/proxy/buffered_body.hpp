@@ -16,7 +16,7 @@ class BufferedBody {
  public:
     explicit BufferedBody(RequestContext& request)
         : request_(request),
-          spool_(request.server().limits.memory_body),
+          spool_(max_memory_body_bytes),
           memory_(&request.client.account(), async::Resource::memory),
           file_(&request.client.account(), async::Resource::files) {}
 

@@ -8,6 +8,9 @@
 
 namespace oncegate::proxy {
 
+/// The largest buffered request body that stays in memory, and the largest response to a subrequest.
+inline constexpr std::size_t max_memory_body_bytes = 1U << 20;
+
 /// What is needed to forward a request. It does not require a client, so background work has one too.
 struct RouteContext {
     ProcessContext& process;

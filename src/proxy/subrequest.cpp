@@ -46,8 +46,7 @@ Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t ups
 
 Task<SubrequestResult> subrequest(const RequestContext& request, http::RequestHead head) {
     const auto& server = request.server();
-    const codec::FetchLimits limits{server.timeouts.write_idle, request.response_timeout(),
-                                    static_cast<std::size_t>(server.limits.memory_body)};
+    const codec::FetchLimits limits{server.timeouts.write_idle, request.response_timeout(), max_memory_body_bytes};
     return subrequest(request, request.route.upstream, std::move(head), limits, request.info.upstream);
 }
 

@@ -6,7 +6,9 @@
 #include <tuple>
 
 #include <fmt/ranges.h>
+#include "base/system_resources.hpp"
 #include "config/load/load.hpp"
+#include "config/units.hpp"
 #include "server/task_failure.hpp"
 #include "store/backend.hpp"
 
@@ -39,6 +41,18 @@ std::vector<std::string_view> needs_restart(const config::Config& a, const confi
         names.emplace_back("store");
     if (log_settings(a.log) != log_settings(b.log)) names.emplace_back("log");
     return names;
+}
+
+/// Replaces `memory: 0` with the automatic budget, and warns about a budget that does not fit. The resident memory can
+/// reach 5/4 of the budget.
+void resolve_memory_budget(config::Limits& limits, telemetry::Logger& log) {
+    const auto available = base::available_memory();
+    const auto available_mib = available >> 20;
+    if (limits.memory == 0) limits.memory = std::max<std::uint64_t>(available_mib * 3 / 4, 1) << 20;
+    if (limits.memory / 4 * 5 <= available) return;
+    log.warning(fmt::format(
+        "server.limits.memory ({}) exceeds 80% of the available {}MiB, so the process can run out of memory",
+        config::size_text(limits.memory), available_mib));
 }
 
 /// Returns the modification time, inode and size of each existing certificate, key and secret file. Follows links.
@@ -92,6 +106,7 @@ ConfigReloader::ConfigReloader(Executor executor, ConfigLoader load, config::Con
       metrics_(metrics),
       log_(log),
       tasks_(executor_, LogTaskFailure{log, "file or key refresh"}) {
+    resolve_memory_budget(config.server.limits, log_);
     if (const auto result = replace_snapshot(std::move(config), nullptr); !result)
         throw UnusableFile(result.error().message);
 }
@@ -118,6 +133,7 @@ Task<void> ConfigReloader::reload(RouteRegistry& registry) {
     if (!next) co_return reject("");
     if (const auto names = needs_restart(snapshot_->config(), *next); !names.empty())
         co_return reject(fmt::format("changes to {} require a restart", fmt::join(names, ", ")));
+    resolve_memory_budget(next->server.limits, log_);
     const RouteRegistry::Apply activate = [&](auto gates) { return apply(*next, std::move(gates)); };
     const auto result = co_await registry.replace(*next, activate);
     report(result, "configuration reloaded");

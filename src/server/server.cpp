@@ -11,7 +11,7 @@
 
 #include <fmt/format.h>
 #include "base/clock.hpp"
-#include "base/cpu_count.hpp"
+#include "base/system_resources.hpp"
 #include "config/addresses.hpp"
 #include "config/load/load.hpp"
 #include "server/startup_summary.hpp"
@@ -75,6 +75,7 @@ Server::Server(ConfigLoader load, config::Config config)
       drain_task_(main_context_.get_executor(), ExitOnDrainFailure{log_}),
       admin_connections_(main_context_.get_executor(), LogTaskFailure{log_, "admin connection"}) {
     for (const int number : {SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2}) signals_.add(number);
+    metrics_.budget = &process_.budget;
     metrics_.access_lines_dropped = &access_log_.dropped();
     metrics_.error_lines_dropped = &log_.dropped();
     const auto& active = reloader_.snapshot()->config();
@@ -151,6 +152,7 @@ bool Server::run() {
     const auto sample = [this] { history_.add_sample(); };
     constexpr auto sample_interval = admin::TrafficHistory::interval;
     services_.every("traffic history", sample_interval, sample, {.first_delay = sample_interval});
+    store_->limit_cache(services_, process_.budget);
     registry_->start(services_, [this] { return store_->status().has_value(); });
     reloader_.start(
         services_, [this] { apply_config(); }, [this](const std::string& url) { store_->set_url(url); });

@@ -7,6 +7,7 @@
 
 #include "config/addresses.hpp"
 #include "config/format.hpp"
+#include "config/units.hpp"
 #include "upstream/health.hpp"
 
 namespace oncegate::server {
@@ -61,6 +62,7 @@ std::vector<std::string> startup_summary(const config::Config& config, std::uint
         lines.push_back(fmt::format("/.well-known/idempotency lists all {} routes that have a policy", routes));
     lines.push_back("storing records in " + store_location(config.store.url));
     if (!config.store.url.starts_with("sqlite:")) lines.back() += ", schema " + config.store.schema;
+    lines.push_back("the memory budget is " + config::size_text(config.server.limits.memory));
     lines.push_back(fmt::format("console at http://{}:{}/console", console_host(config.admin.bind), admin_port));
     return lines;
 }

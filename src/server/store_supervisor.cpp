@@ -25,6 +25,7 @@ constexpr auto store_poll_interval = 1s;
 /// The longest wait for the database at startup, as a multiple of store.timeout, and the pause between attempts.
 constexpr int startup_wait_timeouts = 15;
 constexpr auto startup_retry_delay = 500ms;
+constexpr auto cache_limit_interval = 100ms;
 constexpr auto record_counts_max_age = 2min;
 constexpr auto disk_warning_interval = 10min;
 /// Above this free space, a disk is not nearly full, whatever its size. The OncegateStoreDiskLow alert has this value.
@@ -42,6 +43,15 @@ constexpr std::size_t connections_per_thread_min = 2;
 
 /// The step of a service that has nothing to do while the store is unavailable.
 Task<async::NextStep> skip_step() { co_return std::nullopt; }
+
+/// Limits `cache` to the memory that requests leave. The cache is not part of the budget's total, so it never causes a
+/// refusal.
+Task<async::NextStep> fit_cache(store::ResponseCache& cache, const async::Budget& budget) {
+    const auto limit = budget.limit(async::Resource::memory);
+    const auto used = budget.total(async::Resource::memory);
+    if (cache.resize(limit - std::min(limit, used))) co_return std::nullopt;
+    co_return async::Delay::zero();
+}
 
 /// Returns the delay before the next expiry step, given the result and `duration` of the last step and the `interval`
 /// between its start and that of the step before. Steps are small and evenly spaced, so that they delay few requests.
@@ -141,6 +151,11 @@ void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blockin
     services.every("expiry", store_poll_interval,
                    [&] { return requests.reachable() ? expire_records(maintenance) : skip_step(); });
     if (cache_) store::poll_invalidations(services, maintenance, *cache_);
+}
+
+void StoreSupervisor::limit_cache(async::Services& services, const async::Budget& budget) {
+    if (cache_)
+        services.every("cache limit", cache_limit_interval, [this, &budget] { return fit_cache(*cache_, budget); });
 }
 
 void StoreSupervisor::apply_config(const proxy::ConfigSnapshot& snapshot) {

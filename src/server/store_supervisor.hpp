@@ -51,6 +51,8 @@ class StoreSupervisor {
     /// Adds the periodic work to `thread` before it starts. Expiry, counting and invalidation polls share a connection
     /// that has no other use, so they cannot delay requests or probes. Retries of the schema setup run on `blocking`.
     void start(WorkerThread& thread, async::BlockingThread& blocking);
+    /// Adds the work that fits the response cache into the unused memory of `budget` to the main thread's `services`.
+    void limit_cache(async::Services& services, const async::Budget& budget);
     /// Applies the encryption keys, database credentials and TTLs of a reloaded configuration.
     void apply_config(const proxy::ConfigSnapshot& snapshot);
     /// Sets the URL for new connections. Only its password may differ from the current one.

@@ -200,6 +200,21 @@ void Metrics::collect_store(Scrape& scrape) const {
     scrape.gauge("records", help, records_->tombstones, {{"state", "tombstone"}});
 }
 
+void Metrics::collect_budget(Scrape& scrape) const {
+    const auto* source = budget.load();
+    if (source == nullptr) return;
+    for (const auto resource : async::all_resources) {
+        const Scrape::Labels labels{{"resource", async::resource_name(resource)}};
+        scrape.gauge("budget_used", "Amount of a resource in use", source->total(resource), labels);
+        if (const auto limit = source->limit(resource); limit != UINT64_MAX)
+            scrape.gauge("budget_limit", "Amount of a resource above which clients are refused", limit, labels);
+        const auto& counts = source->counts(resource);
+        scrape.counter("budget_refused_total", "Connections and requests refused for lack of a resource",
+                       counts.refused, labels);
+        scrape.counter("budget_shed_total", "Connections and requests ended to free a resource", counts.shed, labels);
+    }
+}
+
 void Metrics::read(const std::function<void(const View&)>& reader) const {
     static_assert(store::call_names[0] == "claim");
     const auto errors = std::accumulate(store_errors_.values.begin(), store_errors_.values.end(), std::uint64_t{0});
@@ -211,6 +226,7 @@ std::string Metrics::text() const {
     Scrape scrape;
     collect_routes_and_upstreams(scrape);
     collect_store(scrape);
+    collect_budget(scrape);
     scrape.gauge("connections", "Open connections", client_connections_, {{"side", "client"}});
     scrape.gauge("connections", "Open connections", upstream_connections_, {{"side", "upstream"}});
     scrape.counters("handshake_errors_total", "Client connections without a valid TLS handshake or PROXY header",

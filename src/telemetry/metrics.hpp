@@ -13,6 +13,7 @@
 #include <string>
 #include <string_view>
 
+#include "async/budget.hpp"
 #include "store/batcher.hpp"
 #include "store/cache/response_cache.hpp"
 #include "telemetry/request_info.hpp"
@@ -105,6 +106,7 @@ class Metrics final : public store::StoreObserver {
 
     /// Counters that other components own, or null. They must outlive the last call of text().
     std::atomic<const store::ResponseCache*> cache;
+    std::atomic<const async::Budget*> budget;
     std::atomic<const Counter*> access_lines_dropped, error_lines_dropped;
 
     /// Sets the `oncegate_records` gauges, which count records by state. If `counts` is nullopt, they are not exported.
@@ -125,6 +127,7 @@ class Metrics final : public store::StoreObserver {
 
  private:
     class Scrape;
+    void collect_budget(Scrape& scrape) const;
     void collect_store(Scrape& scrape) const;
     void collect_routes_and_upstreams(Scrape& scrape) const;
 

@@ -74,7 +74,7 @@ TEST_CASE("the values in oncegate.yaml are the defaults") {
     const oncegate::config::Config defaults;
     CHECK(config.server.limits.request_head == defaults.server.limits.request_head);
     CHECK(config.server.limits.request_body == defaults.server.limits.request_body);
-    CHECK(config.server.limits.memory_body == defaults.server.limits.memory_body);
+    CHECK(config.server.limits.memory == defaults.server.limits.memory);
     CHECK(config.server.limits.connections == defaults.server.limits.connections);
     CHECK(config.server.limits.in_flight == defaults.server.limits.in_flight);
     CHECK(config.server.timeouts.head == defaults.server.timeouts.head);

@@ -72,9 +72,3 @@ def seconds(duration):
         return duration
     number, unit = re.fullmatch(r"(\d+)(ms|s|m|h)", duration).groups()
     return int(number) * {"ms": 0.001, "s": 1, "m": 60, "h": 3600}[unit]
-
-
-def size_bytes(size):
-    """Converts a size in the notation of Oncegate (64KiB), Kubernetes (1Gi) or Compose (1g) to bytes."""
-    number, unit = re.fullmatch(r"(\d+)([KMGkmg])i?B?", size).groups()
-    return int(number) << {"k": 10, "m": 20, "g": 30}[unit.lower()]

@@ -46,7 +46,8 @@ MISTAKES_FOR_RULES = [
     ([*POD, "terminationGracePeriodSeconds"], 30, "too short"),
     ([*POD, "automountServiceAccountToken"], True, "token"),
     ([*CONTAINER, "securityContext", "readOnlyRootFilesystem"], False, "hardened"),
-    ([*CONTAINER, "resources", "limits", "memory"], "512Mi", "memory"),
+    ([*CONTAINER, "resources", "limits"], {}, "no memory limit"),
+    ([*POD, "volumes", 2, "emptyDir"], {"medium": "Memory"}, "outside the budget"),
 ]
 MISTAKES_FOR_SERVER = [
     (["Service", "metadata", "nmae"], "x", "unknown field"),

@@ -44,6 +44,8 @@ ALERT_SERIES = {
     "OncegateStoreSlow": {f'oncegate_store_duration_seconds_bucket{{operation="claim",le="0.1",{LABELS}}}': ("0+100x30", "0+50x30"),
                           f'oncegate_store_duration_seconds_bucket{{operation="claim",le="1",{LABELS}}}': ("0+100x30", "0+100x30"),
                           f'oncegate_store_duration_seconds_bucket{{operation="claim",le="+Inf",{LABELS}}}': ("0+100x30", "0+100x30")},
+    "OncegateOverloaded": {f'oncegate_budget_refused_total{{resource="memory",{LABELS}}}': ("0x25 9x5", "0+10x30"),
+                           f'oncegate_budget_shed_total{{resource="memory",{LABELS}}}': ("5x30", "5x30")},
     "OncegateJwksFetchFailing": {f'oncegate_jwks_fetches_total{{result="failure",{LABELS}}}': ("0x25 1x5", "0+10x30")},
     "OncegateReloadFailed": {f'oncegate_config_reloads_total{{result="failure",{LABELS}}}': ("5x30", "0x25 1x5")},
 }

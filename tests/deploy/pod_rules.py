@@ -3,7 +3,7 @@
 import re
 from urllib.parse import urlsplit
 
-from documents import parse_documents, seconds, size_bytes
+from documents import parse_documents, seconds
 
 SECRETS = {"admin-token", "store-url"}  # The Secret keys that deploy/docs/how-to/kubernetes.md documents.
 PROXY = "oncegate"
@@ -148,11 +148,12 @@ def hardening(manifests):
 
 
 def memory(manifests):
-    """Checks that buffered request bodies cannot use more than half of the container's memory."""
-    limits = manifests.configuration["server"]["limits"]
-    bodies = limits["in_flight"] * size_bytes(limits["memory_body"])
-    if bodies > size_bytes(manifests.proxy["resources"]["limits"]["memory"]) / 2:
-        yield f"configuration: bodies may take {bodies >> 20} MiB, more than half of the container's memory"
+    """Checks that the proxy can derive its memory budget from a limit, and that no files count towards that limit."""
+    if "memory" not in manifests.proxy["resources"].get("limits", {}):
+        yield "Deployment: the proxy has no memory limit"
+    for volume in manifests.pod["volumes"]:
+        if volume.get("emptyDir", {}).get("medium") == "Memory":
+            yield f"Deployment: the files in volume {volume['name']} use memory outside the budget"
 
 
 RULES = (selectors, schema, references, files, ports, egress, grace_period, hardening, memory)

@@ -19,7 +19,6 @@ namespace {
 
 void enable_refresh(config::Config& config) {
     config.routes[0].policy->replay.mode = core::ReplayRule::Content::refresh;
-    config.server.limits.memory_body = 1000;
 }
 
 ScriptedPeer::Script respond_created(std::string location) {
@@ -72,7 +71,7 @@ TEST_CASE("a failed refresh falls back to the recorded response and marks it as 
     const auto response =
         GENERATE(as<std::string>(), "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n",
                  "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort",
-                 "HTTP/1.1 200 OK\r\nContent-Length: 1001\r\n\r\n" + std::string(1001, 'x'), "");
+                 "HTTP/1.1 200 OK\r\nContent-Length: 1048577\r\n\r\n" + std::string(1'048'577, 'x'), "");
     ScriptedPeer upstream({respond_created("/pay/17?full=1"), respond_to_refresh(response)});
     ProxyUnderTest proxy(upstream.port(), enable_refresh);
     proxy.send(pay("k"));

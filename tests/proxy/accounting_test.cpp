@@ -79,10 +79,9 @@ void wait_for_connections(const ProxyUnderTest& proxy, std::string_view side, in
     proxy.wait_for_metric(fmt::format("oncegate_connections{{side=\"{}\"}} {}", side, count));
 }
 
-void small_spool(config::Config& config) {
-    config.server.limits.memory_body = 100;
-    config.server.limits.request_body = config.server.limits.spool = 1000;
-}
+constexpr std::size_t mib = 1U << 20;
+
+void small_spool(config::Config& config) { config.server.limits.request_body = config.server.limits.spool = 5 * mib; }
 
 }  // namespace
 
@@ -147,15 +146,15 @@ TEST_CASE("a body that exceeds the remaining spool space gets 503 until the spac
     ScriptedPeer upstream(respond_with(created));
     ProxyUnderTest proxy(upstream.port(), small_spool);
     const auto send_partial = [&](std::string_view key, std::size_t bytes) {
-        const auto request = pay(key, std::string(1000, 'x'));
+        const auto request = pay(key, std::string(5 * mib, 'x'));
         auto client = proxy.connect();
-        client.send(request.substr(0, request.size() - 1000 + bytes));
+        client.send(request.substr(0, request.size() - 5 * mib + bytes));
         return client;
     };
-    auto first = send_partial("first", 600);
-    auto second = send_partial("second", 400);
-    REQUIRE(reaches(proxy, async::Resource::files, 1000));
-    CHECK(status_code(proxy.send(pay("in-memory", std::string(100, 'x'))).head) == 201);
+    auto first = send_partial("first", 3 * mib);
+    auto second = send_partial("second", 2 * mib);
+    REQUIRE(reaches(proxy, async::Resource::files, 5 * mib));
+    CHECK(status_code(proxy.send(pay("in-memory", std::string(mib, 'x'))).head) == 201);
 
     second.send("x");
     const auto rejected = second.read_message();
@@ -164,16 +163,38 @@ TEST_CASE("a body that exceeds the remaining spool space gets 503 until the spac
     CHECK(rejected.body.find("#overloaded") != std::string::npos);
     CHECK(upstream.connections() == 1);
     CHECK(proxy.store().records() == 1);
-    REQUIRE(reaches(proxy, async::Resource::files, 600));
+    REQUIRE(reaches(proxy, async::Resource::files, 3 * mib));
 
     SECTION("the first request completes") {
-        first.send(std::string(400, 'x'));
+        first.send(std::string(2 * mib, 'x'));
         CHECK(status_code(first.read_message().head) == 201);
     }
     SECTION("the first client disconnects") { first.reset(); }
     REQUIRE(reaches(proxy, async::Resource::files, 0));
-    CHECK(status_code(proxy.send(pay("second", std::string(1000, 'x'))).head) == 201);
+    CHECK(status_code(proxy.send(pay("second", std::string(5 * mib, 'x'))).head) == 201);
     CHECK(reaches(proxy, async::Resource::files, 0));
+}
+
+TEST_CASE("a small body moves to a temporary file when memory is short, and its key is still found", "[R8]") {
+    const auto body = fmt::format(R"({{"padding":"{}","id":"deep"}})", std::string(900'000, 'x'));
+    ScriptedPeer upstream([&](RawSocket& socket) {
+        if (socket.read_message().body == body) socket.send(created);
+    });
+    ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
+        config.server.limits.memory = mib;
+        config.routes[0].policy->key.from = {{core::KeyLocation{core::KeyLocation::Kind::json, "/id"}}};
+    });
+    const std::string head = "POST /pay HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n";
+    const auto sized = fmt::format("{}Content-Length: {}\r\n\r\n{}", head, body.size(), body);
+    auto client = proxy.connect();
+    client.send(sized.substr(0, sized.size() - 1));
+    REQUIRE(reaches(proxy, async::Resource::files, body.size() - 1));
+    client.send("}");
+    CHECK(status_code(client.read_message().head) == 201);
+
+    const auto retry =
+        proxy.send(fmt::format("{}Transfer-Encoding: chunked\r\n\r\n{:x}\r\n{}\r\n0\r\n\r\n", head, body.size(), body));
+    CHECK(test::has_line(retry.head, "Idempotent-Replayed: true"));
 }
 
 }  // namespace accounting_test

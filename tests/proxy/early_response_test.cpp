@@ -19,24 +19,21 @@ namespace {
 /// A body size that exceeds the kernel's socket buffers.
 constexpr std::size_t large_body_bytes = 12U << 20;
 
-ProxyUnderTest::Adjust memory_body(std::uint64_t bytes) {
-    return [bytes](config::Config& config) {
-        config.server.limits.memory_body = bytes;
-        config.server.timeouts.write_idle = std::chrono::minutes(10);  // Must not expire during a test.
-    };
-}
+/// The timeout must not expire during a test.
+void long_write_timeout(config::Config& config) { config.server.timeouts.write_idle = std::chrono::minutes(10); }
 
 }  // namespace
 
 TEST_CASE("an early rejection of a large keyed request is relayed immediately", "[R62][R128]") {
-    const auto memory_limit = GENERATE(std::uint64_t(1) << 10, std::uint64_t(64) << 20);
+    const auto body_bytes = GENERATE(as<std::size_t>(), proxy::max_memory_body_bytes, large_body_bytes);
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send("HTTP/1.1 413 No\r\nContent-Length: 3\r\nConnection: close\r\n\r\nbig");
         proxy.wait_end();
     });
-    ProxyUnderTest proxy(upstream.port(), memory_body(memory_limit));
-    const auto request = pay("k", std::string(large_body_bytes, 'x'));
+    if (body_bytes < large_body_bytes) upstream.limit_buffering();
+    ProxyUnderTest proxy(upstream.port(), long_write_timeout);
+    const auto request = pay("k", std::string(body_bytes, 'x'));
     const auto first = proxy.send(request);
     CHECK(status_code(first.head) == 413);
     CHECK(first.body == "big");
@@ -45,20 +42,21 @@ TEST_CASE("an early rejection of a large keyed request is relayed immediately", 
 }
 
 TEST_CASE("an upstream that starts its response early still receives the complete body", "[R62]") {
-    const auto memory_limit = GENERATE(std::uint64_t(1) << 10, std::uint64_t(64) << 20);
+    const auto body_bytes = GENERATE(as<std::size_t>(), proxy::max_memory_body_bytes, large_body_bytes);
     Gate finished;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();
         proxy.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
-        const auto body = proxy.read(large_body_bytes);
-        CHECK(body == std::string(large_body_bytes, 'x'));
+        const auto body = proxy.read(body_bytes);
+        CHECK(body == std::string(body_bytes, 'x'));
         proxy.send("2\r\nok\r\n0\r\n\r\n");
         CHECK(proxy.read_head().starts_with("GET /next "));  // The connection is reused.
         proxy.send("HTTP/1.1 204 No Content\r\n\r\n");
         finished.wait();
     });
-    ProxyUnderTest proxy(upstream.port(), memory_body(memory_limit));
-    const auto response = proxy.send(pay("k", std::string(large_body_bytes, 'x')));
+    if (body_bytes < large_body_bytes) upstream.limit_buffering();
+    ProxyUnderTest proxy(upstream.port(), long_write_timeout);
+    const auto response = proxy.send(pay("k", std::string(body_bytes, 'x')));
     CHECK(status_code(response.head) == 200);
     // The proxy streams the response if the upload takes long, and buffers it otherwise.
     const bool is_streamed = test::has_line(response.head, "Transfer-Encoding: chunked");
@@ -74,7 +72,7 @@ TEST_CASE("an upstream reset during a large keyed upload leaves the outcome unkn
         proxy.read(100'000);
         proxy.reset();
     });
-    ProxyUnderTest proxy(upstream.port(), memory_body(1024));
+    ProxyUnderTest proxy(upstream.port(), long_write_timeout);
     const auto request = pay("k", std::string(large_body_bytes, 'x'));
     CHECK(status_code(proxy.send(request).head) == 502);
     const auto retry = proxy.send(request);
@@ -95,7 +93,7 @@ TEST_CASE("shutdown during a large keyed upload releases all resources", "[R148]
     });
     RawSocket client(-1);
     {
-        ProxyUnderTest proxy(upstream.port(), memory_body(1024));
+        ProxyUnderTest proxy(upstream.port(), long_write_timeout);
         client = proxy.connect();
         client.send(pay("k", std::string(large_body_bytes, 'x')));
         arrived.wait();

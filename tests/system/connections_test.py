@@ -265,7 +265,7 @@ class Fairness(SystemCase):
         """[R117] Covers one-byte chunks in a response, a pass-through request and a buffered keyed request."""
         size = 300_000
         chunks = b"1\r\nx\r\n" * size + b"0\r\n\r\n"
-        upstream, proxy = self.setup_pair(server={"threads": 1, "limits": {"memory_body": "1KiB"}})
+        upstream, proxy = self.setup_pair(server={"threads": 1})
         upstream.respond_once(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + chunks)
         with proxy.connect() as connection:
             connection.send(request_bytes("GET", "/down"))
@@ -275,12 +275,13 @@ class Fairness(SystemCase):
                 connection.input.read_exactly(int(line, 16) + 2)
                 chunk_count += 1
             self.assertLess(chunk_count, size // 100)
+        chunks = b"%x\r\n%s\r\n" % (MIB, b"x" * MIB) + chunks  # The small chunks of a keyed request go to a file.
         for target in ("/plain", "/pay"):
             with self.subTest(target), proxy.connect() as connection:
                 connection.send(
                     request_bytes("POST", target, [*keyed('"k"'), ("Transfer-Encoding", "chunked")]) + chunks)
                 self.assertEqual(connection.receive().status, 201)
-                self.assertEqual(upstream.requests[-1].body, b"x" * size)
+                self.assertEqual(upstream.requests[-1].body, b"x" * (MIB + size))
 
     def test_endless_interim_responses(self):
         """[R124] Interim responses are relayed until `timeouts.response` expires and do not block other clients."""

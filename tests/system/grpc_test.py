@@ -252,7 +252,7 @@ class KeyedCalls(GrpcCase):
         self.assert_replayed(first, retry)
 
     def test_proxy_errors_are_grpc_statuses(self):
-        limits = {"request_head": "32KiB", "request_body": "1KiB", "memory_body": "1KiB"}
+        limits = {"request_head": "32KiB", "request_body": "1KiB"}
         self.start(paying(), server={"limits": limits})
         self.assert_paid(self.call("k"))
         self.assert_error(self.call("k", b"200"), StatusCode.INVALID_ARGUMENT, "key-reused")

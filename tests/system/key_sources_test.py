@@ -100,10 +100,10 @@ class Json(KeySourceCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_large_bodies(self):
-        """[R8][R42] The key is found at the end of a spooled body with either framing. Bodies over 1 MiB are not
+        """[R8][R42] The key is found at the end of a large body with either framing. Bodies over 1 MiB are not
         parsed."""
         key = {"key": {"from": "json:/id", "syntax": "bare"}}
-        upstream, proxy = self.setup_pair(policy=key, server={"limits": {"memory_body": "64KiB"}})
+        upstream, proxy = self.setup_pair(policy=key)
         body = b'{"padding":"%s","id":"deep"}' % (b"x" * 900_000)
         first = self.send(proxy, [JSON], body)
         with proxy.connect() as connection:

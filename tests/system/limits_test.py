@@ -1,9 +1,14 @@
-"""Tests for request size limits, client timeouts and the Expect header."""
+"""Tests for request size limits, the memory budget, client timeouts and the Expect header."""
 
+import contextlib
+import os
+import re
 import unittest
 
 from harness.cases import SystemCase
-from harness.client import Connection
+from harness.client import Connection, keyed
+from harness.http import request_bytes, response_bytes
+from harness.waiting import wait_until
 from malformed import CHUNKED, KEY, post
 
 
@@ -87,6 +92,43 @@ class Limits(SystemCase):
         self.assertEqual(upstream.bytes_received, 0)
         proxy.reload(self.config(upstream))  # The short timeouts must not apply to the valid request.
         self.assertEqual(proxy.post('"k"').status, 201)
+
+
+class MemoryBudget(SystemCase):
+    def test_budget_is_automatic_until_a_reload_sets_it(self):
+        upstream, proxy = self.setup_pair()
+        number, unit = re.search(r"the memory budget is (\d+)([MGT])iB", proxy.stderr_text()).groups()
+        automatic = int(number) << {"M": 20, "G": 30, "T": 40}[unit]
+        self.assertLessEqual(automatic, os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") * 3 / 4)
+        self.assert_metric(proxy, automatic * 3 / 4, "oncegate_budget_limit", resource="memory")
+        self.assertNotIn("can run out of memory", proxy.stderr_text())
+
+        for size, budget in (("64MiB", 64 << 20), ("1024TiB", 1 << 50), (0, automatic)):
+            proxy.reload(self.config(upstream, server={"limits": {"memory": size}}))
+            wait_until(lambda: proxy.metric("oncegate_budget_limit", resource="memory") == budget * 3 / 4,
+                       f"the budget is {size}")
+        self.assertEqual(re.findall(r"memory \((\w+)\) exceeds", proxy.stderr_text()), ["1024TiB"])
+
+    def test_cache_shrinks_for_requests_and_grows_back(self):
+        upstream, proxy = self.setup_pair(response_bytes(201, bytes(200_000)), server={"limits": {"memory": "64MiB"}})
+        first = proxy.post('"k"')
+
+        def is_cached_after_replay():
+            self.assert_replay_of(first, proxy.post('"k"'))
+            return proxy.metric("oncegate_cache_records") == 1
+
+        wait_until(is_cached_after_replay, "the record is cached")
+        with contextlib.ExitStack() as uploads:
+            # Incomplete bodies fill the memory, until one of them has to move to a file.
+            for number in range(100):
+                if proxy.metric("oncegate_budget_used", resource="spool") > 0:
+                    break
+                request = request_bytes("POST", "/pay", keyed(f'"upload{number}"'), bytes(1_000_000))
+                uploads.enter_context(proxy.connect()).send(request[:-1])
+            self.assert_metric(proxy, 1, "oncegate_cache_evictions_total")
+            self.assertEqual(proxy.metric("oncegate_cache_records"), 0)
+        wait_until(is_cached_after_replay, "the record is cached again")
+        self.assertEqual(upstream.hits(), 1)
 
 
 class Timeouts(SystemCase):

@@ -22,6 +22,8 @@ METRIC_TYPES = {"oncegate_requests_total": "counter", "oncegate_unrecorded_total
                 "oncegate_store_round_trips_total": "counter",
                 "oncegate_cache_bytes": "gauge", "oncegate_cache_records": "gauge",
                 "oncegate_cache_requests_total": "counter", "oncegate_cache_evictions_total": "counter",
+                "oncegate_budget_used": "gauge", "oncegate_budget_limit": "gauge",
+                "oncegate_budget_refused_total": "counter", "oncegate_budget_shed_total": "counter",
                 "oncegate_store_up": "gauge", "oncegate_spans_total": "counter",
                 "oncegate_log_lines_dropped_total": "counter",
                 "oncegate_connections": "gauge", "oncegate_requests_in_flight": "gauge", "oncegate_build_info": "gauge"}

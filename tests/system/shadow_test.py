@@ -201,7 +201,7 @@ class Rollout(ShadowCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_large_bodies_are_forwarded_intact(self):
-        """The request exceeds `limits.memory_body`, and the response is large enough to be streamed."""
+        """The request is buffered in a file, and the response is large enough to be streamed."""
         big = bytes(range(256)) * 12000
         upstream, proxy = self.shadow(response_bytes(201, big))
         for _ in range(2):

@@ -70,7 +70,7 @@ class Streaming(SystemCase):
             self.assertEqual(connection.receive("GET").body, b"earlylate")
 
     def test_large_keyed_upload_is_spooled_to_disk(self):
-        """[R69] A body larger than `limits.memory_body` reaches the upstream intact."""
+        """[R69] A body larger than 1 MiB reaches the upstream intact."""
         upstream, proxy = self.setup_pair()
         proxy.post('"warm"')
         before = proxy.memory_bytes()

@@ -22,7 +22,7 @@ config: |
     listeners:
       - bind: 0.0.0.0:8080
     threads: 2
-    limits: { request_body: 16MiB, memory_body: 256KiB, connections: 10000, in_flight: 2000 }
+    limits: { request_body: 16MiB }
     timeouts: { drain: 30s }
   admin:
     bind: 0.0.0.0:9901
@@ -67,6 +67,7 @@ networkPolicy:
 
 resources:
   requests: { cpu: 500m, memory: 256Mi }
+  # The default of server.limits.memory is 3/4 of this limit.
   limits: { memory: 1Gi }
 
 podAnnotations: {}

@@ -50,6 +50,7 @@ spec:
               sleep: { seconds: 5 }
           resources:
             requests: { cpu: 500m, memory: 256Mi }
+            # The default of server.limits.memory is 3/4 of this limit.
             limits: { memory: 1Gi }
           securityContext:
             allowPrivilegeEscalation: false
@@ -64,6 +65,6 @@ spec:
           configMap: { name: oncegate }
         - name: secrets
           secret: { secretName: oncegate, defaultMode: 0440 }
-        # Temporary files for large request bodies.
+        # Temporary files for large bodies. With `medium: Memory`, they would count towards the memory limit.
         - name: scratch
           emptyDir: { sizeLimit: 4Gi }

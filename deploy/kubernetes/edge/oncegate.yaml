@@ -6,8 +6,7 @@ server:
   threads: 2
   # Uncomment to trust forwarding headers from the ingress controller. The range must not contain other pods.
   # trusted_proxies: [10.0.0.0/24]
-  # These limits fit 1 GiB of memory, which must hold in_flight * memory_body plus the connections.
-  limits: { request_body: 16MiB, memory_body: 256KiB, connections: 10000, in_flight: 2000 }
+  limits: { request_body: 16MiB }
   timeouts: { drain: 30s }
 
 admin:

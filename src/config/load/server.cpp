@@ -193,10 +193,10 @@ constexpr Setting<Limits> limit_settings[] = {
      "The maximum combined size of the request line and headers."},
     {"request_body", member<&Limits::request_body>(), byte_size(0, tib),
      "The maximum request body size, unless a route overrides it."},
-    {"memory_body", member<&Limits::memory_body>(), byte_size(kib, gib),
-     "The maximum memory used to buffer the body of one request that has an idempotency key."},
+    {"memory", member<&Limits::memory>(), byte_size(0, 1024 * tib, "size ({}; at least 64MiB unless 0)"),
+     "The memory budget of the process."},
     {"spool", member<&Limits::spool>(), byte_size(0, 1024 * tib, "size ({}, at least `request_body`)"),
-     "The maximum total size of the temporary files in which one process buffers large request bodies."},
+     "The maximum total size of the temporary files in which one process buffers large bodies."},
     {"connections", member<&Limits::connections>(), integer(1, 1'000'000), "The maximum number of client connections."},
     {"in_flight", member<&Limits::in_flight>(), integer(1, 1'000'000), "The maximum number of concurrent requests."},
     {"min_body_rate", member<&Limits::min_body_rate>(), byte_size(0, gib, "size per second ({})"),
@@ -209,6 +209,16 @@ void check_spool(const Section& section, Diagnostics& errors, Limits& limits) {
     if (const Node* spool = section.find_valid("spool"))
         return errors.add(*spool, "must be at least limits.request_body ({})", size_text(limits.request_body));
     limits.spool = limits.request_body;
+}
+
+/// A smaller budget leaves no room for the program itself.
+constexpr std::uint64_t memory_budget_min = 64 * mib;
+
+void check_limits(const Section& section, Diagnostics& errors, Limits& limits) {
+    if (const Node* memory = section.find_valid("memory");
+        memory && limits.memory > 0 && limits.memory < memory_budget_min)
+        errors.add(*memory, "must be at least {}, or 0 to select it automatically", size_text(memory_budget_min));
+    check_spool(section, errors, limits);
 }
 
 constexpr Setting<Timeouts> timeout_settings[] = {
@@ -230,7 +240,7 @@ constexpr Setting<Server> server_settings[] = {
     {"trusted_proxies", member<&Server::trusted_proxies, read_proxies, show_proxies>(),
      list_of(with_keywords(text_value(), "unix"), "list of IP addresses, networks or {}"),
      "The proxies whose forwarding headers determine the client address, scheme and host."},
-    {"limits", section<&Server::limits, limit_settings, check_spool>(), none,
+    {"limits", section<&Server::limits, limit_settings, check_limits>(), none,
      "Limits on the size and number of requests."},
     {"timeouts", section<&Server::timeouts, timeout_settings>("{ head: 10s }"), none,
      "Timeouts for client connections and for shutdown."},

@@ -28,6 +28,8 @@ namespace {
 /// small cache uses fewer shards to keep each one large enough.
 constexpr std::size_t shards_max = 16;
 constexpr std::size_t shard_bytes_min = 4U << 20;
+/// The most entries that resize() removes while it holds the mutex of a shard.
+constexpr int evictions_per_lock = 256;
 
 /// The allocator's overhead per allocation, for its header and alignment.
 constexpr std::size_t allocation_bytes = 16;
@@ -67,7 +69,10 @@ std::size_t cache_entry_size(const Record& record) {
 }
 
 ResponseCache::ResponseCache(const Bounds& bounds)
-    : max_age_(bounds.max_age), shards_(shard_count(bounds.bytes)), shard_bytes_(bounds.bytes / shards_.size()) {}
+    : max_age_(bounds.max_age),
+      shards_(shard_count(bounds.bytes)),
+      max_bytes_(bounds.bytes),
+      shard_bytes_(bounds.bytes / shards_.size()) {}
 
 std::shared_ptr<const Record> ResponseCache::find(const RecordId& id, Instant now) {
     const auto deadline = valid_until_.load(std::memory_order_acquire);
@@ -95,7 +100,8 @@ void ResponseCache::insert(std::shared_ptr<const Record> record, Instant started
     if (!is_finished(*record) || record->now_ms == 0 || record->expires_ms <= record->now_ms) return;
     const auto deadline = started + std::min(max_entry_age, milliseconds(record->expires_ms - record->now_ms));
     const auto bytes = cache_entry_size(*record);
-    if (deadline <= now || bytes > shard_bytes_ / 4) return;
+    const auto capacity = shard_bytes_.load(std::memory_order_relaxed);
+    if (deadline <= now || bytes > capacity / 4) return;
     const auto id = record->id;
     Entries node;
     node.push_back(Entry{std::move(record), started, deadline, bytes});
@@ -105,6 +111,8 @@ void ResponseCache::insert(std::shared_ptr<const Record> record, Instant started
     if (started < shard.not_before) return;
     const auto barrier = shard.barriers.find(id);
     if (barrier != shard.barriers.end() && started < barrier->second.invalidated_at) return;
+    // After the capacity has fallen, resize() removes the excess, so that no request pays for it.
+    const auto target = std::max(capacity, shard.counts.bytes);
     const auto [position, is_new] = shard.by_id.try_emplace(id, node.begin());
     if (!is_new) {
         if (started <= position->second->started) return;  // The cached entry is at least as recent.
@@ -116,10 +124,26 @@ void ResponseCache::insert(std::shared_ptr<const Record> record, Instant started
     shard.entries.splice(shard.entries.begin(), node);
     shard.counts.bytes += bytes;
     ++shard.counts.records;
-    while (shard.counts.bytes > shard_bytes_) {
+    while (shard.counts.bytes > target) {
         ++shard.counts.evictions;
         remove_entry(shard, std::prev(shard.entries.end()), removed);
     }
+}
+
+bool ResponseCache::resize(std::uint64_t bytes) {
+    const auto capacity = static_cast<std::size_t>(std::min<std::uint64_t>(bytes, max_bytes_)) / shards_.size();
+    shard_bytes_.store(capacity, std::memory_order_relaxed);
+    bool fits = true;
+    for (auto& shard : shards_) {
+        Entries removed;
+        const std::lock_guard lock(shard.mutex);
+        for (int count = 0; count < evictions_per_lock && shard.counts.bytes > capacity; ++count) {
+            ++shard.counts.evictions;
+            remove_entry(shard, std::prev(shard.entries.end()), removed);
+        }
+        fits = fits && shard.counts.bytes <= capacity;
+    }
+    return fits;
 }
 
 void ResponseCache::apply_invalidations(const Invalidations& poll, Instant started, Instant finished) {

@@ -58,6 +58,10 @@ class ResponseCache {
     /// Removes a record that this process deleted or may have deleted. `invalidated_at` must be after the deletion.
     void invalidate(const RecordId& id, Instant invalidated_at);
 
+    /// Sets the capacity to `bytes`, but at most to Bounds::bytes, and evicts a limited number of the least recently
+    /// used entries. Returns false if the cache is still too large; the caller should then repeat the call.
+    bool resize(std::uint64_t bytes);
+
     /// Returns how often to poll the store for deleted records. The cache stops serving records if no poll succeeds for
     /// max_age, so the interval allows three polls in that time.
     milliseconds poll_interval() const { return max_age_ / 3; }
@@ -108,7 +112,8 @@ class ResponseCache {
 
     const milliseconds max_age_;
     std::vector<Shard> shards_;
-    const std::size_t shard_bytes_;
+    const std::size_t max_bytes_;
+    std::atomic<std::size_t> shard_bytes_;  ///< The current capacity of each shard.
     /// The start of the last successful poll plus max_age. After this time, find() returns no records.
     std::atomic<Clock::rep> valid_until_ = std::numeric_limits<Clock::rep>::min();
     std::int64_t schema_version_ = 0;  ///< used only by apply_invalidations()

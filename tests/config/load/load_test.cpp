@@ -50,7 +50,7 @@ TEST_CASE("server, store and log settings are loaded") {
         "server:\n"
         "  listeners: [{ bind: 127.0.0.1:8080 }, { bind: '[::1]:8081' }]\n"
         "  threads: 3\n"
-        "  limits: { request_head: 32KiB, request_body: 0, memory_body: 2MiB, connections: 5, in_flight: 6 }\n"
+        "  limits: { request_head: 32KiB, request_body: 0, memory: 64MiB, connections: 5, in_flight: 6 }\n"
         "  timeouts: { head: 1s, body_idle: 2s, keep_alive: 3s, write_idle: 4s, drain: 0s }\n"
         "store: { url: 'postgres://u@h/db', schema: other, connections: 4, timeout: 500ms, required: true, migrate: "
         "never }\n"
@@ -61,7 +61,7 @@ TEST_CASE("server, store and log settings are loaded") {
     CHECK(loaded_config.server.threads == 3);
     CHECK(loaded_config.server.limits.request_head == 32U << 10);
     CHECK(loaded_config.server.limits.request_body == 0);
-    CHECK(loaded_config.server.limits.memory_body == 2U << 20);
+    CHECK(loaded_config.server.limits.memory == 64U << 20);
     CHECK(loaded_config.server.limits.connections == 5);
     CHECK(loaded_config.server.limits.in_flight == 6);
     CHECK(loaded_config.server.timeouts.head == 1s);
@@ -360,6 +360,15 @@ TEST_CASE("limits.spool always has capacity for the largest request body") {
     CHECK(load_valid(yaml("spool: 64MiB")).server.limits.spool == 64ULL << 20);
     CHECK(load_errors(yaml("spool: 63MiB")).ends_with("spool: must be at least limits.request_body (64MiB)\n"));
     CHECK(load_errors(yaml("spool: 1GiB, request_body: 2GiB")).ends_with("limits.request_body (2GiB)\n"));
+}
+
+TEST_CASE("limits.memory is automatic or leaves room for the program") {
+    const auto yaml = [](const std::string& size) {
+        auto text = with_policy("{ scope: [route] }");
+        return text.insert(text.find("listeners"), "limits: { memory: " + size + " }, ");
+    };
+    CHECK(load_valid(yaml("0")).server.limits.memory == 0);
+    CHECK(load_errors(yaml("63MiB")).ends_with("memory: must be at least 64MiB, or 0 to select it automatically\n"));
 }
 
 TEST_CASE("a syntax error in a flow collection indicates which value to quote") {

@@ -61,6 +61,35 @@ struct CacheFixture {
     ResponseCache cache;
 };
 
+TEST_CASE("a resized cache evicts its oldest entries in steps, and grows back to its configured size") {
+    const auto entry_bytes = cache_entry_size(completed_record(0));
+    CacheFixture fixture(1000 * entry_bytes);
+    auto& cache = fixture.cache;
+    const auto insert = [&](std::uint32_t first, std::uint32_t end) {
+        for (auto number = first; number < end; ++number) cache.insert(shared(completed_record(number)), start, start);
+    };
+    insert(0, 1000);
+    REQUIRE(cache.counts().records == 1000);
+
+    REQUIRE_FALSE(cache.resize(10 * entry_bytes));
+    const auto remaining = cache.counts().records;
+    insert(1000, 1001);
+    CHECK(cache.counts().records == remaining);  // An insertion neither adds to the excess nor removes it.
+    for (int step = 0; !cache.resize(10 * entry_bytes); ++step) REQUIRE(step < 1000);
+    CHECK(cache.counts().records == 10);
+    CHECK(cache.counts().evictions == 991);
+    CHECK(cache.find(make_id(990), start) == nullptr);
+    CHECK(cache.find(make_id(991), start) != nullptr);
+
+    CHECK(cache.resize(0));
+    insert(0, 10);
+    CHECK(cache.counts().bytes == 0);
+
+    CHECK(cache.resize(UINT64_MAX));
+    insert(0, 1100);
+    CHECK(cache.counts().records == 1000);
+}
+
 TEST_CASE("the cache returns a finished record without copying it") {
     CacheFixture fixture;
     auto& cache = fixture.cache;

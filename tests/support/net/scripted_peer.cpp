@@ -2,6 +2,7 @@
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -36,6 +37,15 @@ ScriptedPeer::ScriptedPeer(std::vector<Script> scripts) : scripts_(std::move(scr
 }
 
 ScriptedPeer::~ScriptedPeer() { stop(); }
+
+void ScriptedPeer::limit_buffering() {
+    // The sender's kernel derives the size of its buffer from the segment size.
+    const int segment_bytes = 1400;
+    const int buffer_bytes = 32 << 10;
+    if (::setsockopt(descriptor_, IPPROTO_TCP, TCP_MAXSEG, &segment_bytes, sizeof segment_bytes) != 0 ||
+        ::setsockopt(descriptor_, SOL_SOCKET, SO_RCVBUF, &buffer_bytes, sizeof buffer_bytes) != 0)
+        throw PeerFailure("setsockopt");
+}
 
 void ScriptedPeer::accept_all() {
     while (true) {

@@ -35,6 +35,9 @@ class ScriptedPeer {
 
     std::uint16_t port() const { return port_; }
 
+    /// Makes the kernel buffer much less than 1 MiB of the data that later connections send to this peer.
+    void limit_buffering();
+
     /// Returns the number of connections accepted so far.
     int connections() const { return accepted_; }
 

@@ -1,6 +1,7 @@
-#include "base/cpu_count.hpp"
+#include "base/system_resources.hpp"
 
 #include <sched.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -9,6 +10,7 @@
 #include <fstream>
 #include <sstream>
 #include <thread>
+#include <vector>
 
 namespace oncegate::base {
 
@@ -20,8 +22,14 @@ struct CgroupMount {
     bool v2 = false;
 };
 
-bool lists_cpu_controller(const std::string& list) {
-    return std::string(",").append(list).append(",").find(",cpu,") != std::string::npos;
+struct CgroupDirectory {
+    std::string path;
+    bool v2 = false;
+};
+
+bool lists_controller(const std::string& list, const std::string& controller) {
+    const auto enclosed = [](const std::string& text) { return std::string(",").append(text).append(","); };
+    return enclosed(list).find(enclosed(controller)) != std::string::npos;
 }
 
 /// Decodes the octal escapes of mountinfo, such as \040 for a space.
@@ -34,29 +42,43 @@ std::string unescape_mount_path(std::string path) {
     return path;
 }
 
-/// Parses a line of /proc/self/mountinfo (see proc(5)). Returns nullopt unless the mount can contain CPU quotas.
-std::optional<CgroupMount> parse_cgroup_mount(const std::string& line) {
+/// Parses a line of /proc/self/mountinfo (see proc(5)). Returns nullopt unless the mount can contain `controller`.
+std::optional<CgroupMount> parse_cgroup_mount(const std::string& line, const std::string& controller) {
     std::istringstream fields(line);
     std::string skipped, cgroup, directory, type, options;
     fields >> skipped >> skipped >> skipped >> cgroup >> directory;
     while (fields && skipped != "-") fields >> skipped;
     fields >> type >> skipped >> options;
-    if (type != "cgroup2" && !(type == "cgroup" && lists_cpu_controller(options))) return std::nullopt;
+    if (type != "cgroup2" && !(type == "cgroup" && lists_controller(options, controller))) return std::nullopt;
     return CgroupMount{cgroup == "/" ? "" : unescape_mount_path(cgroup), unescape_mount_path(directory),
                        type == "cgroup2"};
 }
 
 /// Returns the path of the process's cgroup below `mount`, with a slash at both ends, or an empty string if the mount
 /// does not contain that cgroup.
-std::string cgroup_below(const CgroupMount& mount, const std::string& root) {
+std::string cgroup_below(const CgroupMount& mount, const std::string& controller, const std::string& root) {
     std::ifstream file(root + "/proc/self/cgroup");
     std::string id, controllers, path;
     while (std::getline(file, id, ':') && std::getline(file, controllers, ':') && std::getline(file, path)) {
-        if (mount.v2 ? id != "0" : !lists_cpu_controller(controllers)) continue;
+        if (mount.v2 ? id != "0" : !lists_controller(controllers, controller)) continue;
         path += '/';
         if (path.starts_with(mount.cgroup + '/')) return path.substr(mount.cgroup.size());
     }
     return "";
+}
+
+/// Returns the directories of the process's cgroups for `controller` and of their visible ancestors.
+std::vector<CgroupDirectory> cgroup_directories(const std::string& controller, const std::string& root) {
+    std::vector<CgroupDirectory> directories;
+    std::ifstream mounts(root + "/proc/self/mountinfo");
+    for (std::string line; std::getline(mounts, line);) {
+        const auto mount = parse_cgroup_mount(line, controller);
+        if (!mount) continue;
+        const auto path = cgroup_below(*mount, controller, root);
+        for (auto end = path.find('/'); end != std::string::npos; end = path.find('/', end + 1))
+            directories.push_back({root + mount->directory + path.substr(0, end), mount->v2});
+    }
+    return directories;
 }
 
 std::optional<std::size_t> read_cpu_quota(const std::string& directory, bool v2) {
@@ -76,15 +98,8 @@ std::optional<std::size_t> read_cpu_quota(const std::string& directory, bool v2)
 
 std::optional<std::size_t> cgroup_cpu_quota(const std::string& root) {
     std::optional<std::size_t> lowest;
-    std::ifstream mounts(root + "/proc/self/mountinfo");
-    for (std::string line; std::getline(mounts, line);) {
-        const auto mount = parse_cgroup_mount(line);
-        if (!mount) continue;
-        const auto path = cgroup_below(*mount, root);
-        for (auto end = path.find('/'); end != std::string::npos; end = path.find('/', end + 1)) {
-            if (const auto quota = read_cpu_quota(root + mount->directory + path.substr(0, end), mount->v2))
-                lowest = std::min(*quota, lowest.value_or(*quota));
-        }
+    for (const auto& [path, v2] : cgroup_directories("cpu", root)) {
+        if (const auto quota = read_cpu_quota(path, v2)) lowest = std::min(*quota, lowest.value_or(*quota));
     }
     return lowest;
 }
@@ -95,6 +110,24 @@ std::size_t available_cpus() {
     if (sched_getaffinity(0, sizeof(mask), mask.data()) == 0)
         cpus = static_cast<std::size_t>(CPU_COUNT_S(sizeof(mask), mask.data()));
     return std::max<std::size_t>(1, std::min(cpus, cgroup_cpu_quota().value_or(cpus)));
+}
+
+std::optional<std::uint64_t> cgroup_memory_limit(const std::string& root) {
+    std::optional<std::uint64_t> lowest;
+    for (const auto& directory : cgroup_directories("memory", root)) {
+        for (const auto* file : {"/memory.max", "/memory.high", "/memory.limit_in_bytes"}) {
+            std::uint64_t bytes = 0;  // A missing file and "max" are read as 0.
+            std::ifstream(directory.path + file) >> bytes;
+            if (bytes > 0) lowest = std::min(bytes, lowest.value_or(bytes));
+        }
+    }
+    return lowest;
+}
+
+std::uint64_t available_memory() {
+    const auto physical =
+        static_cast<std::uint64_t>(sysconf(_SC_PHYS_PAGES)) * static_cast<std::uint64_t>(sysconf(_SC_PAGESIZE));
+    return std::min(physical, cgroup_memory_limit().value_or(physical));
 }
 
 }  // namespace oncegate::base

@@ -1,7 +1,8 @@
 #pragma once
-// Determines how many CPUs the process can use.
+// Determines how many CPUs and how much memory the process can use.
 
 #include <cstddef>
+#include <cstdint>
 #include <optional>
 #include <string>
 
@@ -13,5 +14,12 @@ std::optional<std::size_t> cgroup_cpu_quota(const std::string& root = "");
 
 /// Returns the number of CPUs that the affinity mask and the cgroup quota allow. The result is at least 1.
 std::size_t available_cpus();
+
+/// Returns the lowest memory limit of the same cgroups in bytes, or nullopt if there is none. `memory.high` counts as a
+/// limit, because the kernel throttles a process above it. In cgroup v1, "unlimited" is a very large number.
+std::optional<std::uint64_t> cgroup_memory_limit(const std::string& root = "");
+
+/// Returns the size of the physical memory in bytes, or the cgroup limit if that is lower.
+std::uint64_t available_memory();
 
 }  // namespace oncegate::base

@@ -1,6 +1,6 @@
-// Tests reading CPU quotas from the file layouts that cgroups(7) and proc(5) describe.
+// Tests reading CPU quotas and memory limits from the file layouts that cgroups(7) and proc(5) describe.
 
-#include "base/cpu_count.hpp"
+#include "base/system_resources.hpp"
 
 #include <cstdlib>
 #include <filesystem>
@@ -9,12 +9,14 @@
 
 #include "support/catch.hpp"
 
-namespace cpu_count_test {
+namespace system_resources_test {
 
 namespace {
 
-/// Returns the quota for a file system with the given contents, or 0 if there is none.
-std::size_t quota(const std::string& mounts, const std::string& cgroups, std::map<std::string, std::string> files) {
+using Files = std::map<std::string, std::string>;
+
+/// Returns the result of `read` for a file system with the given contents, or 0 if there is none.
+std::uint64_t read_limit(const auto& read, const std::string& mounts, const std::string& cgroups, Files files) {
     auto root = (std::filesystem::temp_directory_path() / "oncegate-cgroup-XXXXXX").string();
     REQUIRE(mkdtemp(root.data()) != nullptr);
     files["/proc/self/mountinfo"] = mounts;
@@ -23,9 +25,17 @@ std::size_t quota(const std::string& mounts, const std::string& cgroups, std::ma
         std::filesystem::create_directories(std::filesystem::path(root + path).parent_path());
         std::ofstream(root + path) << content << '\n';
     }
-    const auto result = oncegate::base::cgroup_cpu_quota(root);
+    const auto result = read(root);
     std::filesystem::remove_all(root);
     return result.value_or(0);
+}
+
+std::uint64_t quota(const std::string& mounts, const std::string& cgroups, const Files& files) {
+    return read_limit(oncegate::base::cgroup_cpu_quota, mounts, cgroups, files);
+}
+
+std::uint64_t memory(const std::string& mounts, const std::string& cgroups, const Files& files) {
+    return read_limit(oncegate::base::cgroup_memory_limit, mounts, cgroups, files);
 }
 
 }  // namespace
@@ -52,4 +62,22 @@ TEST_CASE("the cgroup v1 quota is read relative to the root of the mount") {
     CHECK(quota(mounts, "2:cpu,cpuacct:/pod/xy/a", files) == 0);
 }
 
-}  // namespace cpu_count_test
+TEST_CASE("the cgroup v2 memory limit is the lowest memory.max or memory.high of all ancestors") {
+    const std::string mounts = "30 23 0:26 / /cg rw,nosuid shared:4 - cgroup2 cgroup2 rw";
+    CHECK(memory(mounts, "0::/", {{"/cg/memory.max", "8589934592"}, {"/cg/memory.high", "max"}}) == 8ULL << 30);
+    CHECK(memory(mounts, "0::/", {{"/cg/memory.max", "8192"}, {"/cg/memory.high", "4096"}}) == 4096);
+    CHECK(memory(mounts, "0::/", {{"/cg/memory.max", "max"}, {"/cg/memory.high", "max"}}) == 0);
+    CHECK(memory(mounts, "0::/a/b", {{"/cg/a/memory.max", "4096"}, {"/cg/a/b/memory.max", "8192"}}) == 4096);
+    CHECK(memory(mounts, "0::/a", {{"/cg/b/memory.max", "4096"}}) == 0);
+}
+
+TEST_CASE("the cgroup v1 memory limit is read from the hierarchy of the memory controller") {
+    const std::string mounts =
+        "31 23 0:27 / /cpu ro - cgroup cgroup rw,cpu\n32 23 0:28 / /m ro - cgroup cgroup rw,memory";
+    const Files files{{"/m/memory.limit_in_bytes", "9223372036854771712"},
+                      {"/m/a/memory.limit_in_bytes", "4096"},
+                      {"/m/b/memory.limit_in_bytes", "8192"}};
+    CHECK(memory(mounts, "3:cpu:/a\n2:memory:/b", files) == 8192);
+}
+
+}  // namespace system_resources_test
