@@ -117,14 +117,19 @@ class MemoryBudget(SystemCase):
             self.assert_replay_of(first, proxy.post('"k"'))
             return proxy.metric("oncegate_cache_records") == 1
 
+        def used(resource):
+            return proxy.metric("oncegate_budget_used", resource=resource)
+
         wait_until(is_cached_after_replay, "the record is cached")
+        wait_until(lambda: used("connections") == 0, "the earlier connections are closed")
         with contextlib.ExitStack() as uploads:
-            # Incomplete bodies fill the memory, until one of them has to move to a file.
-            for number in range(100):
-                if proxy.metric("oncegate_budget_used", resource="spool") > 0:
-                    break
-                request = request_bytes("POST", "/pay", keyed(f'"upload{number}"'), bytes(1_000_000))
+            # Incomplete bodies fill the memory, until one of them has to move to a file. Each counts twice its size.
+            while used("spool") == 0:
+                expected = used("memory") + 1_990_000
+                request = request_bytes("POST", "/pay", keyed(f'"upload{expected}"'), bytes(1_000_000))
                 uploads.enter_context(proxy.connect()).send(request[:-1])
+                wait_until(lambda: used("memory") >= expected or used("spool") > 0, "the body is buffered")
+                self.assertLess(used("memory"), 64 << 20)
             self.assert_metric(proxy, 1, "oncegate_cache_evictions_total")
             self.assertEqual(proxy.metric("oncegate_cache_records"), 0)
         wait_until(is_cached_after_replay, "the record is cached again")
