@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstdlib>
 #include <limits>
 #include <memory>
 #include <new>
@@ -73,9 +74,24 @@ Result<void, DecodeError> decode_zlib(bool gzip, std::string_view body, std::siz
     });
 }
 
-Result<void, DecodeError> decode_brotli(std::string_view body, std::size_t max_bytes, const ContentSink& sink) {
+/// Fails the decoder's allocations above `bytes`.
+struct BrotliAllocationLimit {
+    std::size_t bytes = std::numeric_limits<std::size_t>::max();
+    bool was_exceeded = false;
+
+    static void* allocate(void* self, std::size_t size) {
+        auto& limit = *static_cast<BrotliAllocationLimit*>(self);
+        limit.was_exceeded = limit.was_exceeded || size > limit.bytes;
+        return limit.was_exceeded ? nullptr : std::malloc(size);
+    }
+    static void release(void*, void* address) { std::free(address); }
+};
+
+Result<void, DecodeError> decode_brotli(std::string_view body, std::size_t max_bytes, const ContentSink& sink,
+                                        BrotliAllocationLimit& limit) {
     const std::unique_ptr<BrotliDecoderState, decltype(&BrotliDecoderDestroyInstance)> state(
-        BrotliDecoderCreateInstance(nullptr, nullptr, nullptr), &BrotliDecoderDestroyInstance);
+        BrotliDecoderCreateInstance(&BrotliAllocationLimit::allocate, &BrotliAllocationLimit::release, &limit),
+        &BrotliDecoderDestroyInstance);
     if (!state) throw std::bad_alloc();
     return run_decoder(body, max_bytes, sink, [&](std::string_view input, DecodeBlock& block) {
         const auto* next_in = reinterpret_cast<const std::uint8_t*>(input.data());
@@ -122,9 +138,23 @@ Result<void, DecodeError> decode_content(std::string_view coding, std::string_vi
                                          const ContentSink& sink) {
     if (body.empty()) return {};  // Some clients send Content-Encoding even without a body.
     if (coding == "gzip" || coding == "deflate") return decode_zlib(coding == "gzip", body, max_bytes, sink);
-    if (coding == "br") return decode_brotli(body, max_bytes, sink);
+    if (BrotliAllocationLimit unlimited; coding == "br") return decode_brotli(body, max_bytes, sink, unlimited);
     if (coding == "zstd") return decode_zstd(body, max_bytes, sink);
     return DecodeError::unsupported;
+}
+
+bool is_quick_to_decode(std::string_view coding, std::string_view body, std::size_t max_bytes) {
+    // A few bytes of input can make a decoder build its tables, which takes microseconds.
+    constexpr std::size_t input_max = 2U << 10;
+    constexpr std::size_t output_max = 64U << 10;
+    if (body.size() > input_max) return false;
+    max_bytes = std::min(max_bytes, output_max);
+    const ContentSink discard = [](std::string_view) {};
+    // Brotli fills its window of up to 16 MiB before it returns any output.
+    BrotliAllocationLimit limit{4 * output_max};
+    const auto decoded = coding == "br" ? decode_brotli(body, max_bytes, discard, limit)
+                                        : decode_content(coding, body, max_bytes, discard);
+    return !limit.was_exceeded && (decoded || decoded.error() != DecodeError::too_large);
 }
 
 Result<std::string_view, DecodeError> readable_content(const Fields& fields, std::string_view body,

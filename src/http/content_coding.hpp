@@ -34,11 +34,15 @@ using ContentSink = std::function<void(std::string_view)>;
 Result<void, DecodeError> decode_content(std::string_view coding, std::string_view body, std::size_t max_bytes,
                                          const ContentSink& sink);
 
+/// Returns true if decode_content() ends quickly for `body`, with or without an error, and produces at most
+/// `max_bytes`. The test itself takes less than a millisecond for any input.
+bool is_quick_to_decode(std::string_view coding, std::string_view body, std::size_t max_bytes);
+
 /// The maximum size of the decompressed data that readable_content() returns.
 inline constexpr std::size_t readable_content_max = 1U << 20;
 
 /// Returns the content from which JSON members and form fields are read. The result is `body` itself if the body is not
-/// compressed, and otherwise refers to `buffer`. The size limit makes this function suitable for an event loop.
+/// compressed, and otherwise refers to `buffer`.
 Result<std::string_view, DecodeError> readable_content(const Fields& fields, std::string_view body,
                                                        std::string& buffer);
 

@@ -75,7 +75,7 @@ Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::str
 /// the request's role in SingleFlight and values that are expensive to compute.
 class Acquisition {
  public:
-    Acquisition(Engine& engine, const KeyedRequest& keyed) : engine_(engine), keyed_(keyed) {
+    Acquisition(Engine& engine, KeyedRequest& keyed) : engine_(engine), keyed_(keyed) {
         if (policy_.in_flight.action == core::InFlightRule::Action::wait)
             wait_until_ = base::SteadyClock::now() + policy_.in_flight.wait;
     }
@@ -95,11 +95,8 @@ class Acquisition {
     /// Performs the action that core::decide() chooses for the key's `record`.
     Task<Step> act_on(const RecordPtr& record) {
         has_seen_record_ = true;
-        const auto input = compare(*record);
-        if (!input) return ready(input.error());
-        const bool may_be_redirected = !input->fingerprint_matches && !is_async() &&
-                                       core::differs_in_target(record->fingerprint, comparable_fingerprint());
-        return may_be_redirected ? decide_with_redirects(record, *input) : decide(record, *input);
+        return comparable_fingerprint().spec == record->fingerprint.spec ? compare_and_decide(record)
+                                                                         : recompute_and_decide(record);
     }
 
     /// Stops coordinating with other requests in this process that have the same key. If this request is the leader and
@@ -161,6 +158,10 @@ class Acquisition {
         const auto& identity = keyed_.identity;
         const auto& target = request_.upstream();
         if (const auto resource = scarce_resource()) co_return co_await lookup_or_refuse(previous, resource);
+        if (needs_description(keyed_)) {
+            auto described = co_await describe_body(keyed_);
+            if (!described) co_return std::move(described).error();
+        }
         async::KeyedLimiter::Permit permit;
         if (const auto limit = core::scope_limit(identity.credentials(request_), identity.scope, target.name,
                                                  target.max_connections)) {
@@ -230,22 +231,36 @@ class Acquisition {
             429);
     }
 
-    Result<core::DecisionInput, proxy::Rejection> compare(const core::Record& record, bool is_same_caller = false) {
+    /// Fingerprints this request with the settings saved in a record, so that a retry still matches after the route's
+    /// `fingerprint` settings change.
+    Task<Result<void, proxy::Rejection>> recompute_fingerprint(const core::Fingerprint& stored) {
+        const auto rule = core::parse_fingerprint_spec(stored.spec);
+        if (!rule || comparable_fingerprint().spec == stored.spec) co_return Result<void, proxy::Rejection>();
+        const auto& body = keyed_.body;
+        const auto recompute = [&](std::string_view bytes) { recomputed_ = body.fingerprint(*rule, bytes); };
+        co_return co_await body.inspect(body.fingerprint_cost(*rule), recompute);
+    }
+
+    Task<Step> recompute_and_decide(RecordPtr record) {
+        const auto recomputed = co_await recompute_fingerprint(record->fingerprint);
+        if (!recomputed) co_return recomputed.error();
+        co_return co_await compare_and_decide(record);
+    }
+
+    Task<Step> compare_and_decide(const RecordPtr& record) {
+        const auto input = compare(*record);
+        const bool may_be_redirected = !input.fingerprint_matches && !is_async() &&
+                                       core::differs_in_target(record->fingerprint, comparable_fingerprint());
+        return may_be_redirected ? decide_with_redirects(record, input) : decide(record, input);
+    }
+
+    core::DecisionInput compare(const core::Record& record, bool is_same_caller = false) {
         core::DecisionInput input;
         const auto& stored = record.fingerprint;
         request_.info.differing_credential.clear();
         input.credentials_match = is_same_caller || record.state == core::State::tombstone ||
                                   stored.credentials == keyed_.fingerprint.credentials ||
                                   check_credentials(request_, keyed_.identity, record);
-        // Fingerprint this request with the settings saved in the record, so that a retry still matches after the
-        // route's `fingerprint` settings change.
-        if (comparable_fingerprint().spec != stored.spec) {
-            if (const auto rule = core::parse_fingerprint_spec(stored.spec)) {
-                auto recomputed = keyed_.body.fingerprint(*rule);
-                if (!recomputed) return recomputed.error();
-                recomputed_ = std::move(*recomputed);
-            }
-        }
         input.fingerprint_matches =
             comparable_fingerprint().digest == stored.digest && comparable_fingerprint().spec == stored.spec;
         input.may_wait = record.state == core::State::in_flight && !is_shadow_ && remaining_wait() > milliseconds(0);
@@ -262,9 +277,10 @@ class Acquisition {
             const bool is_same_caller =
                 input.credentials_match &&
                 core::has_same_caller(keyed_.identity.key, **redirect, *record, base::unix_time_ms() / 1000);
+            const auto recomputed = co_await recompute_fingerprint((*redirect)->fingerprint);
+            if (!recomputed) co_return recomputed.error();
             const auto revised = compare(**redirect, is_same_caller);
-            if (!revised) co_return revised.error();
-            co_return co_await decide(*redirect, *revised);
+            co_return co_await decide(*redirect, revised);
         }
         const auto state = record->state;
         if (redirect && input.credentials_match && (state == core::State::in_flight || state == core::State::unknown))
@@ -430,7 +446,7 @@ class Acquisition {
     const core::Fingerprint& comparable_fingerprint() const { return recomputed_ ? *recomputed_ : keyed_.fingerprint; }
 
     Engine& engine_;
-    const KeyedRequest& keyed_;
+    KeyedRequest& keyed_;
     proxy::RequestContext& request_ = keyed_.request;
     const core::RecordId& id_ = keyed_.identity.id;
     const core::Policy& policy_ = *request_.route.policy;
@@ -447,7 +463,7 @@ class Acquisition {
 
 }  // namespace
 
-Task<std::variant<Attempt, Reply>> acquire(Engine& engine, const KeyedRequest& keyed) {
+Task<std::variant<Attempt, Reply>> acquire(Engine& engine, KeyedRequest& keyed) {
     auto& request = keyed.request;
     Acquisition acquisition(engine, keyed);
     RecordPtr record;

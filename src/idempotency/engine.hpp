@@ -1,9 +1,6 @@
 #pragma once
 // The per-thread services that keyed requests and background deliveries use.
 
-#include <optional>
-
-#include "async/blocking_thread.hpp"
 #include "async/counters.hpp"
 #include "base/clock.hpp"
 #include "idempotency/duplicate_detector.hpp"
@@ -38,9 +35,6 @@ struct Engine {
     LeaseRenewer leases;
     Finalizer finalizer;
     DeliveryQueue* deliveries = nullptr;
-    /// Hashes compressed bodies and large forms, and searches large bodies for a key. It starts with the first such
-    /// request.
-    std::optional<async::BlockingThread> digest_thread{};
 };
 
 }  // namespace oncegate::idempotency

@@ -73,7 +73,7 @@ Task<void> handle(Engine& engine, proxy::RequestContext& request, proxy::Buffere
     auto identified = co_await identify(engine, request, body);
     if (auto* reply = std::get_if<Reply>(&identified))
         co_return co_await respond_without_attempt(engine, request, body, *reply);
-    const auto& keyed = std::get<KeyedRequest>(identified);
+    auto& keyed = std::get<KeyedRequest>(identified);
 
     auto acquired = co_await acquire(engine, keyed);
     if (auto* reply = std::get_if<Reply>(&acquired))

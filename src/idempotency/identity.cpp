@@ -64,13 +64,20 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
     return RequestIdentity{{}, std::move(key), std::move(*scope), std::move(subject), std::move(claims)};
 }
 
-core::KeyClass classify_request_key(const proxy::RequestContext& request, std::string_view key,
-                                    const proxy::BufferedBody& body) {
-    if (!core::has_random_part(key)) return core::KeyClass::guessable;  // This avoids mapping a spooled body.
-    net::MappedBytes mapping;
-    const auto bytes = body.bytes(mapping);
-    return core::classify_key(request.route.policy->key, key, request.head(),
-                              bytes ? std::optional(*bytes) : std::nullopt);
+/// Returns the cost of core::read_key(), which may parse the body for each location.
+proxy::BodyCost key_search_cost(const core::KeyRule& rule) {
+    std::size_t locations = 0;
+    for (const auto& parts : rule.from) locations += parts.size();
+    return proxy::BodyCost::parsing(locations);
+}
+
+std::string encode_request_summary(const KeyedRequest& keyed, std::string_view body) {
+    const auto& request = keyed.request;
+    const auto& identity = keyed.identity;
+    core::SummarySource source{request.head(), request.upstream().name, request.info.tracing.span.trace(), identity.key,
+                               body};
+    if (identity.claims) source.claims = &*identity.claims;
+    return core::encode_summary(source, request.route.policy->record.labels);
 }
 
 /// One of the IDs that the record of a request can have.
@@ -94,9 +101,8 @@ std::vector<RecordPlace> record_places(const core::Policy& policy, const std::ve
 
 /// Sets `identity.id` and `key_hash`, and returns the value for core::Fingerprint::credentials.
 Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::RequestContext& request,
-                                                    const proxy::BufferedBody& body, RequestIdentity& identity) {
+                                                    core::KeyClass key_class, RequestIdentity& identity) {
     const auto& policy = *request.route.policy;
-    const auto key_class = classify_request_key(request, identity.key, body);
     auto places = record_places(policy, identity.scope, identity.key, key_class);
     // All variants of a request share a record. A record under the request's own spelling takes precedence, because
     // routes with `match.exact` write such records.
@@ -125,17 +131,19 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
 
 }  // namespace
 
-Task<IdentityResult> read_identity(Engine& engine, proxy::RequestContext& request, proxy::BufferedBody& body) {
+Task<IdentityResult> read_identity(proxy::RequestContext& request, proxy::BufferedBody& body) {
     proxy::JwtResult claims;
     if (request.route.jwt) claims = co_await proxy::verify_jwt(request);
     if (!claims) co_return claims.error();
 
     const auto& rule = request.route.policy->key;
-    proxy::BufferedBody::KeyResult key;
+    Result<std::string, core::KeyError> key;
     if (core::reads_body(rule)) {
-        auto read = co_await body.read_key(rule, engine.digest_thread);
-        if (!read) co_return read.error();
-        key = std::move(*read);
+        const auto search = [&](std::string_view bytes) { key = core::read_key(rule, request.head(), bytes); };
+        const auto cost = key_search_cost(rule);
+        auto searched = co_await body.read();
+        if (searched && !body.try_inspect(cost, search)) searched = co_await body.inspect(cost, search);
+        if (!searched) co_return searched.error();
     } else {
         key = core::read_key(rule, request.head());
     }
@@ -148,7 +156,7 @@ Task<IdentityResult> read_identity(Engine& engine, proxy::RequestContext& reques
 Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestContext& request,
                                                  proxy::BufferedBody& body) {
     const auto& policy = *request.route.policy;
-    auto identity = co_await read_identity(engine, request, body);
+    auto identity = co_await read_identity(request, body);
     if (!identity) co_return std::move(identity).error();
     if (!*identity) co_return Bypass();
     if (const auto name = core::verified_identity(policy.scope, (*identity)->scope); !name.empty()) {
@@ -165,19 +173,28 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
                         config::size_text(max_stored_request_bytes));
         co_return proxy::rejection(core::ProblemKind::body_too_large, detail);
     }
-    if (body.is_slow_to_fingerprint(policy.fingerprint)) {
-        auto digested = co_await body.digest_content(engine.digest_thread);
-        if (!digested) co_return std::move(digested).error();
+    const auto& key = (*identity)->key;
+    const bool is_searched = body.size() <= http::readable_content_max && core::has_random_part(key);
+    const auto cost =
+        body.fingerprint_cost(policy.fingerprint) + (is_searched ? proxy::BodyCost::searching() : proxy::BodyCost());
+    core::Fingerprint fingerprint;
+    auto key_class = core::KeyClass::guessable;
+    const auto examine = [&](std::string_view bytes) {
+        fingerprint = body.fingerprint(policy.fingerprint, bytes);
+        key_class =
+            core::classify_key(policy.key, key, request.head(), is_searched ? std::optional(bytes) : std::nullopt);
+    };
+    if (!body.try_inspect(cost, examine)) {
+        auto examined = co_await body.inspect(cost, examine);
+        if (!examined) co_return std::move(examined).error();
     }
-    auto fingerprint = body.fingerprint(policy.fingerprint);
-    if (!fingerprint) co_return std::move(fingerprint).error();
-    request.info.fingerprint = request.process.log_ids.hash_fingerprint(fingerprint->digest);
+    request.info.fingerprint = request.process.log_ids.hash_fingerprint(fingerprint.digest);
     // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
     if (!request.gate().enter()) co_return proxy::closed_route_rejection();
-    auto credentials = co_await select_record(engine.store, request, body, **identity);
+    auto credentials = co_await select_record(engine.store, request, key_class, **identity);
     if (!credentials) co_return reply_to_store_error(request, credentials.error());
-    fingerprint->credentials = std::move(*credentials);
-    co_return KeyedRequest{request, body, std::move(**identity), std::move(*fingerprint)};
+    fingerprint.credentials = std::move(*credentials);
+    co_return KeyedRequest{request, body, std::move(**identity), std::move(fingerprint)};
 }
 
 http::RequestHead KeyedRequest::upstream_head() const {
@@ -205,19 +222,33 @@ bool check_credentials(proxy::RequestContext& request, const RequestIdentity& id
     return false;
 }
 
-std::string summarize(const KeyedRequest& keyed) {
+bool needs_description(const KeyedRequest& keyed) {
+    const auto& policy = *keyed.request.route.policy;
+    return !keyed.description && (policy.order || core::reads_body(policy.record.labels));
+}
+
+Task<Result<void, proxy::Rejection>> describe_body(KeyedRequest& keyed) {
     const auto& request = keyed.request;
-    const auto& identity = keyed.identity;
-    const auto& labels = request.route.policy->record.labels;
-    core::SummarySource source{request.head(), request.upstream().name, request.info.tracing.span.trace(),
-                               identity.key};
-    if (identity.claims) source.claims = &*identity.claims;
-    net::MappedBytes mapping;
-    if (core::reads_body(labels)) {
-        // A label that cannot be read must not fail the request.
-        if (const auto bytes = keyed.body.bytes(mapping)) source.body = *bytes;
-    }
-    return core::encode_summary(source, labels);
+    const auto& policy = *request.route.policy;
+    const auto& labels = policy.record.labels;
+    const bool has_labels = core::reads_body(labels) && keyed.body.size() <= core::label_body_bytes_max;
+    const auto cost = proxy::BodyCost::parsing((has_labels ? labels.size() : 0) + (policy.order ? 1 : 0));
+    const auto describe = [&](std::string_view bytes) {
+        BodyDescription description{encode_request_summary(keyed, bytes)};
+        if (policy.order) {
+            std::string decoded;
+            const auto content = http::readable_content(request.head().fields, bytes, decoded);
+            description.sequence = core::read_sequence_key(*policy.order, request.route.id(), keyed.identity.scope,
+                                                           content ? *content : bytes);
+        }
+        keyed.description = std::move(description);
+    };
+    if (keyed.body.try_inspect(cost, describe)) co_return Result<void, proxy::Rejection>();
+    co_return co_await keyed.body.inspect(cost, describe);
+}
+
+std::string summarize(const KeyedRequest& keyed) {
+    return keyed.description ? keyed.description->summary : encode_request_summary(keyed, {});
 }
 
 }  // namespace oncegate::idempotency

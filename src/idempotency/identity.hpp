@@ -3,6 +3,7 @@
 // fingerprint.
 
 #include "core/credentials/binding.hpp"
+#include "core/record/ordering.hpp"
 #include "core/record/record.hpp"
 #include "idempotency/reply.hpp"
 #include "proxy/buffered_body.hpp"
@@ -26,12 +27,19 @@ struct RequestIdentity {
     }
 };
 
+/// The values from a request's body that are stored with its claim.
+struct BodyDescription {
+    std::string summary;
+    Result<core::SequenceKey, Error> sequence = Error();  ///< set if the policy has `order`
+};
+
 /// A request with an idempotency key and a complete body. It refers to the arguments of identify().
 struct KeyedRequest {
     proxy::RequestContext& request;
     const proxy::BufferedBody& body;
     RequestIdentity identity;
     core::Fingerprint fingerprint;
+    std::optional<BodyDescription> description = {};  ///< set by describe_body()
 
     /// Returns the head to send to the upstream, without the headers that depend on the attempt.
     http::RequestHead upstream_head() const;
@@ -45,13 +53,17 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
 
 /// Returns the request's idempotency key and scope. Returns nullopt if the key is optional and missing.
 /// Reads `body` only if the `key.from` setting refers to the request body.
-Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> read_identity(Engine& engine,
-                                                                             proxy::RequestContext& request,
+Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> read_identity(proxy::RequestContext& request,
                                                                              proxy::BufferedBody& body);
 
 /// Returns true if the request may use `record`. Otherwise it logs the name of a credential that differs.
 bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record,
                        core::RecordUse use = core::RecordUse::retry);
+
+/// Returns true if describe_body() must succeed before the request's key is claimed.
+bool needs_description(const KeyedRequest& keyed);
+/// Reads the labels and the ordering key from the body, and sets `keyed.description`.
+Task<Result<void, proxy::Rejection>> describe_body(KeyedRequest& keyed);
 
 /// Returns the summary to store with the request's claim (see core/record/summary).
 std::string summarize(const KeyedRequest& keyed);

@@ -1,24 +1,6 @@
 #include "proxy/buffered_body.hpp"
 
-#include <memory>
-
-#include "core/key/source.hpp"
-
 namespace oncegate::proxy {
-
-namespace {
-
-constexpr std::uint64_t inline_key_search_max = 1U << 20;
-
-/// A copy of a request that another thread can read after the request has ended.
-struct DetachedRequest {
-    http::RequestHead head;
-    net::MappedBytes mapping;
-    std::string copy;
-    std::string_view body;  ///< refers to `mapping` or `copy`
-};
-
-}  // namespace
 
 Result<void, Rejection> BufferedBody::append(std::string_view data) {
     const auto size = spool_.size() + data.size();
@@ -59,69 +41,19 @@ Result<std::string_view, Rejection> BufferedBody::bytes(net::MappedBytes& mappin
                      "There is not enough memory to inspect the request body. Retry later.");
 }
 
-bool BufferedBody::is_slow_to_fingerprint(const core::FingerprintRule& rule) const {
-    return core::is_slow_to_digest(request_.head().fields, size()) && core::compares_content(rule);
+bool BufferedBody::is_trivial(BodyCost cost) const {
+    constexpr std::uint64_t nanoseconds_max = 128'000;
+    if (cost.nanoseconds_per_byte == 0) return true;
+    return spool_.in_memory() && size() * cost.nanoseconds_per_byte <= nanoseconds_max &&
+           !(cost.decodes && request_.head().fields.contains("Content-Encoding"));
 }
 
-template <class Value, class Inspect>
-Task<Result<Value, Rejection>> BufferedBody::inspect_on(std::optional<async::BlockingThread>& thread,
-                                                        Inspect inspect) const {
-    const auto input = std::make_shared<DetachedRequest>();
-    const auto whole = bytes(input->mapping);
-    if (!whole) co_return whole.error();
-    input->head = request_.head();
-    input->copy = spool_.memory();
-    input->body = spool_.in_memory() ? std::string_view(input->copy) : *whole;
-    if (!thread) thread.emplace("oncegate-digest");
-    auto task = thread->run([input, inspect] { return inspect(input->head, input->body); });
-    Value value = co_await std::move(task);
-    co_return Result<Value, Rejection>(std::move(value));
+BodyCost BufferedBody::fingerprint_cost(const core::FingerprintRule& rule) const {
+    return core::reads_body(rule, request_.head().fields) ? BodyCost::parsing() : BodyCost();
 }
 
-Task<Result<BufferedBody::KeyResult, Rejection>> BufferedBody::read_key(const core::KeyRule& rule,
-                                                                        std::optional<async::BlockingThread>& thread) {
-    if (const auto done = co_await read(); !done) co_return done.error();
-    if (size() > inline_key_search_max) {
-        auto task = inspect_on<KeyResult>(thread, [rule](const http::RequestHead& head, std::string_view body) {
-            return core::read_key(rule, head, body);
-        });
-        co_return co_await std::move(task);
-    }
-    net::MappedBytes mapping;
-    const auto whole = bytes(mapping);
-    if (!whole) co_return whole.error();
-    co_return Result<KeyResult, Rejection>(core::read_key(rule, request_.head(), *whole));
-}
-
-Task<Result<std::optional<std::string>, Rejection>> BufferedBody::read_form_methods(
-    std::optional<async::BlockingThread>& thread) {
-    if (const auto done = co_await read(); !done) co_return done.error();
-    if (spool_.in_memory() && size() <= inline_key_search_max && !request_.head().fields.contains("Content-Encoding"))
-        co_return Result<std::optional<std::string>, Rejection>(core::form_methods(request_.head(), spool_.memory()));
-    auto task = inspect_on<std::optional<std::string>>(thread, &core::form_methods);
-    co_return co_await std::move(task);
-}
-
-Task<Result<void, Rejection>> BufferedBody::digest_content(std::optional<async::BlockingThread>& thread) {
-    auto task =
-        inspect_on<base::Digest>(thread, [raw = *digest_](const http::RequestHead& head, std::string_view body) {
-            return core::content_digest(head.fields, {raw, body});
-        });
-    const auto digest = co_await std::move(task);
-    if (!digest) co_return digest.error();
-    content_digest_ = *digest;
-    co_return Result<void, Rejection>();
-}
-
-Result<core::Fingerprint, Rejection> BufferedBody::fingerprint(const core::FingerprintRule& rule) const {
-    net::MappedBytes mapping;
-    core::BodyView body{*digest_, {}, content_digest_};
-    if (core::reads_body(rule, request_.head().fields)) {
-        const auto whole = bytes(mapping);
-        if (!whole) return whole.error();
-        body.bytes = *whole;
-    }
-    return core::fingerprint(rule, request_.head(), body);
+core::Fingerprint BufferedBody::fingerprint(const core::FingerprintRule& rule, std::string_view bytes) const {
+    return core::fingerprint(rule, request_.head(), {*digest_, bytes});
 }
 
 RequestBody BufferedBody::to_forward() const {

@@ -2,10 +2,9 @@
 // Buffers the body of a request that has an idempotency key or a signature, or that may contain a method override. The
 // whole body is read before the key is claimed, so that an incomplete request is never forwarded.
 
-#include "async/blocking_thread.hpp"
 #include "async/counters.hpp"
 #include "core/key/fingerprint.hpp"
-#include "core/key/key.hpp"
+#include "proxy/inspection.hpp"
 #include "proxy/upstream_request.hpp"
 
 namespace oncegate::proxy {
@@ -25,21 +24,28 @@ class BufferedBody {
     bool is_read() const { return digest_.has_value(); }
 
     std::uint64_t size() const { return spool_.size(); }
-    /// Returns the whole body. A spooled body is mapped into memory for as long as `mapping` exists.
+    /// Calls `function` with the body as described for inspect_body(). `function` must outlive the task.
+    template <class Function>
+    Task<Result<void, Rejection>> inspect(BodyCost cost, const Function& function) const {
+        const auto* spool = cost.nanoseconds_per_byte > 0 ? &spool_ : nullptr;
+        return inspect_body(request_, spool, {}, cost, std::cref(function));
+    }
+    /// Calls `function` and returns true if the work is so small that a coroutine would add noticeably to it. Otherwise
+    /// the caller must use inspect().
+    template <class Function>
+    bool try_inspect(BodyCost cost, const Function& function) const {
+        if (!is_trivial(cost)) return false;
+        function(cost.nanoseconds_per_byte > 0 ? spool_.memory() : std::string_view());
+        return true;
+    }
+
+    /// Returns the cost of fingerprint().
+    BodyCost fingerprint_cost(const core::FingerprintRule& rule) const;
+    /// Computes the request's fingerprint. `bytes` is the argument of a function that inspect() calls.
+    core::Fingerprint fingerprint(const core::FingerprintRule& rule, std::string_view bytes) const;
+
+    /// Returns the whole body in order to copy it. A spooled body is mapped for as long as `mapping` exists.
     Result<std::string_view, Rejection> bytes(net::MappedBytes& mapping) const;
-    using KeyResult = Result<std::string, core::KeyError>;
-    /// Reads the body and returns the result of core::read_key(). A body above 1 MiB is searched on `thread`, which is
-    /// started if necessary.
-    Task<Result<KeyResult, Rejection>> read_key(const core::KeyRule& rule,
-                                                std::optional<async::BlockingThread>& thread);
-    /// Reads the body and returns the result of core::form_methods(). A large or compressed body is searched on
-    /// `thread`.
-    Task<Result<std::optional<std::string>, Rejection>> read_form_methods(std::optional<async::BlockingThread>& thread);
-    /// Returns true if fingerprint() would stall the event loop unless digest_content() is called first.
-    bool is_slow_to_fingerprint(const core::FingerprintRule& rule) const;
-    /// Decodes and hashes the body on `thread`, which is started if necessary, and keeps the result for fingerprint().
-    Task<Result<void, Rejection>> digest_content(std::optional<async::BlockingThread>& thread);
-    Result<core::Fingerprint, Rejection> fingerprint(const core::FingerprintRule& rule) const;
     /// Returns the body to send to the upstream. HTTP trailers are dropped, because the fingerprint that compares a
     /// retry with the original request does not cover them. Shadow mode and requests without a policy keep them.
     /// A route with a `signature` block always drops them, because they are not signed.
@@ -47,18 +53,13 @@ class BufferedBody {
 
  private:
     Result<void, Rejection> append(std::string_view data);
-
-    /// Returns the result of `inspect(head, body)`, which runs on `thread`. It must own any other data that it uses,
-    /// because it continues if the request is cancelled.
-    template <class Value, class Inspect>
-    Task<Result<Value, Rejection>> inspect_on(std::optional<async::BlockingThread>& thread, Inspect inspect) const;
+    bool is_trivial(BodyCost cost) const;
 
     RequestContext& request_;
     net::Spool spool_;
     async::Charge memory_;
     async::Charge file_;
     std::optional<base::Digest> digest_;
-    std::optional<base::Digest> content_digest_;
 };
 
 }  // namespace oncegate::proxy

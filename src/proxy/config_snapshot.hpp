@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "async/task.hpp"
+#include "async/work_queue.hpp"
 #include "base/crypto/key_ring.hpp"
 #include "base/jwt/verifier.hpp"
 #include "base/result.hpp"
@@ -127,7 +128,8 @@ struct WorkerIndex {
 /// Returns one worker's share of a process-wide limit. The minimum share is 1, so the sum can exceed `total`.
 std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t workers);
 
-/// A configuration snapshot together with one worker's upstream connection pools. Use it only on that worker's thread.
+/// A configuration snapshot together with one worker's upstream connection pools and work queue. Use it only on that
+/// worker's thread.
 class WorkerConfig {
  public:
     /// Reuses the pools of unchanged upstreams from `previous`, which may be null. `open_connections` counts upstream
@@ -138,6 +140,7 @@ class WorkerConfig {
     const ConfigSnapshot& snapshot() const { return *snapshot_; }
     const config::Config& config() const { return snapshot_->config(); }
     upstream::Pool& pool(std::size_t upstream) const { return *pools_[upstream]; }
+    async::WorkQueue& work_queue() const { return *work_queue_; }
 
     /// Shuts down the pools that `next` does not reuse, or all pools if `next` is null. Idle connections close
     /// immediately, and active connections close when they are released.
@@ -146,6 +149,7 @@ class WorkerConfig {
  private:
     std::shared_ptr<const ConfigSnapshot> snapshot_;
     std::vector<std::shared_ptr<upstream::Pool>> pools_;
+    std::shared_ptr<async::WorkQueue> work_queue_;  ///< Shared with the previous configuration.
 };
 
 }  // namespace oncegate::proxy

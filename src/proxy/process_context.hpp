@@ -4,6 +4,7 @@
 #include <atomic>
 
 #include "async/budget.hpp"
+#include "async/work_queue.hpp"
 #include "core/record/log_id.hpp"
 #include "proxy/filters/preflight_cache.hpp"
 #include "telemetry/access_log.hpp"
@@ -24,6 +25,7 @@ struct ProcessContext {
     telemetry::SpanBuffer spans{};
     telemetry::RecentRequests recent{};
     PreflightCache preflights{};
+    async::MemoryGate large_jobs{};
     std::atomic<bool> draining{false};
 
     async::Budget budget{};

@@ -6,6 +6,7 @@
 
 #include "async/counters.hpp"
 #include "base/clock.hpp"
+#include "core/key/source.hpp"
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
@@ -211,14 +212,17 @@ class ActiveRequest {
 
     Task<void> check_form_and_handle() {
         info_.outcome = telemetry::Outcome::rejected;
-        const auto methods = co_await buffered_body().read_form_methods(engine_.digest_thread);
-        if (!methods) co_return co_await context_->reject(methods.error());
+        std::optional<std::string> methods;
+        const auto search = [&](std::string_view bytes) { methods = core::form_methods(head_, bytes); };
+        auto searched = co_await buffered_body().read();
+        if (searched) searched = co_await body_->inspect(proxy::BodyCost::parsing(), search);
+        if (!searched) co_return co_await context_->reject(searched.error());
         std::optional<std::string> bypass;
-        if (!*methods) {
+        if (!methods) {
             bypass = "The form may contain a method override that cannot be read. Send it uncompressed and in UTF-8.";
-        } else if (!(*methods)->empty()) {
+        } else if (!methods->empty()) {
             auto overridden = head_;
-            overridden.fields.add("X-HTTP-Method-Override", **methods);
+            overridden.fields.add("X-HTTP-Method-Override", *methods);
             bypass = config::find_bypass(config_, routes(), context_->route_index, overridden, details());
         }
         if (bypass) co_return co_await context_->reject(variant_rejection(std::move(*bypass)));

@@ -131,7 +131,9 @@ class CredentialComparison {
             // The settings may have changed, so that an addition to `credentials.ignore` repairs earlier records too.
             if (name.second != combined_credentials && !filter.compares(name.first, name.second)) continue;
             const auto found = presented.find(name);
+            // A combined value may contain a recognized credential, so a status request must present it too.
             if (found == presented.end() && use == RecordUse::status && name.first != CredentialKind::cookie &&
+                name.second != combined_credentials &&
                 !CredentialFilter{filter.policy, CredentialSet::recognized}.compares(name.first, name.second))
                 continue;
             if (found != presented.end() && !is_cleared(name, found->second)) continue;

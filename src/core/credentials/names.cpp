@@ -97,13 +97,20 @@ bool pattern_matches(std::string_view pattern, std::string_view name) {
     return any_start ? name.find(pattern) != std::string_view::npos : name.starts_with(pattern);
 }
 
+/// Excludes most patterns with one comparison. `pattern` must not be empty.
+bool may_match(std::string_view pattern, std::string_view name) {
+    return name.size() + 2 >= pattern.size() && (pattern.back() == '*' || name.ends_with(pattern.back()));
+}
+
 bool is_listed(NamePatterns patterns, std::string_view name) {
-    return std::ranges::any_of(patterns, [&](std::string_view pattern) { return pattern_matches(pattern, name); });
+    return std::ranges::any_of(
+        patterns, [&](std::string_view pattern) { return may_match(pattern, name) && pattern_matches(pattern, name); });
 }
 
 NameClass classify_header(std::string_view folded) {
     if (folded == "authorization") return NameClass::secret;  // The most common case needs no search.
     const auto matches = [&](std::string_view pattern) {
+        if (!may_match(pattern, folded)) return false;
         return pattern_matches(pattern, folded) || (pattern.starts_with("*-") && pattern.substr(2) == folded);
     };
     if (std::ranges::any_of(varying_headers, matches)) return NameClass::varying;

@@ -16,6 +16,10 @@ namespace oncegate::core {
 
 namespace {
 
+/// The number of headers, cookies or query parameters of a request whose names are classified, which takes time. All
+/// further ones are compared as one value, because any of them may be a credential.
+constexpr std::size_t classified_names_max = 1'000;
+
 bool is_verified_part(const ScopePart& part) {
     // All users of an application share the issuer and the audience.
     if (part.kind == ScopePart::Kind::jwt) return part.name != "iss" && part.name != "aud";
@@ -64,9 +68,34 @@ bool compares_only_access_key(const CredentialSource& source, CredentialSet set,
            has_random_part(source.key);
 }
 
+void add_excess(CredentialValues& out, CredentialKind kind, std::string excess) {
+    if (!excess.empty()) out[{kind, std::string(combined_credentials)}].push_back(std::move(excess));
+}
+
+void add_header_values(CredentialValues& out, const CredentialFilter& filter, const CredentialSource& source) {
+    constexpr auto kind = CredentialKind::header;
+    std::string excess;
+    for (std::size_t count = 0; const auto field : source.head.fields) {
+        if (field.value.empty() || base::iequals(field.name, "Cookie")) continue;
+        if (++count > classified_names_max) {
+            excess.append(base::to_lower(field.name)).append(":").append(field.value).append("\n");
+        } else if (filter.compares(kind, field.name)) {
+            out[{kind, base::to_lower(field.name)}].push_back(compares_only_access_key(source, filter.set, field)
+                                                                  ? claimed_caller(field.value)
+                                                                  : std::string(field.value));
+        }
+    }
+    add_excess(out, kind, std::move(excess));
+}
+
 void add_cookie_values(CredentialValues& out, const CredentialFilter& filter, const http::Fields& fields) {
     constexpr auto kind = CredentialKind::cookie;
-    for (const auto& [name, value] : http::read_cookies(fields)) {
+    std::string excess;
+    for (std::size_t count = 0; const auto& [name, value] : http::read_cookies(fields)) {
+        if (++count > classified_names_max) {
+            excess.append(name).append("=").append(value).append(";");
+            continue;
+        }
         // A token without a name looks like a name if it ends with base64 padding. Names are stored and logged.
         const bool is_token = name.size() >= 16 && value.find_first_not_of('=') == value.npos;
         // Some servers also split cookies at commas or spaces, and find a session in "_ga=1, session=a".
@@ -78,6 +107,7 @@ void add_cookie_values(CredentialValues& out, const CredentialFilter& filter, co
             out[{kind, std::string(combined_credentials)}].push_back(std::string(name).append("=").append(value));
         }
     }
+    if (!excess.empty() && compares_unnamed(filter, kind)) add_excess(out, kind, std::move(excess));
 }
 
 /// Adds the hosts in Forwarded to those in X-Forwarded-Host, because an upstream may select the tenant by either.
@@ -94,14 +124,15 @@ void add_query_values(CredentialValues& out, const CredentialFilter& filter, std
     auto query = http::split_target(target).query;
     if (!base::consume(query, '?')) return;
     http::UrlencodedReader pairs(query);
-    for (http::UrlencodedPair pair; pairs.next(pair);) {
+    std::size_t count = 0;
+    for (http::UrlencodedPair pair; pairs.next(pair) && ++count <= classified_names_max;) {
         auto name = http::decode_urlencoded(pair.name, pair.name.size());
         if (filter.compares(kind, name))
             out[{kind, std::move(name)}].push_back(http::decode_urlencoded(pair.value, pair.value.size()));
     }
     // The parameters that were not read may include a credential.
-    if (pairs.too_many() && compares_unnamed(filter, kind))
-        out[{kind, std::string(combined_credentials)}].emplace_back(query);
+    if ((count > classified_names_max || pairs.too_many()) && compares_unnamed(filter, kind))
+        add_excess(out, kind, std::string(query));
 }
 
 }  // namespace
@@ -155,13 +186,7 @@ bool CredentialFilter::compares(CredentialKind kind, std::string_view name) cons
 
 CredentialValues read_credentials(const CredentialSource& source, const CredentialFilter& filter) {
     CredentialValues values;
-    for (const auto field : source.head.fields) {
-        if (field.value.empty() || base::iequals(field.name, "Cookie")) continue;
-        if (!filter.compares(CredentialKind::header, field.name)) continue;
-        values[{CredentialKind::header, base::to_lower(field.name)}].push_back(
-            compares_only_access_key(source, filter.set, field) ? claimed_caller(field.value)
-                                                                : std::string(field.value));
-    }
+    add_header_values(values, filter, source);
     add_forwarded_hosts(values, filter, source.head.fields);
     add_cookie_values(values, filter, source.head.fields);
     add_query_values(values, filter, source.head.target);

@@ -51,8 +51,6 @@ bool implies_utf8(std::string_view type) {
 
 /// The maximum size of a decompressed form or multipart body, which is parsed in memory.
 constexpr std::size_t decoded_form_max = 16U << 20;
-/// The maximum size of an uncompressed form or multipart body that is hashed on the event loop.
-constexpr std::size_t inline_form_max = 256U << 10;
 
 /// Returns how many bytes a body of `size` bytes may expand to. The ratio limits the work that a small request can
 /// cause. It exceeds the highest ratio of gzip, which is about 1,000.
@@ -135,16 +133,11 @@ bool has_encoded_content(const http::Fields& fields) {
     return !form_content_type(fields).empty() || !http::content_coding(fields).empty();
 }
 
-bool is_slow_to_digest(const http::Fields& fields, std::uint64_t size) {
-    return size > inline_form_max ? has_encoded_content(fields) : !http::content_coding(fields).empty();
-}
-
 base::Digest exact_digest(const http::Fields& fields, const BodyView& body) {
     return unparsed_digest(http::content_coding(fields), form_content_type(fields), body.digest);
 }
 
 base::Digest content_digest(const http::Fields& fields, const BodyView& body) {
-    if (body.content) return *body.content;
     const auto coding = http::content_coding(fields);
     const auto form_type = form_content_type(fields);
     if (coding.empty()) return uncompressed_digest(form_type, body.bytes, body.digest);

@@ -48,7 +48,7 @@ bool reads_json(const FingerprintRule& rule) {
            (has_kind(rule.include, FingerprintPart::Kind::body) && rule.body == BodyComparison::json);
 }
 
-/// Hashes the individual parts of a request. The body is parsed as JSON at most once.
+/// Hashes the individual parts of a request. The body is parsed as JSON and hashed at most once.
 class PartHasher {
  public:
     PartHasher(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body)
@@ -86,16 +86,21 @@ class PartHasher {
 
     base::Digest hash_body() const {
         switch (rule_.body) {
-            case BodyComparison::automatic: return content_digest(head_.fields, body_);
+            case BodyComparison::automatic: return hash_content();
             case BodyComparison::bytes: return exact_digest(head_.fields, body_);
             case BodyComparison::json: return hash_json("");
         }
         std::abort();
     }
 
+    base::Digest hash_content() const {
+        if (!content_) content_ = content_digest(head_.fields, body_);
+        return *content_;
+    }
+
     /// Hashes the JSON value at `pointer`, or its absence. A body that is not valid JSON is compared as a whole.
     base::Digest hash_json(std::string_view pointer) const {
-        if (!values_) return content_digest(head_.fields, body_);
+        if (!values_) return hash_content();
         const auto value = values_->at(pointer);
         return value ? tagged("json", *value) : tagged("absent", {});
     }
@@ -106,15 +111,10 @@ class PartHasher {
     http::TargetParts target_;
     std::optional<base::JsonDocument> document_;
     std::optional<base::JsonDigest> values_;  ///< refers to document_
+    mutable std::optional<base::Digest> content_;
 };
 
 }  // namespace
-
-bool compares_content(const FingerprintRule& rule) {
-    if (rule.off) return false;
-    const bool parses_body = has_kind(rule.include, FingerprintPart::Kind::body) && rule.body != BodyComparison::bytes;
-    return parses_body || reads_json(rule);
-}
 
 bool compares_whole_request(const FingerprintRule& rule) {
     using Kind = FingerprintPart::Kind;
@@ -123,7 +123,9 @@ bool compares_whole_request(const FingerprintRule& rule) {
 }
 
 bool reads_body(const FingerprintRule& rule, const http::Fields& fields) {
-    return compares_content(rule) && (reads_json(rule) || has_encoded_content(fields));
+    if (rule.off) return false;
+    const bool parses_body = has_kind(rule.include, FingerprintPart::Kind::body) && rule.body != BodyComparison::bytes;
+    return reads_json(rule) || (parses_body && has_encoded_content(fields));
 }
 
 Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body) {

@@ -38,9 +38,6 @@ std::string fingerprint_spec(const FingerprintRule& rule);
 /// Parses a fingerprint spec. Returns nullopt if its version or format is not supported.
 std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec);
 
-/// Returns true if fingerprint() may call content_digest().
-bool compares_content(const FingerprintRule& rule);
-
 /// Returns true if the fingerprint covers all of the path, the query and the body.
 bool compares_whole_request(const FingerprintRule& rule);
 

@@ -124,10 +124,22 @@ std::string fold_field(std::string_view name) {
     return folded;
 }
 
+/// Works like fold_field(), but reads only the start of a very long `name`, because folding makes several copies.
+/// Returns `field` if that start consists of ignored characters, so that the rest could still spell `field`.
+std::string fold_candidate(std::string_view name, std::string_view field) {
+    constexpr std::size_t bytes_max = 64U << 10;
+    constexpr std::size_t incomplete_escape_bytes = 16;
+    const auto start = name.substr(0, bytes_max);
+    auto folded = fold_field(start);
+    const bool is_decided = name.size() <= bytes_max || folded.size() > field.size() + incomplete_escape_bytes ||
+                            base::fold(start).find('\0') != std::string::npos;
+    return is_decided ? std::move(folded) : std::string(field);
+}
+
 /// Returns true if `name` is a spelling of the folded name `field` or of an element such as `field[0]`.
 bool is_field(std::string_view name, std::string_view field) {
     if (name.size() < field.size()) return false;
-    const auto folded = fold_field(name);
+    const auto folded = fold_candidate(name, field);
     return folded.starts_with(field) && (folded.size() == field.size() || contains("[]", {&folded[field.size()], 1}));
 }
 
@@ -155,7 +167,7 @@ bool names_field(std::string_view headers, std::string_view field) {
         base::take_while(value, [](char c) { return is_blank(c) || c == '"'; });
         value = value.substr(0, value.find_first_of("\"\r\n"));
         if (suffix.ends_with('*')) value.remove_prefix(value.rfind('\'') + 1);
-        if (suffix.starts_with("*0") && field.starts_with(fold_field(value))) return true;
+        if (suffix.starts_with("*0") && field.starts_with(fold_candidate(value, field))) return true;
         if ((suffix.empty() || suffix == "*") && is_field(value, field)) return true;
     }
     return false;

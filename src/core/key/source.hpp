@@ -37,8 +37,7 @@ struct ExtractedKey {
 ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head, std::string_view body);
 
 /// Returns every value that a framework could read from the form field `_method`, separated by commas. Returns nullopt
-/// if the charset or the compression hides the fields, or if there are too many values. Decompresses up to 16 MiB, so
-/// a compressed body must not be passed on an event loop.
+/// if the charset or the compression hides the fields, or if there are too many values. Decompresses up to 16 MiB.
 std::optional<std::string> form_methods(const http::RequestHead& head, std::string_view body);
 
 /// Returns true if the body of a CloudEvents request is the event data (binary mode) rather than the whole event

@@ -75,7 +75,8 @@ struct ForwardedElement {
 };
 
 /// Returns the elements of all Forwarded lines in order, or an empty list if the header is absent. Returns nullopt on
-/// any syntax error, because the elements can then no longer be attributed to individual proxies.
+/// any syntax error, because the elements can then no longer be attributed to individual proxies. More than 1,000
+/// elements count as an error.
 std::optional<std::vector<ForwardedElement>> parse_forwarded(const Fields& fields);
 
 /// Appends `for=...;host=...;proto=...` to `text`. An empty address is written as `unknown`, and an empty host is

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstring>
 #include <deque>
 #include <unordered_set>
 #include <utility>
@@ -17,6 +18,7 @@ namespace {
 
 constexpr std::size_t max_path_readings = 256;
 constexpr std::size_t max_path_reading_bytes = 256U << 10;
+constexpr std::size_t bytes_per_delimiter = 8;
 
 /// Removes the next segment and its separator from `rest`, and returns the decoded segment.
 std::string take_decoded_segment(std::string_view& rest) {
@@ -166,7 +168,9 @@ class ReadingSet {
     void add(std::string path) {
         if (!path.starts_with('/')) path.insert(0, 1, '/');
         if (is_too_large() || index_.contains(path)) return;
-        bytes_ += path.size();
+        // Each step takes much longer for a segment or an escape than for another byte.
+        const auto delimiters = std::ranges::count_if(path, [](char c) { return c == '/' || c == '%'; });
+        bytes_ += path.size() + bytes_per_delimiter * static_cast<std::size_t>(delimiters);
         index_.insert(paths_.emplace_back(std::move(path)));
     }
     bool is_too_large() const { return paths_.size() > max_path_readings || bytes_ > max_path_reading_bytes; }
@@ -236,8 +240,10 @@ std::optional<std::vector<std::string>> path_readings(std::string_view path, con
     for (const auto field : fields) {
         if (base::iequals(field.name, script_name)) script = field.value;
     }
-    if (const auto at = path.find(script); at != std::string_view::npos)
-        readings.add(std::string(path.substr(at + script.size())));
+    // Unlike std::string_view::find(), memmem() takes linear time.
+    const auto* at = script.empty() ? nullptr : ::memmem(path.data(), path.size(), script.data(), script.size());
+    if (at != nullptr)
+        readings.add(std::string(static_cast<const char*>(at) + script.size(), path.data() + path.size()));
     for (std::size_t i = 0; i < readings.paths().size(); ++i) {
         for (const auto step : path_steps) readings.add(step(readings.paths()[i]));
         if (readings.is_too_large()) return std::nullopt;

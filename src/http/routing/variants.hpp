@@ -28,7 +28,8 @@ PathSegments lenient_segments(std::string_view path, DotSegments dots = DotSegme
 /// reading `//x` as a host name, in any combination and order. Differences in case, a trailing slash and a suffix are
 /// left to PathPattern::respell(). `fields` are the request's headers.
 ///
-/// Returns nullopt if there are more than 256 readings or they exceed 256 KiB in total, which bounds the work.
+/// Returns nullopt if there are more than 256 readings or they exceed 256 KiB in total, which bounds the work. Each
+/// slash and percent sign counts as nine bytes.
 std::optional<std::vector<std::string>> path_readings(std::string_view path, const Fields& fields);
 
 /// Returns the host names, decoded and without ports, that an application can read from the target and from the Host

@@ -183,16 +183,18 @@ Task<void> DeliveryJob::send(JobQueues& queues) {
         std::min(max_concurrent_deliveries, request_.worker_config.pool(request_.route.upstream).capacity() / 2);
     const auto permit = co_await queues.permits.acquire("upstream " + request_.upstream().name, limit);
     if (!permit) co_return co_await requeue(std::move(message_));
+    auto head = co_await proxy::head_for_delivery(request_, stored_.verified_scheme, message_.request->body);
+    if (!head) co_return co_await requeue(std::move(message_));
     if (token_.attempt > 1) ++request_.metrics().takeovers;
     Exchange exchange(request_, message_.attempt);
-    co_await exchange.run(deliver(exchange));
+    auto delivery = deliver(exchange, std::move(*head));
+    co_await exchange.run(std::move(delivery));
 }
 
-Task<void> DeliveryJob::deliver(Exchange& exchange) {
+Task<void> DeliveryJob::deliver(Exchange& exchange, http::RequestHead head) {
     auto& attempt = message_.attempt;
     const auto& content = message_.request->body;
     const proxy::RequestBody body{content.size(), {content, true}};
-    auto head = proxy::head_for_delivery(request_, stored_.verified_scheme, content);
     const bool is_connected = co_await exchange.connect(std::move(head), body);
     if (is_connected) {
         const bool is_marked = co_await mark_sending();

@@ -39,7 +39,7 @@ class DeliveryJob {
     Task<std::optional<store::LockEntity::Status>> lock_entity(const JobQueues& queues);
     Task<void> send_in_order(JobQueues& queues, std::optional<store::LockEntity::Status> lock);
     Task<void> send(JobQueues& queues);
-    Task<void> deliver(Exchange& exchange);
+    Task<void> deliver(Exchange& exchange, http::RequestHead head);
     Task<bool> mark_sending();
     Task<void> undo_marks(core::Disposition disposition);
     Task<void> schedule_next(const Finished& finished);

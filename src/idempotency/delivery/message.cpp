@@ -1,8 +1,6 @@
 #include "idempotency/delivery/message.hpp"
 
-#include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
-#include "http/content_coding.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/signature_auth.hpp"
 #include "store/record_codec.hpp"
@@ -39,10 +37,7 @@ Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_store
     stored->after = core::first_due_delay(policy);
     stored->acknowledged = policy.delivery == core::Delivery::async;
     if (!policy.order) return stored;
-    std::string decoded;
-    const auto content = http::readable_content(request.head().fields, *bytes, decoded);
-    if (const auto key = core::read_sequence_key(*policy.order, request.route.id(), keyed.identity.scope,
-                                                 content ? *content : *bytes)) {
+    if (const auto& key = keyed.description.value().sequence) {
         stored->entity.assign(key->entity.begin(), key->entity.end());
         stored->sequence = key->sequence;
     } else {

@@ -52,7 +52,7 @@ std::optional<std::size_t> key_status_route(const config::Config& config, const 
 
 Task<void> send_key_status(Engine& engine, proxy::RequestContext& request) {
     proxy::BufferedBody request_body(request);
-    auto identity = co_await read_identity(engine, request, request_body);
+    auto identity = co_await read_identity(request, request_body);
     if (identity && !*identity)
         identity = proxy::rejection(core::ProblemKind::key_missing,
                                     "The request has no idempotency key. Include the key that you want to look up.");

@@ -34,11 +34,16 @@ Task<Result<void, Rejection>> authenticate_sender(RequestContext& request, Buffe
         co_return invalid_signature(request, checked.error());
     const auto read = co_await body.read();
     if (!read) co_return read.error();
-    net::MappedBytes mapping;
-    const auto bytes = body.bytes(mapping);
-    if (!bytes) co_return bytes.error();
     const auto& secrets = request.snapshot().signature_secrets(request.route_index);
-    const auto verified = core::verify_signature(rule, secrets, fields, *bytes, signature_time());
+    const auto now = signature_time();  // The signature must not expire while the request waits in the queue.
+    Result<base::Digest, Error> verified = Error();
+    const auto verify = [&](std::string_view bytes) {
+        verified = core::verify_signature(rule, secrets, fields, bytes, now);
+    };
+    if (const auto cost = BodyCost::hashing(secrets.size() + 1); !body.try_inspect(cost, verify)) {
+        const auto inspected = co_await body.inspect(cost, verify);
+        if (!inspected) co_return inspected.error();
+    }
     if (!verified) co_return invalid_signature(request, verified.error());
     request.signed_payload = *verified;
     co_return Result<void, Rejection>();
@@ -48,15 +53,20 @@ std::string verified_scheme(const RequestContext& request) {
     return request.signed_payload ? scheme_of(*request.route.signature) : std::string();
 }
 
-http::RequestHead head_for_delivery(const RouteContext& request, std::string_view scheme, std::string_view body) {
+Task<std::optional<http::RequestHead>> head_for_delivery(const RouteContext& request, std::string_view scheme,
+                                                         std::string_view body) {
     auto head = request.head();
     const auto& rule = request.route.signature;
     // The signature header is absent if the route's `headers.request.remove` lists it.
-    if (rule && scheme == scheme_of(*rule) && head.fields.contains(rule->header)) {
-        core::renew_signature(*rule, request.snapshot().signature_secrets(request.route_index), head.fields, body,
-                              signature_time());
-    }
-    return head;
+    if (!rule || scheme != scheme_of(*rule) || !head.fields.contains(rule->header)) co_return std::move(head);
+    const auto& secrets = request.snapshot().signature_secrets(request.route_index);
+    const auto sign = [&](std::string_view bytes) {
+        core::renew_signature(*rule, secrets, head.fields, bytes, signature_time());
+    };
+    auto signing = inspect_body(request, nullptr, body, BodyCost::hashing(2 * secrets.size()), sign);
+    const auto is_signed = co_await std::move(signing);
+    if (!is_signed) co_return std::nullopt;
+    co_return std::move(head);
 }
 
 }  // namespace oncegate::proxy

@@ -17,7 +17,8 @@ Task<Result<void, Rejection>> authenticate_sender(RequestContext& request, Buffe
 std::string verified_scheme(const RequestContext& request);
 
 /// Returns the head with which to deliver a stored request. `scheme` is the stored result of verified_scheme(). The
-/// signature is renewed only if that is the route's current scheme.
-http::RequestHead head_for_delivery(const RouteContext& request, std::string_view scheme, std::string_view body);
+/// signature is renewed only if that is the route's current scheme. Returns nullopt if inspect_body() refuses the work.
+Task<std::optional<http::RequestHead>> head_for_delivery(const RouteContext& request, std::string_view scheme,
+                                                         std::string_view body);
 
 }  // namespace oncegate::proxy

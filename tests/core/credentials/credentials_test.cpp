@@ -330,5 +330,32 @@ TEST_CASE("the caller excludes the parts of Authorization that change between re
     CHECK(claimed_caller("BASIC YTpiYw==") == "Basic YTpiYw==");
 }
 
+TEST_CASE("a credential is bound at any position among thousands of values, and the binding stays small") {
+    const Policy policy;
+    const auto request = [](CredentialKind kind, int position, const std::string& secret) {
+        auto head = post({}, "/?");
+        std::string cookie;
+        for (int i = 0; i < 3000; ++i) {
+            const auto name = i == position ? "token" : "n" + std::to_string(i);
+            const auto value = i == position ? secret : "1";
+            if (kind == CredentialKind::header) head.fields.add(name, value);
+            if (kind == CredentialKind::cookie) cookie += name + "=" + value + ";";
+            if (kind == CredentialKind::query) head.target += name + "=" + value + "&";
+        }
+        head.fields.add("Cookie", cookie);
+        return head;
+    };
+    const auto kind = GENERATE(CredentialKind::header, CredentialKind::cookie, CredentialKind::query);
+    const auto set = GENERATE(CredentialSet::recognized, CredentialSet::all);
+    const int position = GENERATE(0, 999, 1000, 2999);
+    const auto first = request(kind, position, "a");
+    CHECK(difference(first, first, set).empty());
+    CHECK_FALSE(difference(first, request(kind, position, "b"), set).empty());
+    const auto record = record_of({policy, first, uuid}, set);
+    CHECK(record.fingerprint.credentials.size() < 2048);
+    const auto anonymous = post({});
+    CHECK(differing_credential({policy, anonymous, uuid}, record, now, RecordUse::status).has_value());
+}
+
 }  // namespace
 }  // namespace oncegate::core::credentials_test

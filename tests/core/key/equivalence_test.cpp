@@ -155,4 +155,13 @@ TEST_CASE("a key in a compressed body is either read or reported as invalid", "[
     CHECK(core::read_key(rule, post({{"Content-Encoding", "UTF-8"}}), plain).value() == "k");
 }
 
+TEST_CASE("only small compressed content is quick to decode") {
+    const auto small = unhex("0f03807b2261223a317d03");
+    CHECK(http::is_quick_to_decode("br", small, 7));
+    CHECK_FALSE(http::is_quick_to_decode("br", small, 6));
+    CHECK_FALSE(http::is_quick_to_decode("br", unhex("9fff117a002400e2b1407213f400"), SIZE_MAX));  // 8 MB of zeros
+    CHECK(http::is_quick_to_decode("gzip", "malformed", 100));
+    CHECK_FALSE(http::is_quick_to_decode("gzip", std::string(3000, 'x'), 100));
+}
+
 }  // namespace key_equivalence_test

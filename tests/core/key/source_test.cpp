@@ -161,6 +161,10 @@ TEST_CASE("every spelling of the form field _method is read") {
     CHECK(read(form, "_method=&_method=put&method=get&_method=put") == ",put,put,");
     CHECK(read("multipart/form-data; boundary=b", "--b\nA: b; name=_method\n\nPUT\n--b--") == ",put,");
     CHECK(read("", "a; name*=utf-8''a.pdf", "aws-chunked") == "");
+    CHECK(read(form, std::string(70'000, '[') + "_method=PUT") == "put,");
+    CHECK(read(form, "_method[" + std::string(70'000, 'a') + "]=PUT") == "put,");
+    CHECK(read(form, "_method" + std::string(70'000, 'a') + "=PUT") == "");
+    CHECK(read("", std::string(70'000, '\0')) == "");
     CHECK(read("", "\x01&_method=PUT", "gzip") == "put,");
     CHECK_FALSE(read(form, "a=1", "gzip").has_value());
     CHECK_FALSE(read("multipart/form-data; charset =cp037", "a=1").has_value());

@@ -1,0 +1,66 @@
+#include "async/work_queue.hpp"
+
+#include <unistd.h>
+
+namespace oncegate::async {
+
+namespace {
+
+std::exception_ptr exception_of(const std::function<void()>& job) {
+    try {
+        job();
+    } catch (...) {
+        return std::current_exception();
+    }
+    return nullptr;
+}
+
+/// Gives the event loops precedence over the calling thread. On Linux, each thread has its own nice value. A sandbox
+/// may forbid the change, which affects only latency.
+void lower_thread_priority() { [[maybe_unused]] thread_local const int priority = ::nice(5); }
+
+}  // namespace
+
+bool WorkQueue::start_thread() {
+    try {
+        if (!thread_) thread_.emplace("oncegate-work");
+    } catch (const std::exception&) {
+        return false;  // The next job tries again.
+    }
+    return true;
+}
+
+Task<bool> WorkQueue::run(std::function<void()> job, std::chrono::milliseconds timeout, ClientId client) {
+    const auto permit = co_await turn_.acquire(timeout, nullptr, client);
+    if (!permit || !start_thread()) co_return false;
+    auto call = thread_->run([&job] {
+        lower_thread_priority();
+        return exception_of(job);
+    });
+    co_await asio::this_coro::throw_if_cancelled(false);
+    const auto error = co_await std::move(call);
+    co_await asio::this_coro::throw_if_cancelled(true);
+    if (error) std::rethrow_exception(error);
+    co_return true;
+}
+
+bool MemoryGate::run(std::uint64_t bytes, std::uint64_t capacity, std::chrono::milliseconds timeout,
+                     const std::function<void()>& job) {
+    std::unique_lock lock(mutex_);
+    const auto position = waiting_.insert(waiting_.end(), bytes);
+    const bool fits = changed_.wait_for(
+        lock, timeout, [&] { return position == waiting_.begin() && (in_use_ == 0 || in_use_ + bytes <= capacity); });
+    waiting_.erase(position);
+    changed_.notify_all();
+    if (!fits) return false;
+    in_use_ += bytes;
+    lock.unlock();
+    const auto error = exception_of(job);
+    lock.lock();
+    in_use_ -= bytes;
+    changed_.notify_all();
+    if (error) std::rethrow_exception(error);
+    return true;
+}
+
+}  // namespace oncegate::async
