@@ -74,7 +74,7 @@ class WithoutThread(SystemCase):
         refused = self.gate.post("b", large, fields=fields(large))
         self.assert_problem(refused, "overloaded", 503)
         self.assertIsNotNone(refused.get("Retry-After"))
-        self.assertEqual(self.app.count(), 1)
+        self.assertEqual(len(self.app.requests), 1)
         resource.prlimit(pid, resource.RLIMIT_AS, original)
         self.assertEqual(self.gate.post("b", large, fields=fields(large)).status, 201)
 

@@ -90,8 +90,11 @@ void add_header_values(CredentialValues& out, const CredentialFilter& filter, co
 
 void add_cookie_values(CredentialValues& out, const CredentialFilter& filter, const http::Fields& fields) {
     constexpr auto kind = CredentialKind::cookie;
+    auto cookies = http::read_cookies(fields);
+    // The order of different cookies must not decide which of them are classified.
+    if (cookies.size() > classified_names_max) std::ranges::stable_sort(cookies, {}, &http::Cookie::name);
     std::string excess;
-    for (std::size_t count = 0; const auto& [name, value] : http::read_cookies(fields)) {
+    for (std::size_t count = 0; const auto& [name, value] : cookies) {
         if (++count > classified_names_max) {
             excess.append(name).append("=").append(value).append(";");
             continue;
