@@ -46,6 +46,8 @@ store:
   schema: oncegate                             # PostgreSQL schema
   # The number of database connections. With 0, Oncegate chooses the number.
   connections: 0
+  # Near this size, the clients that have stored most are refused. With 0, only the disk of an SQLite store is a limit.
+  max_size: 0
   timeout: 2s                                  # time limit for each store operation
   required: false                              # true exits with status 2 if the store is unavailable at startup
   # `auto` creates and upgrades the database tables at startup. With `never`, run `oncegate migrate` yourself.

@@ -34,6 +34,7 @@ int run_server(const ConfigSource& source) {
     if (!config) return exit_bad_input;
     raise_descriptor_limit();
     std::signal(SIGPIPE, SIG_IGN);  // Writing to a closed connection must return an error, not kill the process.
+    std::signal(SIGXFSZ, SIG_IGN);  // The same applies to a write beyond RLIMIT_FSIZE.
     try {
         server::Server server(source.load, std::move(*config));
         return server.run() ? exit_ok : exit_runtime_error;

@@ -100,6 +100,7 @@ struct Store {
     std::string url_file;  ///< Path of the file from which `url` was read, or empty.
     std::string schema = "oncegate";
     std::size_t connections = 0;  ///< Database connections per process. 0 selects the number automatically.
+    std::uint64_t max_size = 0;   ///< The capacity in bytes. With 0, only the disk of an SQLite store limits it.
     milliseconds timeout{2'000};
     bool required = false;
     /// Whether the proxy migrates the database schema itself (`migrate: auto`) or not (`migrate: never`).

@@ -169,6 +169,10 @@ class Acquisition {
             if (!permit) co_return co_await lookup_or_refuse(previous, std::nullopt);
         }
         if (policy_.stores_requests() && !stored_request_) {
+            // The store's queue has a second copy if it encrypts the request.
+            const auto copied = keyed_.body.size() <= max_stored_request_bytes ? keyed_.body.size() : 0;
+            if (!stored_memory_.try_resize(2 * copied) && !is_shadow_)
+                co_return co_await lookup_or_refuse(previous, async::Resource::memory);
             auto stored = make_stored_request(keyed_);
             if (!stored) co_return std::move(stored).error();
             stored_request_ = std::move(*stored);
@@ -190,6 +194,7 @@ class Acquisition {
         const auto& grant = std::get<Grant>(*result);
         request_.client.protect_from_shedding(!is_async());  // A stored request does not depend on its client.
         Attempt attempt(engine_, grant, policy_.lease, keyed_.fingerprint, std::move(*leader_), std::move(permit));
+        attempt.charge_storage(request_.client.account().client(), policy_.ttl, stored_request_.get());
         if (grant.took_over()) co_return std::move(attempt);
         if (is_open) {
             report_new_key(grant);
@@ -203,8 +208,10 @@ class Acquisition {
 
     /// Returns a resource that a recording needs and of which the client already holds too much.
     std::optional<async::Resource> scarce_resource() const {
-        for (const auto resource : {async::Resource::memory, async::Resource::files, async::Resource::storage}) {
-            if (!request_.process.budget.admits(request_.client.account().client(), resource, 0)) return resource;
+        const auto client = request_.client.account().client();
+        if (!engine_.shared.storage.admits(client)) return async::Resource::storage;
+        for (const auto resource : {async::Resource::memory, async::Resource::files}) {
+            if (!request_.process.budget.admits(client, resource, 0)) return resource;
         }
         return std::nullopt;
     }
@@ -219,7 +226,10 @@ class Acquisition {
             if (*found && ((*found)->state != core::State::tombstone || policy_.after_ttl != core::AfterTtl::execute))
                 co_return DecideAgain{std::make_shared<const core::Record>(std::move(**found))};
         }
-        co_return resource ? request_.refuse(*resource) : reject_at_scope_limit();
+        if (!resource) co_return reject_at_scope_limit();
+        auto refusal = request_.refuse(*resource);
+        // A full store has one error, whichever check finds it. Shadow mode forwards the request after this error.
+        co_return resource == async::Resource::storage ? reject(ProblemKind::store_unavailable) : std::move(refusal);
     }
 
     proxy::Rejection reject_at_scope_limit() const {
@@ -457,6 +467,7 @@ class Acquisition {
     /// This request's fingerprint, recomputed with the settings saved in the record if they differ from the route's.
     std::optional<core::Fingerprint> recomputed_;
     std::shared_ptr<const store::StoredRequest> stored_request_;
+    async::Charge stored_memory_{&request_.client.account(), async::Resource::memory};
     std::optional<SingleFlight::Leader> leader_;
     std::optional<SingleFlight::Follower> follower_;
 };

@@ -52,6 +52,15 @@ std::optional<Recording> error_response(const proxy::RouteContext& request, core
     return UpstreamResult::buffered(request, std::move(rendered)).response;
 }
 
+/// Returns the bytes that remain in the store of a response. Chunks remain even if the record is not completed.
+std::uint64_t stored_response_bytes(const UpstreamResult& result, Disposition disposition) {
+    if (!result.response) return 0;
+    const auto& response = *result.response->stored();
+    const auto chunks = std::min<std::uint64_t>(response.body_bytes, std::uint64_t{response.chunks} * chunk_bytes);
+    if (disposition != Disposition::complete && disposition != Disposition::complete_failure) return chunks;
+    return chunks + response_storage_bytes(response);
+}
+
 }  // namespace
 
 UpstreamResult UpstreamResult::buffered(const proxy::RouteContext& request, codec::BufferedResponse response) {
@@ -78,6 +87,13 @@ Attempt::Attempt(Engine& engine, const Grant& grant, std::chrono::milliseconds l
       lease_(engine.leases.keep(token_, lease, grant.requested_at)),
       permit_(std::move(permit)) {
     leader_.mark_running();
+}
+
+void Attempt::charge_storage(async::ClientId client, std::chrono::milliseconds ttl,
+                             const store::StoredRequest* stored) {
+    auto& storage = engine_.shared.storage;
+    record_storage_ = storage.add(client, token_.attempt == 1 ? stored_record_bytes : 0, ttl);
+    if (stored != nullptr) request_storage_ = storage.add(client, stored->head.size() + stored->body.size(), ttl);
 }
 
 Task<void> Attempt::renew_lease(const proxy::RouteContext& request) {
@@ -111,6 +127,8 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
         }
         if (finished.disposition == Disposition::complete_failure)
             result.response = error_response(request, result.error().problem);
+        if (const auto bytes = stored_response_bytes(result, finished.disposition); bytes > 0)
+            engine_.shared.storage.add(record_storage_.client, bytes, policy.ttl);
         auto write = final_write(finished, result);
         auto pending = result.failure ? nullptr : result.response->take_pending();
         finished.write = co_await end(request, std::move(write), std::move(pending));
@@ -154,6 +172,9 @@ FinalWrite Attempt::final_write(const Finished& finished, const UpstreamResult& 
 Task<Write> Attempt::end(const proxy::RouteContext& request, FinalWrite write, std::unique_ptr<PendingBody> pending) {
     // Release the permit before the client has the response, so that its next request is within the limit.
     permit_.reset();
+    auto& storage = engine_.shared.storage;
+    if (std::holds_alternative<store::Release>(write)) storage.remove(std::exchange(record_storage_, {}));
+    if (!std::holds_alternative<store::MarkUnknown>(write)) storage.remove(std::exchange(request_storage_, {}));
     store::StoreResult<store::WriteResult> written = store::StoreError();
     if (!pending) {
         auto writing = std::visit([&](const auto& call) { return call_store(request, engine_.store, call); }, write);

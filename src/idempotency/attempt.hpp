@@ -56,6 +56,10 @@ class Attempt {
     const store::FencingToken& token() const { return token_; }
     const core::Fingerprint& fingerprint() const { return fingerprint_; }
 
+    /// Counts a new record and its stored request, which may be null, as the storage of `client`. The response then
+    /// belongs to that client too. Without this call, the response belongs to no client.
+    void charge_storage(async::ClientId client, std::chrono::milliseconds ttl, const store::StoredRequest* stored);
+
     /// After this call, a lease that has expired once stays invalid, even if it is renewed. Ordered delivery needs
     /// this, because the lock on the message's entity is valid only while the lease is.
     void require_continuous_lease() { needs_continuous_lease_ = true; }
@@ -92,6 +96,8 @@ class Attempt {
     LeaseRenewer::Guard lease_;
     async::KeyedLimiter::Permit permit_;
     RecordPtr winner_;
+    StorageBudget::Entry record_storage_;
+    StorageBudget::Entry request_storage_;
     bool needs_continuous_lease_ = false;
 };
 

@@ -5,6 +5,7 @@
 #include "base/clock.hpp"
 #include "idempotency/duplicate_detector.hpp"
 #include "idempotency/finalizer.hpp"
+#include "idempotency/storage_budget.hpp"
 
 namespace oncegate::idempotency {
 
@@ -13,6 +14,7 @@ struct SharedState {
     SingleFlight single_flight;
     DuplicateDetector duplicates;
     async::KeyedLimiter in_flight_per_scope;
+    StorageBudget storage;
 };
 
 struct QueuedRequest;

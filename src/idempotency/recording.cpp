@@ -32,6 +32,14 @@ core::Storability response_storability(const core::Policy& policy, const http::F
     return storability;
 }
 
+std::uint64_t response_storage_bytes(const core::StoredResponse& response) {
+    std::uint64_t bytes = response.body.size();
+    for (const auto* fields : {&response.fields, &response.trailers}) {
+        for (const auto& field : *fields) bytes += field.name.size() + field.value.size();
+    }
+    return bytes;
+}
+
 bool repeats_request(const http::RequestHead& request, const http::ResponseHead& response) {
     if (response.status != 301 || request.method == "POST") return response.status == 307 || response.status == 308;
     const auto location = response.fields.find("Location").value_or("");

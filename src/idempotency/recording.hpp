@@ -14,6 +14,9 @@ inline constexpr std::size_t chunk_bytes = 256U << 10;
 /// Returns whether `policy` allows a response with the header `fields` to be stored.
 core::Storability response_storability(const core::Policy& policy, const http::Fields& fields);
 
+/// Returns the approximate bytes that `response` takes in the store, without its chunks.
+std::uint64_t response_storage_bytes(const core::StoredResponse& response);
+
 /// Returns true if `response` asks the client to repeat `request` at another target: it is a 307, a 308, or a 301 that
 /// only corrects the slashes of the path. After a 301, clients change only POST to GET (RFC 9110, section 15.4.2).
 bool repeats_request(const http::RequestHead& request, const http::ResponseHead& response);

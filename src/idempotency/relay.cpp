@@ -70,8 +70,9 @@ bool ResponseRelay::try_push(std::string_view data) {
     auto& segment = queue_.back();
     const auto size = segment.data.size() + data.size();
     if (size > relay_memory_bytes) {
-        if (!may_spool_response(request_.client.account(), size - segment.file.size())) return false;
-        segment.file.resize(size);
+        const auto charged = std::max({size, segment.file.size(), request_.process.min_file_bytes.load()});
+        if (!may_spool_response(request_.client.account(), charged - segment.file.size())) return false;
+        segment.file.resize(charged);
     }
     return !segment.data.append(data);
 }

@@ -174,7 +174,7 @@ Reply reply_to_store_error(proxy::RequestContext& request, const store::StoreErr
     using Kind = store::StoreError::Kind;
     const auto& policy = *request.route.policy;
     const bool is_outage = error.kind != Kind::unreadable && error.kind != Kind::incompatible &&
-                           error.kind != Kind::locked && !error.saw_record;
+                           error.kind != Kind::locked && !error.saw_record && !error.lacks_space;
     if (policy.store_down != core::StoreDown::pass || !is_outage || policy.mode == core::Mode::shadow)
         return proxy::rejection(core::ProblemKind::store_unavailable);
     ++request.metrics().unrecorded;

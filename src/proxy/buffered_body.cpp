@@ -6,7 +6,8 @@ Result<void, Rejection> BufferedBody::append(std::string_view data) {
     const auto size = spool_.size() + data.size();
     // A string that grows by doubling can take twice the size of its contents.
     if (!spool_.in_memory() || size > max_memory_body_bytes || !memory_.try_resize(2 * size)) {
-        if (!file_.try_resize(size)) return request_.refuse(async::Resource::files);
+        if (!file_.try_resize(std::max(size, request_.process.min_file_bytes.load())))
+            return request_.refuse(async::Resource::files);
         spool_.leave_memory();
     }
     if (const auto error = spool_.append(data)) {

@@ -29,6 +29,8 @@ struct ProcessContext {
     std::atomic<bool> draining{false};
 
     async::Budget budget{};
+    /// The least that a temporary file counts in `budget`. This limits their number, because each needs a descriptor.
+    std::atomic<std::uint64_t> min_file_bytes{0};
     std::atomic<std::uint64_t> own_preflights{0};  ///< See send_own_preflight(). The limit is fixed.
 
     /// Returns the client with the IP address `address`. One IPv6 subscriber has a whole /64 network (RFC 6177).

@@ -5,6 +5,7 @@
 #include "async/counters.hpp"
 #include "net/proxy_protocol.hpp"
 #include "net/tls/openssl.hpp"
+#include "server/descriptors.hpp"
 
 namespace oncegate::server {
 
@@ -13,9 +14,6 @@ using HandshakeStage = telemetry::Metrics::HandshakeStage;
 
 /// How long a connection beyond the limit may take to show its protocol.
 constexpr codec::Timeout excess_preface_timeout{100};
-
-/// The number of refused connections per worker that may wait for their client.
-constexpr std::size_t max_refused_connections = 64;
 
 // The estimated memory of a connection, apart from the buffers that grow with its traffic.
 constexpr std::uint64_t connection_bytes = 8U << 10;

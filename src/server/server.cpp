@@ -81,7 +81,7 @@ Server::Server(ConfigLoader load, config::Config config)
     const auto& active = reloader_.snapshot()->config();
     exporter_.send_to(active.tracing);
     if (!active.log.hash_key.empty()) log_ids_.set_shared_secret(active.log.hash_key);
-    store_.emplace(*reloader_.snapshot(), metrics_, log_, log_ids_);
+    store_.emplace(*reloader_.snapshot(), process_, idempotency_.storage, log_ids_);
     if (const auto& status = store_->startup_status(); !status && active.store.required)
         throw StartupError(Subject::store, fmt::format("store: {}", status.error().message));
     make_workers();
@@ -142,7 +142,14 @@ bool Server::run() {
     if (store_->startup_status()) comparison.spawn(registry_->refresh());
     while (comparison.size() > 0) main_context_.run_one();
     main_context_.restart();
-    for (auto& thread : threads_) thread.start();
+    try {
+        for (auto& thread : threads_) thread.start();
+    } catch (const std::system_error& error) {
+        // The workers that have started cannot be drained without the others, and unwinding would wait for them.
+        log_.error(fmt::format("cannot start the worker threads: {}", error.what()));
+        log_.flush();
+        std::_Exit(2);
+    }
     const auto accept = [this](std::unique_ptr<net::Stream> stream) {
         if (admin_connections_.size() < admin_connections_max)
             admin_connections_.spawn(admin_->serve(std::move(stream)));

@@ -90,11 +90,14 @@ void wait_for_database(store::Database& database, milliseconds store_timeout,
     context.poll();
 }
 
-StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetry::Metrics& metrics,
-                                 telemetry::Logger& log, core::LogIdCodec& log_ids)
+StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, proxy::ProcessContext& process,
+                                 idempotency::StorageBudget& storage, core::LogIdCodec& log_ids)
     : config_(snapshot.config().store),
-      metrics_(metrics),
-      log_(log),
+      metrics_(process.metrics),
+      log_(process.log),
+      budget_(process.budget),
+      storage_(storage),
+      max_size_(config_.max_size),
       log_ids_(log_ids),
       reap_grace_(reap_grace(snapshot.config())) {
     keys_.replace(snapshot.encryption_keys());
@@ -130,6 +133,10 @@ std::unique_ptr<store::Store> StoreSupervisor::make_worker_store(const Executor&
     } else if (database_->has_concurrent_writers()) {
         limits.connections = std::max(share(default_connections), connections_per_thread_min);
     }
+    limits.result_bytes = [&budget = budget_, batches = limits.connections * worker.workers] {
+        const auto limit = budget.limit(async::Resource::memory);
+        return (limit - std::min(limit, budget.total(async::Resource::memory))) / 2 / batches;
+    };
     return make_store(executor, limits);
 }
 
@@ -148,6 +155,9 @@ void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blockin
     services.every("store monitor", store_poll_interval, [&] { return monitor(requests, maintenance, blocking); });
     services.every("counting", store_poll_interval,
                    [&] { return status() ? count_records(maintenance) : skip_step(); });
+    services.every("storage budget", store_poll_interval, [this] { update_storage(); });
+    if (config_.max_size == 0 && !config_.url.starts_with("sqlite:"))
+        log_.info("store: clients can fill the database's disk, because store.max_size is not set");
     services.every("expiry", store_poll_interval,
                    [&] { return requests.reachable() ? expire_records(maintenance) : skip_step(); });
     if (cache_) store::poll_invalidations(services, maintenance, *cache_);
@@ -162,6 +172,7 @@ void StoreSupervisor::apply_config(const proxy::ConfigSnapshot& snapshot) {
     keys_.replace(snapshot.encryption_keys());
     database_->set_url(snapshot.config().store.url);
     reap_grace_ = reap_grace(snapshot.config());
+    max_size_ = snapshot.config().store.max_size;
 }
 
 Result<void, Error> StoreSupervisor::status() const {
@@ -226,18 +237,47 @@ void StoreSupervisor::report_nodes() {
 /// upper limit bounds the number of new records that a count under an old snapshot has to read.
 Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
     const auto started = Clock::now();
+    const auto mark = storage_.mark(started);
     const store::CountRecords count;
     const auto counts = co_await store.execute(count);
     const auto finished = Clock::now();
     if (counts) {
         metrics_.set_records(*counts);
         counted_at_ = finished;
-        if (*counts) report_disk_space(**counts);
+        if (const auto& found = *counts) {
+            const auto used = static_cast<std::uint64_t>(found->used_bytes);
+            if (used > 0) storage_.set_measured(mark, used, found->used_bytes_lag);
+            if (found->disk_bytes > 0) disk_capacity_ = used + static_cast<std::uint64_t>(found->free_bytes);
+            update_storage();
+            report_disk_space(*found);
+        }
     } else if (!has_count_failed_) {
         log_.warning(fmt::format("store: cannot count records: {}", counts.error().detail));
     }
     has_count_failed_ = !counts;
     co_return std::clamp<Clock::duration>(100 * (finished - started), 1s, 15s);
+}
+
+/// Applies the current capacity to the storage budget, and warns while more than 80% of it is used.
+void StoreSupervisor::update_storage() {
+    constexpr auto resource = async::Resource::storage;
+    const auto now = Clock::now();
+    const std::uint64_t max_size = max_size_;
+    const auto capacity = max_size > 0 ? std::min(max_size, disk_capacity_) : disk_capacity_;
+    storage_.set_capacity(capacity);
+    storage_.expire(now);
+    const auto total = storage_.total();
+    budget_.set_limit(resource, capacity == UINT64_MAX ? capacity : idempotency::storage_limit(capacity));
+    reported_storage_.raise_to(resource, total);
+    reported_storage_.release(resource, reported_storage_.held(resource) - total);
+
+    if (total <= capacity / 5 * 4 || (size_warned_at_ && now - *size_warned_at_ < disk_warning_interval)) return;
+    size_warned_at_ = now;
+    log_.warning(fmt::format(
+        "store: {:.1f} of {:.1f} MiB are used; above 90%, the clients that have stored most cannot use new keys; {} or "
+        "shorten ttl",
+        static_cast<double>(total) / (1 << 20), static_cast<double>(capacity) / (1 << 20),
+        capacity == max_size ? "raise store.max_size" : "free disk space"));
 }
 
 /// Warns when the disk of an SQLite store becomes nearly full or full, and repeats the warning while it is.
@@ -255,7 +295,8 @@ void StoreSupervisor::report_disk_space(const store::RecordCounts& counts) {
 
 Task<async::NextStep> StoreSupervisor::expire_records(store::Store& store) {
     store::Reap reap;
-    reap.grace = reap_grace_;
+    // Expired records must not take the space of new keys.
+    if (storage_.total() <= storage_.capacity() / 5 * 4) reap.grace = reap_grace_;
     // A step searches all partitions, so its size applies to each of them.
     const auto placement = database_->placement();
     const auto partitions = placement ? placement->schemas.size() : 1;

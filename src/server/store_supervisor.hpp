@@ -41,8 +41,8 @@ class StoreSupervisor {
  public:
     /// Opens the database and migrates or checks its schema, which blocks. startup_status() reports the result.
     /// With `store.required`, it first calls wait_for_database().
-    StoreSupervisor(const proxy::ConfigSnapshot& snapshot, telemetry::Metrics& metrics, telemetry::Logger& log,
-                    core::LogIdCodec& log_ids);
+    StoreSupervisor(const proxy::ConfigSnapshot& snapshot, proxy::ProcessContext& process,
+                    idempotency::StorageBudget& storage, core::LogIdCodec& log_ids);
 
     /// Creates the store of one worker thread, with that thread's share of the database connections.
     std::unique_ptr<store::Store> make_worker_store(const Executor& executor, proxy::WorkerIndex worker);
@@ -53,7 +53,7 @@ class StoreSupervisor {
     void start(WorkerThread& thread, async::BlockingThread& blocking);
     /// Adds the work that fits the response cache into the unused memory of `budget` to the main thread's `services`.
     void limit_cache(async::Services& services, const async::Budget& budget);
-    /// Applies the encryption keys, database credentials and TTLs of a reloaded configuration.
+    /// Applies the encryption keys, database credentials, TTLs and size limit of a reloaded configuration.
     void apply_config(const proxy::ConfigSnapshot& snapshot);
     /// Sets the URL for new connections. Only its password may differ from the current one.
     void set_url(const std::string& url) { database_->set_url(url); }
@@ -69,12 +69,19 @@ class StoreSupervisor {
     Task<void> monitor(store::Store& requests, store::Store& maintenance, async::BlockingThread& blocking);
     Task<async::NextStep> count_records(store::Store& store);
     void report_nodes();
+    void update_storage();
     void report_disk_space(const store::RecordCounts& counts);
     Task<async::NextStep> expire_records(store::Store& store);
 
     const config::Store config_;
     telemetry::Metrics& metrics_;
     telemetry::Logger& log_;
+    async::Budget& budget_;
+    idempotency::StorageBudget& storage_;
+    async::Account reported_storage_{budget_, async::ClientId()};  ///< shows the total of `storage_` in `budget_`
+    std::atomic<std::uint64_t> max_size_;
+    std::uint64_t disk_capacity_ = UINT64_MAX;                             ///< used only by the periodic work
+    std::optional<std::chrono::steady_clock::time_point> size_warned_at_;  ///< used only by update_storage()
     core::LogIdCodec& log_ids_;
     base::CurrentKeys keys_;
     std::unique_ptr<store::Database> database_;

@@ -41,6 +41,11 @@ constexpr std::chrono::seconds idle_connection_timeout{30};
 /// try.
 constexpr milliseconds retry_delay_max{500};
 
+/// Any read can return a body of 256 KiB, which the driver and the result each hold once.
+constexpr std::uint64_t read_result_bytes_max = 512U << 10;
+/// Smaller batches would make the queue, and with it the memory of the waiting requests, grow.
+constexpr std::uint64_t reduced_batch_operations_min = 16;
+
 async::ClientId client_of(const Call& call) {
     const auto client = []<class C>([[maybe_unused]] const C& alternative) {
         if constexpr (requires { alternative.client; })
@@ -97,7 +102,7 @@ struct Core {
         : executor(std::move(loop_executor)),
           database(store_database),
           connect(std::move(make_backend)),
-          limits(batcher_limits),
+          limits(std::move(batcher_limits)),
           observer(&metrics),
           next_expiry(executor),
           next_wake(executor) {
@@ -369,6 +374,10 @@ void refill_operations(Core& core, std::size_t count) {
 Items take_operations(Core& core) {
     BatchBounds bounds;
     bounds.operations = core.limits.batch_operations;
+    if (core.limits.result_bytes) {
+        const auto fitting = std::max(core.limits.result_bytes() / read_result_bytes_max, reduced_batch_operations_min);
+        bounds.operations = std::min<std::uint64_t>(bounds.operations, fitting);
+    }
     bounds.bytes = core.limits.batch_bytes;
     refill_operations(core, bounds.operations);
     auto items = take_batch(core.operations, core.busy, bounds);

@@ -274,6 +274,9 @@ struct RecordCounts {
     bool open_only = false;          ///< `completed`, `not_replayable` and `tombstones` were not counted
     std::int64_t disk_bytes = 0;     ///< the size of the file system of an SQLite store, or 0
     std::int64_t free_bytes = 0;     ///< the part of `disk_bytes` that new keys can still use
+    /// The size of the data without reusable space, or 0 if it is unknown. It is an estimate on PostgreSQL.
+    std::int64_t used_bytes = 0;
+    milliseconds used_bytes_lag{0};  ///< how long a write can be missing from `used_bytes`
 };
 
 /// Counting more open records than this would delay claims.

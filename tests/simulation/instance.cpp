@@ -48,7 +48,7 @@ struct Instance::Process final : admin::Status {
     core::LogIdCodec log_ids{"simulation"};
     proxy::ProcessContext context{metrics, access_log, log, log_ids, "oncegate-simulation"};
     std::shared_ptr<const proxy::ConfigSnapshot> snapshot;
-    server::StoreSupervisor supervisor{*snapshot, metrics, log, log_ids};
+    server::StoreSupervisor supervisor{*snapshot, context, shared.storage, log_ids};
     server::WorkerThread thread{log, [this](const async::ServiceFailure& failure) {
                                     server::LogTaskFailure{log, failure.name}(failure.error);
                                     fail_run(all_keys, std::string(failure.name) + " threw an exception");

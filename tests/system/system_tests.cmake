@@ -14,7 +14,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
         http2_peers http2_hostile http2_conformance http2_upstream overload
         browser front_proxies
-        init equivalent_requests long_work incident grpc protocol_change
+        init equivalent_requests long_work incident grpc protocol_change storage_budget system_limits
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
         postgres_locks postgres_operations citus citus_failures citus_routing)
   # The label postgres selects the files that can use the database in ONCEGATE_TEST_STORE_URL.
@@ -63,6 +63,7 @@ if(NOT ONCEGATE_SANITIZE)
   oncegate_python_test("system: all route_identity cases" system system/route_identity_test.py --long FULL)
   oncegate_python_test("system: all redirected retries" system system/redirected_retries_test.py --long FULL)
   oncegate_python_test("system: all front proxies" system system/front_proxies_test.py --long FULL)
+  oncegate_python_test("system: all storage_budget cases" system system/storage_budget_test.py --long FULL)
   oncegate_python_test("system: etcd" system system/etcd_test.py FULL)
   oncegate_python_test("system: sdks" system system/sdks_test.py FULL)
   oncegate_python_test("system: patroni" system system/patroni_test.py FULL)

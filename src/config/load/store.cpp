@@ -121,6 +121,8 @@ constexpr Setting<Store> store_settings[] = {
      "The PostgreSQL schema."},
     {"connections", member<&Store::connections>(), integer(0, 1000),
      "The maximum number of database connections per process."},
+    {"max_size", member<&Store::max_size>(), byte_size(0, 1024 * tib),
+     "The size of the stored data at which all new keys are refused."},
     {"timeout", member<&Store::timeout>(), duration(10ms, 1h),
      "The timeout for one store operation or connection attempt."},
     {"required", member<&Store::required>(), boolean,

@@ -22,7 +22,10 @@ constexpr std::uint32_t max_missing_route_count = 10;
 /// query would delay the store operations of client requests.
 constexpr std::size_t scan_window = 1000;
 constexpr int max_windows_per_poll = 4;
-constexpr int max_batches_per_poll = 32;
+constexpr std::size_t max_requests_per_poll = 256;
+constexpr std::size_t max_backlog_requests = 500;
+/// The estimated memory of a delivery without its stored request.
+constexpr std::uint64_t delivery_job_bytes = 16U << 10;
 constexpr const char* busy_cause = "another attempt to send this request was in progress";
 
 bool stores_requests(const config::Route& route) { return route.policy && route.policy->stores_requests(); }
@@ -75,6 +78,28 @@ class DeliveryScheduler::BacklogEntry {
     std::uint64_t bytes_;
 };
 
+/// Returns the memory that further deliveries may use. They can wait in the store, so they get at most a quarter of the
+/// budget, and nothing that client requests are using.
+std::uint64_t DeliveryScheduler::spare_memory() const {
+    constexpr auto memory = async::Resource::memory;
+    const auto& budget = process_.budget;
+    const auto limit = budget.limit(memory);
+    return std::min(limit / 4 - std::min(limit / 4, budget.held(client_, memory)),
+                    limit - std::min(limit, budget.total(memory)));
+}
+
+/// A backlog leaves as much memory as it holds, so that a slow upstream does not delay the others. An empty backlog
+/// always accepts a request, so that deliveries continue under any load.
+bool DeliveryScheduler::is_full(const Backlog& backlog) const {
+    return backlog.requests >= max_backlog_requests || backlog.bytes > spare_memory();
+}
+
+async::Account DeliveryScheduler::charge(const store::StoredRequest& request) const {
+    async::Account account(process_.budget, client_);
+    account.add(async::Resource::memory, delivery_job_bytes + 2 * request.head.size() + request.body.size());
+    return account;
+}
+
 void DeliveryScheduler::apply_config(std::shared_ptr<proxy::WorkerConfig> config) {
     config_ = std::move(config);
     wakeup_.notify();
@@ -94,14 +119,19 @@ Task<void> DeliveryScheduler::poll() {
 }
 
 Task<void> DeliveryScheduler::dequeue_due() {
-    for (int batch = 0, window = 0;
-         batch < max_batches_per_poll && window < max_windows_per_poll && !engine_.draining.is_set(); ++batch) {
+    std::size_t requested = 0;
+    for (int window = 0;
+         requested < max_requests_per_poll && window < max_windows_per_poll && !engine_.draining.is_set();) {
         store::DequeueDue command;
+        // The sizes are unknown until the requests arrive, and the driver holds a second copy of each.
+        const auto fitting = spare_memory() / workers_ / (2 * max_stored_request_bytes);
+        command.limit = std::clamp<std::uint64_t>(fitting, 1, command.limit);
+        requested += command.limit;
         for (const auto& route : config_->config().routes) {
             if (!stores_requests(route)) continue;
             // If this instance crashes, the request must be due again by the time its lease expires.
             command.visibility_timeout = std::min(command.visibility_timeout, route.policy->lease);
-            if (backlog(route).is_full()) command.excluded_routes.push_back(route.id());
+            if (is_full(backlog(route))) command.excluded_routes.push_back(route.id());
         }
         if (!command.excluded_routes.empty()) {
             const store::FindScanBound find_bound{scan_from_ms_, scan_window};
@@ -112,7 +142,10 @@ Task<void> DeliveryScheduler::dequeue_due() {
         }
         auto dequeued = co_await engine_.store.execute(command);
         if (!dequeued) co_return process_.log.warn_throttled("store", dequeued.error().detail);
-        for (auto& due : *dequeued) tasks_.spawn(deliver_due(std::move(due)));
+        for (auto& due : *dequeued) {
+            auto memory = charge(due.request);
+            tasks_.spawn(deliver_due(std::move(due), std::move(memory)));
+        }
         if (dequeued->size() == command.limit) continue;
         scan_from_ms_ = command.until_ms ? std::max(*command.until_ms, command.from_ms + 1) : 0;
         if (!command.until_ms) co_return;
@@ -124,8 +157,12 @@ Task<void> DeliveryScheduler::deliver_new(QueuedRequest message) {
     const auto config = config_;
     const auto& routes = config->config().routes;
     const auto index = find_delivery_route(config->config(), message.route);
-    if (!index || backlog(routes[*index]).is_full()) co_return co_await requeue(std::move(message));
-    const BacklogEntry entry(backlog(routes[*index]), message.request->body.size());
+    if (!index || is_full(backlog(routes[*index]))) {
+        message.request.reset();
+        co_return co_await requeue(std::move(message));
+    }
+    const auto memory = charge(*message.request);
+    const BacklogEntry entry(backlog(routes[*index]), memory.held(async::Resource::memory));
     co_await run_job(*config, *index, std::move(message));
 }
 
@@ -140,14 +177,14 @@ Task<void> DeliveryScheduler::run_job(const proxy::WorkerConfig& config, std::si
 }
 
 /// Processes a dequeued request. After a store error, the request is due again when its visibility timeout expires.
-Task<void> DeliveryScheduler::deliver_due(store::DueRequest due) {
+Task<void> DeliveryScheduler::deliver_due(store::DueRequest due, async::Account memory) {
     const auto config = config_;
     const auto index = find_delivery_route(config->config(), due.route);
     if (!index) co_return co_await handle_missing_route(due);
     const auto& route = config->config().routes[*index];
-    if (backlog(route).is_full())
+    if (is_full(backlog(route)))
         co_return co_await defer(due, delay_while_full, "too many requests were waiting for the upstream");
-    const BacklogEntry entry(backlog(route), due.request.body.size());
+    const BacklogEntry entry(backlog(route), memory.held(async::Resource::memory));
 
     const store::Lookup lookup{due.id};
     const auto record = co_await engine_.store.execute(lookup);

@@ -13,8 +13,8 @@ namespace oncegate::idempotency {
 class DeliveryScheduler final : public DeliveryQueue {
  public:
     DeliveryScheduler(Engine& engine, proxy::ProcessContext& process, async::TaskSet& tasks,
-                      std::shared_ptr<proxy::WorkerConfig> config)
-        : engine_(engine), process_(process), tasks_(tasks), config_(std::move(config)) {}
+                      std::shared_ptr<proxy::WorkerConfig> config, std::size_t workers)
+        : engine_(engine), process_(process), tasks_(tasks), config_(std::move(config)), workers_(workers) {}
 
     void enqueue(QueuedRequest&& message) override { tasks_.spawn(deliver_new(std::move(message))); }
     /// Starts a service that polls the store for requests that are due for delivery. Polling does not start until the
@@ -27,17 +27,18 @@ class DeliveryScheduler final : public DeliveryQueue {
     struct Backlog {
         std::size_t requests = 0;
         std::uint64_t bytes = 0;
-
-        bool is_full() const { return requests >= 500 || bytes >= 32U << 20; }
     };
     class BacklogEntry;
 
     Backlog& backlog(const config::Route& route) { return backlogs_[config_->config().upstreams[route.upstream].name]; }
+    bool is_full(const Backlog& backlog) const;
+    std::uint64_t spare_memory() const;
+    async::Account charge(const store::StoredRequest& request) const;
     Task<void> poll();
     Task<void> dequeue_due();
     Task<void> deliver_new(QueuedRequest message);
     Task<void> run_job(const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message);
-    Task<void> deliver_due(store::DueRequest due);
+    Task<void> deliver_due(store::DueRequest due, async::Account memory);
     Task<std::optional<Attempt>> start_attempt(const config::Route& route, const store::DueRequest& due,
                                                const core::Record& record);
     Task<void> defer(const store::DueRequest& due, std::chrono::milliseconds delay, const char* cause);
@@ -47,6 +48,10 @@ class DeliveryScheduler final : public DeliveryQueue {
     proxy::ProcessContext& process_;
     async::TaskSet& tasks_;
     std::shared_ptr<proxy::WorkerConfig> config_;
+    std::size_t workers_;
+    /// The backlogs of all workers are one client of the memory budget, so that a backlog does not count against the
+    /// sender, whose further messages can wait in the store.
+    async::ClientId client_ = process_.budget.client("delivery backlog");
     JobQueues queues_{{engine_.executor, engine_.draining}};
     async::Wakeup wakeup_{engine_.executor};  ///< Starts the next poll early.
     std::map<std::string, Backlog> backlogs_;

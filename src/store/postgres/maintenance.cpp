@@ -29,6 +29,9 @@ constexpr milliseconds full_count_retry_delay{60'000};
 /// A claim that takes longer than this to commit is counted only by a count of the whole index.
 constexpr milliseconds count_overlap{2'000};
 
+/// A server process reports its row counts at most once a second, and ten seconds after it becomes idle.
+constexpr milliseconds statistics_lag{11'000};
+
 constexpr std::int64_t million = 1'000'000;
 /// The intended number of rows in a sample. A sample with less than a quarter of them is repeated with more pages.
 constexpr std::int64_t sample_rows = 4000;
@@ -284,6 +287,12 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_step(QueryRunn
         // A sample usually misses the few `unknown` records.
         if (!is_exact) counts.unknown = std::max(counts.unknown, state.dead_letters);
         counts.dead_letters = std::min(counts.unknown, state.dead_letters);
+    }
+    if (database.partition_count() == 1) {
+        const auto size = co_await database.query_within(count_timeout, make_query(Sql::measure_size));
+        if (!size && !is_timeout(size)) co_return size.error();
+        if (size) counts.used_bytes = PgRow(*size).integer();
+        counts.used_bytes_lag = statistics_lag;
     }
     co_return std::optional(counts);
 }

@@ -99,8 +99,11 @@ class SqliteCall {
         }
         if (decision == ClaimDecision::repeat) return ClaimOutcome(make_claimed(decision, *previous));
         // A takeover is allowed, because deliveries and operators need one to finish a record.
-        if (is_disk_full_ && decision != ClaimDecision::take_over)
-            return not_applied(StoreError::Kind::overloaded, "the disk is too full for new keys");
+        if (is_disk_full_ && decision != ClaimDecision::take_over) {
+            auto error = not_applied(StoreError::Kind::overloaded, "the disk is too full for new keys");
+            error.lacks_space = true;
+            return error;
+        }
         const auto next = begin_attempt(previous, decision, call, std::move(fingerprint), now_ms_);
         Changes written;
         if (decision == ClaimDecision::after_expiry) written = db_.execute(SqliteSql::delete_record, (*found)->number);

@@ -22,6 +22,12 @@ std::int64_t size_of_file(const std::string& path) {
     return ::lstat(path.c_str(), &status) == 0 ? status.st_size : 0;
 }
 
+std::int64_t file_size_limit() {
+    rlimit limit{};
+    if (::getrlimit(RLIMIT_FSIZE, &limit) != 0) return INT64_MAX;
+    return static_cast<std::int64_t>(std::min<rlim_t>(limit.rlim_cur, INT64_MAX));
+}
+
 /// The current sizes of a file system and of the reserve on it, in bytes.
 struct Disk {
     explicit Disk(const std::string& database) : reserve_path(database + "-reserve") {
@@ -35,8 +41,7 @@ struct Disk {
 
     bool resize_reserve(std::int64_t size) const {
         // Exceeding the process's file size limit would raise SIGXFSZ.
-        rlimit limit{};
-        if (::getrlimit(RLIMIT_FSIZE, &limit) == 0 && limit.rlim_cur < static_cast<rlim_t>(size)) return false;
+        if (file_size_limit() < size) return false;
         const int file = ::open(reserve_path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
         if (file < 0) return false;
         const bool resized = (size > reserve ? ::fallocate(file, 0, 0, size) : ::ftruncate(file, size)) == 0;
@@ -75,7 +80,10 @@ DiskSpace measure_disk_space(const std::string& path, std::int64_t used_bytes) {
     const auto wal = std::min(size_of_file(path + "-wal"), disk.full_reserve() / 4);
     const auto unused = disk.available + disk.reserve + wal + size_of_file(path) - used_bytes;
     const auto headroom = std::max(disk.full_reserve() * 7 / 8, std::min(disk.capacity / 32, headroom_bytes_max));
-    return {disk.capacity, std::max<std::int64_t>(0, unused - headroom)};
+    const auto file_limit = file_size_limit();
+    const auto below_file_limit = file_limit - std::min(file_limit / 4, headroom_bytes_max) - used_bytes;
+    return {std::min(disk.capacity, file_limit),
+            std::max<std::int64_t>(0, std::min(unused - headroom, below_file_limit)), used_bytes};
 }
 
 bool release_reserve(const std::string& path, ReserveUse use) {

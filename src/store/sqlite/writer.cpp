@@ -320,6 +320,7 @@ StoreResult<void> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {
         if (auto* counts = std::get_if<std::optional<RecordCounts>>(&job.results.back()); counts && *counts) {
             (*counts)->disk_bytes = space_.capacity;
             (*counts)->free_bytes = space_.free;
+            (*counts)->used_bytes = space_.used;
         }
         const auto* error = std::get_if<StoreError>(&job.results.back());
         if (error != nullptr && session_->aborts_transaction(*error)) return *error;

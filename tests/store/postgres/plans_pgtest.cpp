@@ -79,6 +79,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::count_dead_letters, {"int8", {"requests_dead_letters"}}},
     {Sql::count_open_records, {"int8, int8[]", {"records_by_state", "records_by_state"}}},
     {Sql::sample_records, {"int8", {sample}}},
+    {Sql::measure_size, {""}},
 
     {Sql::list_newest, {"text, int8, bytea, int8, int8", {"records_by_state"}}},
     {Sql::list_by_id, {"bytea, bytea, bytea, int8", {"records_pkey"}}},

@@ -75,6 +75,7 @@ enum class Sql : std::uint8_t {
     count_open_records,
     count_dead_letters,
     sample_records,
+    measure_size,
 
     // listing/
     list_newest,
