@@ -228,7 +228,7 @@ class Acquisition {
         }
         if (!resource) co_return reject_at_scope_limit();
         auto refusal = request_.refuse(*resource);
-        // A full store has one error, whichever check finds it. Shadow mode forwards the request after this error.
+        // A full store has one error, whichever check finds it.
         co_return resource == async::Resource::storage ? reject(ProblemKind::store_unavailable) : std::move(refusal);
     }
 
@@ -261,6 +261,11 @@ class Acquisition {
         const auto input = compare(*record);
         const bool may_be_redirected = !input.fingerprint_matches && !is_async() &&
                                        core::differs_in_target(record->fingerprint, comparable_fingerprint());
+        // In these cases, the request keeps the response while it waits for the store or the upstream.
+        const bool keeps_response = may_be_redirected || policy_.replay.mode == core::ReplayRule::Content::refresh;
+        if (keeps_response && record->response && !is_shadow_ &&
+            !request_.client.account().try_add(async::Resource::memory, record->response->body.size()))
+            return ready(request_.refuse(async::Resource::memory));
         return may_be_redirected ? decide_with_redirects(record, input) : decide(record, input);
     }
 

@@ -93,7 +93,8 @@ void Attempt::charge_storage(async::ClientId client, std::chrono::milliseconds t
                              const store::StoredRequest* stored) {
     auto& storage = engine_.shared.storage;
     record_storage_ = storage.add(client, token_.attempt == 1 ? stored_record_bytes : 0, ttl);
-    if (stored != nullptr) request_storage_ = storage.add(client, stored->head.size() + stored->body.size(), ttl);
+    if (stored != nullptr)
+        request_storage_ = storage.add(client, with_page_overhead(stored->head.size() + stored->body.size()), ttl);
 }
 
 Task<void> Attempt::renew_lease(const proxy::RouteContext& request) {
@@ -128,7 +129,7 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
         if (finished.disposition == Disposition::complete_failure)
             result.response = error_response(request, result.error().problem);
         if (const auto bytes = stored_response_bytes(result, finished.disposition); bytes > 0)
-            engine_.shared.storage.add(record_storage_.client, bytes, policy.ttl);
+            engine_.shared.storage.add(record_storage_.client, with_page_overhead(bytes), policy.ttl);
         auto write = final_write(finished, result);
         auto pending = result.failure ? nullptr : result.response->take_pending();
         finished.write = co_await end(request, std::move(write), std::move(pending));

@@ -77,7 +77,8 @@ Task<bool> store_redirect(Engine& engine, const KeyedRequest& keyed,
         completion.response = std::move(location_only);
     }
     engine.shared.storage.add(request.client.account().client(),
-                              stored_record_bytes + response_storage_bytes(*completion.response), claim.ttl);
+                              stored_record_bytes + with_page_overhead(response_storage_bytes(*completion.response)),
+                              claim.ttl);
     const auto written = co_await call_store(request, engine.store, completion);
     if (!written) engine.finalizer.abandon_claim({grant->token, "store error while recording a redirect"});
     co_return written.has_value();

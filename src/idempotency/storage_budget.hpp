@@ -17,7 +17,11 @@
 namespace oncegate::idempotency {
 
 /// The estimated size of a record without its response and stored request, including its index entries.
-inline constexpr std::uint64_t stored_record_bytes = 512;
+inline constexpr std::uint64_t stored_record_bytes = 1024;
+
+/// Returns the estimated space of a message of `bytes` in the database's pages. An estimate that is too low would let a
+/// fast client take the space of the others before the next measurement.
+inline std::uint64_t with_page_overhead(std::uint64_t bytes) { return bytes + bytes / 8; }
 
 /// Returns the size up to which a store with `capacity` bytes accepts the new keys of any client.
 inline std::uint64_t storage_limit(std::uint64_t capacity) { return capacity - capacity / 10; }

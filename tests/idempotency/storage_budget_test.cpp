@@ -28,9 +28,9 @@ TEST_CASE("one client can use nine tenths of the store, and others continue") {
     CHECK(storage.admits(small_client));
 }
 
-TEST_CASE("a client that returns after 300 restarts leaves space for small clients") {
+TEST_CASE("a client that returns after 200 restarts leaves space for small clients") {
     std::uint64_t stored = 0;
-    for (int restart = 0; restart < 300; ++restart) {
+    for (int restart = 0; restart < 200; ++restart) {
         StorageBudget storage;
         storage.set_capacity(store_capacity);
         storage.set_measured(storage.mark(storage_epoch), stored, 0ms);

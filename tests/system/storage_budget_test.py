@@ -42,7 +42,7 @@ class StorageBudget(SystemCase):
                 self.assertEqual((response.status, response.get("Idempotency-Recorded")), (201, None))
 
     def test_largest_client_is_refused_also_after_a_restart(self):
-        upstream, proxy = self.setup_pair(policy={"store_down": "pass"}, store={"max_size": MAX_SIZE})
+        upstream, proxy = self.setup_pair(policy={"store_down": "pass"}, store={"max_size": f"{MAX_SIZE}B"})
         keys = self.fill(upstream, proxy)
         self.assertGreater(len(keys) * len(PAGE), 0.7 * MAX_SIZE)
         self.assertTrue(proxy.post(keys[0]).replayed)
@@ -64,7 +64,7 @@ class StorageBudget(SystemCase):
             self.require_single_server("its size is not measured")
             if not LONG:
                 self.skipTest("PostgreSQL's statistics take 20 seconds to settle; use --long")
-        upstream, proxy = self.setup_pair(store={"max_size": MAX_SIZE})
+        upstream, proxy = self.setup_pair(store={"max_size": f"{MAX_SIZE}B"})
         self.fill(upstream, proxy)
         expire = "UPDATE records SET expires_ms = created_ms"
         if isinstance(self, OnPostgres):
