@@ -8,6 +8,9 @@ target_link_libraries(oncegate_boost PUBLIC oncegate_options Boost::headers Thre
 # The precompiled header for all layers that use Asio.
 add_library(oncegate_pch STATIC pch.cpp)
 target_link_libraries(oncegate_pch PUBLIC oncegate_boost)
+if(ONCEGATE_PGO)
+  target_compile_options(oncegate_pch PRIVATE -Wno-missing-profile)  # The program does not link its object file.
+endif()
 target_precompile_headers(oncegate_pch PRIVATE
     <boost/asio/awaitable.hpp> <boost/asio/co_spawn.hpp> <boost/asio/io_context.hpp> <boost/asio/ip/tcp.hpp>
     <boost/asio/steady_timer.hpp> <boost/asio/use_awaitable.hpp> <boost/asio/as_tuple.hpp> <boost/asio/post.hpp>

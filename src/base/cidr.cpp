@@ -4,7 +4,9 @@
 
 #include <fmt/format.h>
 #include <algorithm>
+#include <bit>
 #include <string>
+#include <utility>
 #include "base/text/ascii.hpp"
 
 namespace oncegate::base {
@@ -89,7 +91,11 @@ std::string Cidr::text() const {
 
 bool Cidr::contains(std::string_view text) const {
     const auto parsed = parse_address(text.substr(0, text.find('%')));
-    return parsed && Cidr{parsed->bytes, bits}.masked() == masked();
+    if (!parsed) return false;
+    const auto [own, other] = std::ranges::mismatch(address, parsed->bytes);
+    if (own == address.end()) return true;
+    const auto equal_bits = (own - address.begin()) * 8 + std::countl_zero(static_cast<std::uint8_t>(*own ^ *other));
+    return std::cmp_greater_equal(equal_bits, bits);
 }
 
 bool contains_address(std::string_view address, const std::vector<Cidr>& networks) {

@@ -23,6 +23,14 @@ base::Digest hash_optional(const std::optional<std::string_view>& value) {
     return hash.finish();
 }
 
+/// Returns hash_optional(value), which is computed in advance for the usual method and for an empty query.
+base::Digest hash_common(std::string_view value) {
+    static const auto empty = hash_optional("");
+    static const auto post = hash_optional("POST");
+    if (value.empty()) return empty;
+    return value == "POST" ? post : hash_optional(value);
+}
+
 /// Hashes a value that is empty in many requests, at no cost in that case.
 base::Digest hash_unless_empty(std::string_view value) { return value.empty() ? base::Digest{} : hash_optional(value); }
 
@@ -64,9 +72,9 @@ class PartHasher {
 
     base::Digest hash(const FingerprintPart& part) const {
         switch (part.kind) {
-            case FingerprintPart::Kind::method: return hash_optional(head_.method);
+            case FingerprintPart::Kind::method: return hash_common(head_.method);
             case FingerprintPart::Kind::path: return hash_optional(canonical_path(target_.path));
-            case FingerprintPart::Kind::query: return hash_optional(canonical_query(target_.query));
+            case FingerprintPart::Kind::query: return hash_common(canonical_query(target_.query));
             case FingerprintPart::Kind::host: return hash_unless_empty(canonical_host(head_));
             case FingerprintPart::Kind::operation: return hash_unless_empty(operation_headers(head_.fields));
             case FingerprintPart::Kind::header: return hash_header(part.name);
