@@ -48,7 +48,7 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
  protected:
     /// `manager` must outlive the consumer.
     Consumer(OverloadManager& manager, ClientId client);
-    ~Consumer() = default;
+    virtual ~Consumer() = default;
 
     /// Interrupts the wait for the client, on behalf of shed().
     virtual void interrupt() = 0;

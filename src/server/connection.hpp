@@ -18,7 +18,7 @@ class Connection final : public ConnectionHook, private async::Consumer {
     /// `listener` is the index of the listener in the configuration.
     Connection(Worker& worker, std::size_t listener)
         : Consumer(worker.overload, {}), worker_(worker), dispatcher_(worker, listener, *this), listener_(listener) {}
-    ~Connection();
+    ~Connection() override;
 
     /// Serves `stream` until it closes. A connection that the budget does not admit gets a 503 or a GOAWAY.
     Task<void> run(std::unique_ptr<net::Stream> stream);
