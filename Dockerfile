@@ -1,7 +1,8 @@
 # Builds Oncegate from source on the Debian 12 slim image. The container runs as a non-root user, needs no shell, and
 # supports a read-only root file system. The build does not require BuildKit.
 #
-# Given the same sources, base image and packages, the files and their timestamps (SOURCE_DATE_EPOCH) are reproducible.
+# The program is built with profile-guided optimization. Pass --build-arg OPTIMIZE=no for a faster, reproducible build:
+# given the same sources, base image and packages, the files and their timestamps (SOURCE_DATE_EPOCH) are then the same.
 # To fix the timestamps of directories and of the image as well, use rewrite-timestamp=true (BuildKit) or --timestamp
 # (buildah). To pin the base image, pass --build-arg BASE=debian@sha256:...
 # To reuse compiler output across builds, mount a directory at /ccache (buildah build --volume DIR:/ccache).
@@ -14,13 +15,20 @@ ENV LANG=C.UTF-8 CCACHE_DIR=/ccache CCACHE_BASEDIR=/src CCACHE_NOHASHDIR=1 CCACH
 WORKDIR /src
 COPY deploy/debian.sh deploy/debian.sh
 RUN bash -euc 'source deploy/debian.sh; install_build_packages ccache'
+ARG OPTIMIZE=yes
+RUN bash -euc 'source deploy/debian.sh; if [ "$OPTIMIZE" != no ]; then install_training_packages; fi'
 COPY CMakeLists.txt CMakePresets.json ./
+COPY deploy/package/optimize.sh deploy/package/optimize.sh
+COPY tests/bench tests/bench
+COPY tests/system/harness tests/system/harness
 COPY src src
-RUN bash -euc 'source deploy/debian.sh; cmake --preset release; \
-               cmake --build build/release --target oncegate -j "$(build_jobs)"; strip build/release/src/oncegate; \
-               runtime_packages build/release/src/oncegate >packages'
+RUN bash -euc 'source deploy/debian.sh; \
+               if [ "$OPTIMIZE" != no ]; then preset=optimized; deploy/package/optimize.sh; \
+               else preset=release; cmake --preset release; cmake --build build/release --target oncegate -j "$(build_jobs)"; \
+               fi; \
+               strip -o oncegate "build/$preset/src/oncegate"; runtime_packages oncegate >packages'
 ARG SOURCE_DATE_EPOCH
-RUN touch --date="@$SOURCE_DATE_EPOCH" build/release/src/oncegate
+RUN touch --date="@$SOURCE_DATE_EPOCH" oncegate
 
 FROM ${BASE}
 ARG SOURCE_DATE_EPOCH
@@ -32,7 +40,7 @@ RUN bash -euc 'source /tmp/debian.sh; install_missing ca-certificates $(cat /tmp
                rm -rf /tmp/debian.sh /tmp/packages /var/lib/apt/lists/* /var/log/* /var/cache/ldconfig/* /var/cache/debconf/*-old /var/lib/dpkg/*-old; \
                find /etc /usr /var -xdev -newermt "@$SOURCE_DATE_EPOCH" ! -path /etc/hosts ! -path /etc/resolv.conf ! -path /etc/hostname \
                    -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +'
-COPY --from=build /src/build/release/src/oncegate /usr/local/bin/oncegate
+COPY --from=build /src/oncegate /usr/local/bin/oncegate
 COPY config/*.yaml /etc/oncegate/
 
 ARG VERSION=0.2.0

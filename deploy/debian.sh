@@ -50,6 +50,34 @@ install_unstarted() (
     install_missing "$@"
 )
 
+# The tests and the training run start their own servers, so Debian's default cluster is not created.
+install_postgresql() {
+    if compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then return 0; fi
+    if [ -n "$(missing_packages postgresql-common)" ]; then
+        install_unstarted postgresql-common
+        as_root sed -i -E 's/^#?create_main_cluster.*/create_main_cluster = false/' \
+            /etc/postgresql-common/createcluster.conf
+    fi
+    install_unstarted postgresql
+}
+
+# Takes PROGRAM:PACKAGE pairs and installs the package of each missing program. A program that is already installed is
+# skipped, because it may come from a third-party package that conflicts with the distribution's.
+install_programs() {
+    local packages=() pair
+    for pair in "$@"; do
+        PATH=$PATH:/usr/sbin command -v "${pair%:*}" >/dev/null || packages+=("${pair#*:}")
+    done
+    install_unstarted "${packages[@]}"
+}
+
+# Installs the programs that tests/bench/train.py runs.
+install_training_packages() {
+    install_missing python3 openssl wrk nghttp2-client
+    install_programs nginx:nginx-light
+    install_postgresql
+}
+
 # Reads lines that start with a package name and prints the oldest Boost version that is at least 1.81, if any.
 oldest_supported_boost() {
     sed -nE 's/^libboost1\.([0-9]+)-dev.*/\1/p' | sort -n | awk '$1 >= 81 && !found++ { print "1." $1 }'

@@ -10,18 +10,20 @@ if(ONCEGATE_SANITIZE MATCHES "thread")
   set(build_prefix "tsan ")
 elseif(ONCEGATE_SANITIZE)
   set(build_prefix "asan ")
+elseif(ONCEGATE_PGO)
+  set(build_prefix "optimized ")
 endif()
 
 # oncegate_python_test(NAME LABEL SCRIPT [ARGUMENT...] [PROGRAM target] [FULL])
 #
 # Registers a script that tests PROGRAM (default: oncegate). SCRIPT is relative to this folder. A FULL test, and any
-# script in a sanitizer build, runs only under tests/run.sh --full.
+# script in a sanitizer or optimized build, runs only under tests/run.sh --full.
 function(oncegate_python_test name labels script)
   cmake_parse_arguments(arg "FULL" "PROGRAM" "" ${ARGN})
   if(NOT arg_PROGRAM)
     set(arg_PROGRAM oncegate)
   endif()
-  if(arg_FULL OR ONCEGATE_SANITIZE)
+  if(arg_FULL OR build_prefix)
     list(APPEND labels full)
   endif()
   add_test(NAME "${build_prefix}${name}"
@@ -30,6 +32,14 @@ function(oncegate_python_test name labels script)
       COST 100  # starts the scripts before the much shorter C++ tests
       TIMEOUT 600 LABELS "${labels}" ENVIRONMENT "ONCEGATE_BIN=$<TARGET_FILE:${arg_PROGRAM}>")
 endfunction()
+
+# The optimized build contains only the program that is packaged.
+if(ONCEGATE_PGO)
+  include(system/system_tests.cmake)
+  oncegate_python_test("chaos: short run" "system;postgres" chaos/run.py --seconds 15 --seed 1)
+  oncegate_python_test("deploy: package" deploy deploy/package_test.py)
+  return()
+endif()
 
 if(NOT ONCEGATE_SANITIZE MATCHES "thread")
   include(chaos/chaos_tests.cmake)

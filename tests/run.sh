@@ -14,8 +14,9 @@ usage: tests/run.sh [--sanitize | --full] [-R REGEX] [-E REGEX] [-L LABEL]
 Without options, the script tests every feature on the release build.
 
   --sanitize  Also run the C++ tests under ASan and UBSan. CI uses this option.
-  --full      Also run the C++ and system tests under sanitizers, the fuzzers, the Debian package,
-              Kubernetes, Patroni and PostgreSQL 18 tests, and long chaos runs.
+  --full      Also run the C++ and system tests under sanitizers, the system tests on the packaged program,
+              the fuzzers, the Debian package, Kubernetes, Patroni and PostgreSQL 18 tests, long chaos runs,
+              and the comparison of instruction and system call counts.
   -R REGEX    Run only the tests whose names match.
   -E REGEX    Skip the tests whose names match.
   -L LABEL    Run only the tests with this label, such as core, store, net, proxy, system, deploy or tidy.
@@ -42,27 +43,6 @@ while [ $# -gt 0 ]; do
     shift
 done
 
-# The tests start their own servers in temporary directories, so Debian's default cluster is not created.
-install_postgresql() {
-    if compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then return 0; fi
-    if [ -n "$(missing_packages postgresql-common)" ]; then
-        install_unstarted postgresql-common
-        as_root sed -i -E 's/^#?create_main_cluster.*/create_main_cluster = false/' \
-            /etc/postgresql-common/createcluster.conf
-    fi
-    install_unstarted postgresql
-}
-
-# Takes PROGRAM:PACKAGE pairs and installs the package of each missing program. A program that is already installed is
-# skipped, because it may come from a third-party package that conflicts with the distribution's.
-install_programs() {
-    local packages=() pair
-    for pair in "$@"; do
-        PATH=$PATH:/usr/sbin command -v "${pair%:*}" >/dev/null || packages+=("${pair#*:}")
-    done
-    install_unstarted "${packages[@]}"
-}
-
 apt_offers() { [ -n "$(apt-cache search --names-only "^$1\$")" ]; }
 
 # Installs the npm packages of each test folder whose lock file has changed.
@@ -82,7 +62,7 @@ install_dependencies() {
     if [ "$tier" = full ]; then
         install_deploy_tools
         install_postgresql_18
-        install_missing systemd man-db adduser file
+        install_missing systemd man-db adduser file valgrind strace
     fi
     install_build_packages catch2 curl ca-certificates openssl wrk nghttp2-client sqlite3 iproute2 procps shellcheck \
         python3 python3-grpcio python3-psycopg python3-yaml python3-h2 gunicorn python3-uvicorn python3-django \
@@ -151,6 +131,8 @@ install_dependencies
 for preset in "${presets[@]}"; do build "$preset" all; done
 if [ "$tier" = full ]; then
     build debug all  # a unity build does not detect missing includes
+    deploy/package/optimize.sh -DONCEGATE_TESTS=ON
+    presets+=(optimized)
 else
     selection+=(-LE full)
 fi

@@ -63,19 +63,15 @@ jobs:
           persist-credentials: false
       - name: Build the package
         run: |
-          source deploy/debian.sh
-          # CPack needs file(1) to find the shared library dependencies.
-          install_build_packages file
-          cmake --preset release -DONCEGATE_TESTS=OFF
-          cmake --build build/release -j "$(build_jobs)"
-          cd build/release
+          deploy/package/optimize.sh
+          cd build/optimized
           cpack -G DEB
       - name: Check the package
-        run: apt-get install -y -q ./build/release/oncegate_*.deb && oncegate --version
+        run: apt-get install -y -q ./build/optimized/oncegate_*.deb && oncegate --version
       - uses: actions/upload-artifact@v4
         with:
           name: oncegate-${{ github.ref_name }}-debian-${{ matrix.debian }}
-          path: build/release/oncegate_*.deb
+          path: build/optimized/oncegate_*.deb
           if-no-files-found: error
 
   image:

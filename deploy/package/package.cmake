@@ -1,5 +1,5 @@
 # Install rules for the program, its man page, the systemd unit and an initial configuration. To build a Debian package
-# from them, run `cpack -G DEB` in the build directory.
+# from them, run optimize.sh and then `cpack -G DEB` in build/optimized.
 include(GNUInstallDirs)
 
 install(TARGETS oncegate RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
-"""Counts the user-space instructions per request of one or more binaries with callgrind. See tests/bench/README.md."""
+"""Counts the instructions and system calls per request of one or more binaries. See tests/bench/README.md."""
 
 import argparse
 import contextlib
+import json
 import os
+import platform
 import re
 import shutil
 import statistics
@@ -17,7 +19,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 sys.path.insert(0, HERE)
 
 from harness.client import Connection, keyed  # noqa: E402
-from harness.postgres import Postgres  # noqa: E402
+from harness.http import request_bytes  # noqa: E402
+from harness.postgres import NO_FSYNC, Postgres  # noqa: E402
 from harness.proxy import Oncegate  # noqa: E402
 from nginx import Nginx  # noqa: E402
 from proxies import configuration  # noqa: E402
@@ -25,6 +28,12 @@ from proxies import configuration  # noqa: E402
 BODY = b'{"amount":100,"currency":"eur"}'
 IDLE_SECONDS = 4  # A multiple of the periods of the proxy's frequent background tasks.
 STORES = ("sqlite", "postgres")
+REFERENCE = os.path.join(HERE, "counts.json")
+TOLERANCE = 0.05
+CLIENTS = 64  # For counting system calls. Several calls are shared by the requests of one event loop iteration.
+BURSTS = 30
+# The number of these calls depends on timing. They wait, wake a thread or release memory.
+TIMED_CALLS = "epoll_wait,epoll_pwait,futex,timerfd_settime,restart_syscall,sched_yield,madvise"
 
 
 class CountedProxy(Oncegate):
@@ -54,33 +63,61 @@ class CountedProxy(Oncegate):
         return instructions, self._last_dump - previous, path
 
 
-def pass_through(connection, _key):
-    return connection.request("GET", "/plain")
+class TracedProxy(Oncegate):
+    """Runs `binary` under strace."""
+
+    def __init__(self, directory, config, binary):
+        super().__init__(directory, config)
+        self._binary = binary
+        self._trace, self._offset = os.path.join(directory, "strace.out"), 0
+
+    def _program(self):
+        return ["strace", "--daemonize", "--follow-forks", f"--output={self._trace}", "--raw=all",
+                f"--trace=!{TIMED_CALLS}", self._binary]
+
+    def calls(self):
+        """Returns the number of system calls that the worker has started since the previous call."""
+        with open(self._trace, "rb") as trace:
+            trace.seek(self._offset)
+            text = trace.read()
+        self._offset += len(text)
+        calls = re.findall(rb"^(\d+) +(\w+)\(", text, re.MULTILINE)
+        worker = statistics.mode(thread for thread, name in calls if name.startswith(b"recv"))
+        return sum(thread == worker for thread, _ in calls)
 
 
-def post(connection, key):
-    return connection.request("POST", "/pay", keyed(f'"{key}"'), BODY)
+def pass_through(_key):
+    return request_bytes("GET", "/plain")
 
 
-# Each case has a name, a function that sends one request, and whether the response must be a replay. The cases of a
+def post(key):
+    return request_bytes("POST", "/pay", keyed(f'"{key}"'), BODY)
+
+
+# Each case has a name, a function that returns one request, and whether the response must be a replay. The cases of a
 # round use the same keys, so their order matters: the first replay reads the store and fills the response cache.
 CASES = (("pass-through", pass_through, False), ("new key", post, False), ("first replay", post, True),
          ("cached replay", post, True))
 
 
+def expect_response(proxy, connection, name, replayed):
+    response = connection.receive()
+    if response is None or response.status != 200 or response.replayed != replayed:
+        raise SystemExit(f"{name}: unexpected response {response!r}\n{proxy.stderr_text()}")
+
+
 def run_round(proxy, connection, keys):
     """Runs each case once for each key. Returns the result of CountedProxy.dump() for each case."""
     dumps = {}
-    for name, send, replayed in CASES:
+    for name, request, replayed in CASES:
         for key in keys:
-            response = send(connection, key)
-            if response is None or response.status != 200 or response.replayed != replayed:
-                raise SystemExit(f"{name}: unexpected response {response!r}\n{proxy.stderr_text()}")
+            connection.send(request(key))
+            expect_response(proxy, connection, name, replayed)
         dumps[name] = proxy.dump()
     return dumps
 
 
-def measure(proxy, options, label):
+def count_instructions(proxy, options, label):
     """Returns the instructions per request of each round for each case, without the proxy's background work."""
     with Connection(proxy.port) as connection:
         # The first round opens connections, prepares statements and fills the allocator's caches.
@@ -97,63 +134,136 @@ def measure(proxy, options, label):
                    for instructions, seconds, _ in (dumps[name] for dumps in rounds)] for name, _, _ in CASES}
 
 
-def measure_store(store, options, directory, upstream):
-    """Returns the result of measure() for each binary. Each binary gets an empty database."""
+def count_system_calls(proxy, _options, _label):
+    """Returns the system calls per request in the best bursts of each case. A burst has one request per client."""
+    counts = {name: [] for name, _, _ in CASES}
+    with contextlib.ExitStack() as cleanup:
+        connections = [cleanup.enter_context(Connection(proxy.port)) for _ in range(CLIENTS)]
+        for name, request, replayed in CASES:
+            for burst in range(BURSTS):
+                with proxy.suspended():  # The proxy finds all requests at once, however fast it is.
+                    for number, connection in enumerate(connections):
+                        connection.send(request(f"key-{burst:02}-{number:06}"))
+                for connection in connections:
+                    expect_response(proxy, connection, name, replayed)
+                counts[name].append(proxy.calls() / CLIENTS)
+    # New connections, background work and split batches only add calls, so the lowest counts are the most repeatable.
+    return {name: sorted(values)[:5] for name, values in counts.items()}
+
+
+# Each measurement has a unit, a store, a kind of proxy and a function. System calls are counted on SQLite, which has
+# its own thread. On PostgreSQL, the worker's calls would include those of the batches, whose size depends on timing.
+MEASUREMENTS = (*(("instructions", store, CountedProxy, count_instructions) for store in STORES),
+                ("system calls", "sqlite", TracedProxy, count_system_calls))
+
+
+def measure(store, kind, count, options, directory, upstream):
+    """Returns the result of `count` for each binary. Each binary gets an empty database."""
     results = []
     with contextlib.ExitStack() as cleanup:
         if store == "postgres":
-            server = Postgres()
+            server = Postgres(NO_FSYNC)
             cleanup.callback(server.remove)
             server.start()
         for number, binary in enumerate(options.binaries, 1):
             own = tempfile.mkdtemp(dir=directory)
             url = server.new_database() if store == "postgres" else f"sqlite:{own}/bench.db"
             # Valgrind is too slow for the default timeout on a busy machine.
-            proxy = CountedProxy(own, configuration(upstream, {"url": url, "timeout": "10s"}), binary)
+            proxy = kind(own, configuration(upstream, {"url": url, "timeout": "10s"}), binary)
             try:
-                results.append(measure(proxy.start(), options, f"{number}-{store}"))
+                results.append(count(proxy.start(), options, f"{number}-{store}"))
             finally:
                 proxy.stop()
     return results
 
 
-def print_results(store, results):
-    for name, _, _ in CASES:
-        first = statistics.median(results[0][name])
-        cells = []
-        for result in results:
-            median = statistics.median(result[name])
-            spread = (max(result[name]) - min(result[name])) / 2 / median
-            cells.append(f"{median:12,.0f} ±{spread:5.1%}" + (f" {median / first:6.3f}x" if cells else ""))
-        print(f"{store:9}{name:14}", *cells, flush=True)
+def rounded(count):
+    return round(count) if count >= 100 else round(count, 2)
+
+
+def print_row(title, samples):
+    """Prints the median and spread of each binary's samples, and its ratio to the first binary."""
+    cells = []
+    for values in samples:
+        median = statistics.median(values)
+        spread = (max(values) - min(values)) / 2 / median
+        ratio = f" {median / statistics.median(samples[0]):6.3f}x" if cells else ""
+        cells.append(f"{rounded(median):12,} ±{spread:5.1%}{ratio}")
+    print(f"{title:40}", *cells, flush=True)
+
+
+def measure_all(options):
+    """Prints all results, and returns the medians of the first binary by title."""
+    counts = {}
+    with tempfile.TemporaryDirectory(prefix="oncegate-bench-") as directory, contextlib.ExitStack() as cleanup:
+        upstream = Nginx(directory, "upstream")
+        cleanup.callback(upstream.stop)
+        for unit, store, kind, count in MEASUREMENTS:
+            if options.only not in (None, store):
+                continue
+            results = measure(store, kind, count, options, directory, upstream)
+            for name, _, _ in CASES:
+                title = f"{unit}, {store}, {name}"
+                print_row(title, [result[name] for result in results])
+                counts[title] = rounded(statistics.median(results[0][name]))
+    return counts
+
+
+def toolchain(binary):
+    """Returns the distribution, the compiler of `binary` and the processor architecture."""
+    with open(binary, "rb") as file:
+        content = file.read()
+    # A program from Clang also names GCC, which compiled its startup files.
+    clang, gcc = re.search(rb"clang version (\d+)", content), re.search(rb"GCC: \([^)]*\) (\d+)", content)
+    compiler = f"Clang {int(clang[1])}" if clang else f"GCC {int(gcc[1])}" if gcc else "unknown compiler"
+    system = platform.freedesktop_os_release()
+    return f"{system['ID']} {system.get('VERSION_ID', 'unstable')}, {compiler}, {platform.machine()}"
+
+
+def regressions(counts, reference):
+    """Returns a message for each count that exceeds its reference by more than the tolerance."""
+    return [f"{title}: {count:,} is {count / reference[title] - 1:.1%} above the reference of {reference[title]:,}"
+            for title, count in counts.items() if count > reference[title] * (1 + TOLERANCE)]
 
 
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binaries", nargs="+", type=os.path.abspath, metavar="BINARY",
                         help="a release build; the others are compared with the first")
-    parser.add_argument("--requests", type=int, default=100, help="requests per case and round")
-    parser.add_argument("--rounds", type=int, default=5, help="measured rounds")
+    parser.add_argument("--requests", type=int, default=100, help="requests per case and round, for instructions")
+    parser.add_argument("--rounds", type=int, default=5, help="measured rounds, for instructions")
     parser.add_argument("--only", choices=STORES, help="measure one store")
     parser.add_argument("--profiles", metavar="DIRECTORY", help="keep the last round's profiles for callgrind_annotate")
+    action = parser.add_mutually_exclusive_group()
+    action.add_argument("--check", action="store_true", help="fail if the first binary exceeds counts.json by over 5%%")
+    action.add_argument("--update", action="store_true", help="write the first binary's counts to counts.json")
     options = parser.parse_args()
     if options.requests < 1 or options.rounds < 1:
         parser.error("--requests and --rounds must be at least 1")
-    if missing := [program for program in ("valgrind", "vgdb", *options.binaries) if not shutil.which(program)]:
+    programs = ("valgrind", "vgdb", "strace", *options.binaries)
+    if missing := [program for program in programs if not shutil.which(program)]:
         parser.error(f"missing {' and '.join(missing)}")
     return options
 
 
 def main():
     options = parse_options()
-    print("Instructions per request:", ", ".join(options.binaries), flush=True)
-    with tempfile.TemporaryDirectory(prefix="oncegate-bench-") as directory:
-        upstream = Nginx(directory, "upstream")
-        try:
-            for store in [options.only] if options.only else STORES:
-                print_results(store, measure_store(store, options, directory, upstream))
-        finally:
-            upstream.stop()
+    with open(REFERENCE, encoding="ascii") as file:
+        reference = json.load(file)
+    if (options.check or options.update) and (actual := toolchain(options.binaries[0])) != reference["toolchain"]:
+        reason = f"the counts in counts.json apply to {reference['toolchain']}, but this is {actual}"
+        if options.update:
+            raise SystemExit(f"Not updated: {reason}.")
+        print(f"Not compared: {reason}.")
+        return
+    print("Counts per request:", ", ".join(options.binaries), flush=True)
+    counts = measure_all(options)
+    if options.update:
+        reference["counts"].update(counts)
+        with open(REFERENCE, "w", encoding="ascii") as file:
+            print(json.dumps(reference, indent=2), file=file)
+    if options.check and (messages := regressions(counts, reference["counts"])):
+        raise SystemExit("\n".join([*messages, "If the increase is intended, run this script with --update."]))
 
 
 if __name__ == "__main__":

@@ -15,19 +15,17 @@ COLUMNS = [("requests/s", "rate", ".0f"), ("proxy CPU us", "proxy", ".1f"), ("da
 class Target:
     """A bound on the median ratio of a case to its baseline.
 
-    `bound` is a maximum, or a minimum if `at_least` is set. The values of the case `plus` are added to the baseline.
+    `bound` is a maximum, or a minimum if `at_least` is set. `goal` is a stricter bound that is only reported.
     `default` is the same case with the default handoff. Its ratio is reported, but the bound does not apply to it.
     """
 
-    def __init__(self, name, case, column, baseline, bound, at_least=False, plus=None, default=None):
-        self.name, self.bound, self.at_least = name, bound, at_least
-        self._case, self._column, self._baseline, self._plus = case, column, baseline, plus
+    def __init__(self, name, case, column, baseline, bound, at_least=False, goal=None, default=None):
+        self.name, self.bound, self.at_least, self.goal = name, bound, at_least, goal
+        self._case, self._column, self._baseline = case, column, baseline
         self._default = default
 
     def _ratio(self, case):
         baseline = self._baseline.column(self._column)
-        if self._plus:
-            baseline = [value + extra for value, extra in zip(baseline, self._plus.column(self._column))]
         return statistics.median(value / max(other, 0.01) for value, other in zip(case.column(self._column), baseline))
 
     def row(self):
@@ -35,10 +33,9 @@ class Target:
         is_met = ratio >= self.bound if self.at_least else ratio <= self.bound
         missed_by = self.bound / ratio if self.at_least else ratio / self.bound
         verdict = "met" if is_met else f"missed by {100 * (missed_by - 1):.0f}%"
-        baseline = self._baseline.name + (f" + {self._plus.name}" if self._plus else "")
-        bound = f"{'>=' if self.at_least else '<='} {self.bound:g}"
+        bound = f"{'>=' if self.at_least else '<='} {self.bound:g}" + (f", goal {self.goal:g}" if self.goal else "")
         default = f"{self._ratio(self._default):.2f}" if self._default else ""
-        return f"| {self.name} | {baseline} | {bound} | {ratio:.2f} | {verdict} | {default} |"
+        return f"| {self.name} | {self._baseline.name} | {bound} | {ratio:.2f} | {verdict} | {default} |"
 
 
 def _cell(value, spec):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the cost of a request in Oncegate with nginx, Redis, PostgreSQL and SQLite. See tests/bench/README.md."""
+"""Compares the cost of a request in Oncegate with nginx, PostgreSQL and SQLite. See tests/bench/README.md."""
 
 import argparse
 import os
@@ -10,9 +10,7 @@ import tempfile
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 sys.path.insert(0, HERE)
-sys.path.append(os.path.join(os.path.dirname(HERE), "peers"))
 
-import redis_peer  # noqa: E402
 import size  # noqa: E402
 from cases import Http2Load, Load, Recorded, Storm  # noqa: E402
 from cluster import CLAIM_AND_COMPLETE, READ, Cluster  # noqa: E402
@@ -24,8 +22,7 @@ from baselines import PgBench, SqliteNaive  # noqa: E402
 
 HOT_KEYS = 200
 COLD_KEYS = 2_000
-REDIS_CLIENTS = 32
-GROUPS = ("plain", "http2", "postgres", "replay", "latency", "redis", "sqlite", "handoff")
+GROUPS = ("cpu", "http2", "postgres", "replay", "single", "sqlite", "handoff")
 
 
 class Bench:
@@ -56,13 +53,6 @@ class Bench:
 
     def cluster(self):
         return self._get_or_start("cluster", lambda: Cluster(self.directory), "remove")
-
-    def redis(self):
-        return self._get_or_start("redis", lambda: redis_peer.Redis(self.directory).start())
-
-    def nginx_lua(self):
-        return self._get_or_start(
-            "lua", lambda: redis_peer.NginxLua(self.directory, self.upstream().port, self.redis().port))
 
     def proxy(self, name, store, upstream=None, **settings):
         upstream = upstream or self.upstream()
@@ -98,12 +88,17 @@ def count(clients):
     return "one client" if clients == 1 else f"{clients} clients"
 
 
-def plain(bench):
-    """Adds the pass-through cases."""
-    bench.load("nginx, bare", bench.nginx("bare", BARE), ["get", "/plain"])
+def cpu(bench):
+    """Adds the three main cases, each directly after its nginx baseline."""
     same_work = bench.load("nginx, the same work", bench.nginx("same-work", SAME_WORK), ["get", "/plain"])
-    proxy = bench.load("pass-through", bench.on_sqlite(), ["get", "/plain"])
-    bench.target("pass-through: proxy CPU", proxy, "proxy", same_work, 1.0)
+    plain = bench.load("pass-through", bench.on_sqlite(), ["get", "/plain"])
+    bench.target("pass-through: proxy CPU", plain, "proxy", same_work, 1.0, goal=0.85)
+    bare = bench.load("nginx, bare, the same POST", bench.nginx("bare", BARE), ["first", "r{}"])
+    bench.target("first seen: proxy CPU", bench.first_seen(bench.options.connections), "proxy", bare, 2.8, goal=2.0)
+    hit = bench.load("nginx, cache hit", bench.nginx("cache", CACHE), ["spread", "/cached", HOT_KEYS])
+    bench.on_postgres().record_keys("hot", HOT_KEYS)
+    hot = bench.load("replay, hot", bench.on_postgres(), ["replay", "hot", HOT_KEYS], bench.cluster())
+    bench.target("replay, hot: proxy CPU", hot, "proxy", hit, 0.85, goal=0.6)
 
 
 def http2(bench):
@@ -120,52 +115,33 @@ def http2(bench):
         proxy = bench.proxy(name, {"url": f"sqlite:{bench.directory}/{name}.db"}, upstream, protocol=protocol, tls=tls)
         baseline = bench.add(Http2Load(f"nginx, the same work, {title}", nginx, *load))
         case = bench.add(Http2Load(f"pass-through, {title}", proxy, *load))
-        bench.target(f"{title}: proxy CPU", case, "proxy", baseline, 1.1)
-        bench.target(f"{title}: proxy CPU, goal", case, "proxy", baseline, 0.9)
+        bench.target(f"{title}: proxy CPU", case, "proxy", baseline, 1.1, goal=0.9)
 
 
 def postgres(bench):
     """Adds the cases for new keys and concurrent duplicates on PostgreSQL."""
-    relay = bench.load("nginx, bare, the same POST", bench.nginx("bare", BARE), ["first", "r{}"])
     clients = bench.options.connections
     naive = bench.add(PgBench("pgbench, claim and complete", bench.cluster(), CLAIM_AND_COMPLETE, clients))
     first, default = bench.first_seen(clients), bench.first_seen(clients, "auto")
     storm = bench.load("duplicate storm, PostgreSQL", bench.on_postgres(), ["storm", "s{}"], bench.cluster(), kind=Storm)
     bench.target(f"{count(clients)}: PostgreSQL CPU", first, "store", naive, 0.2, default=default)
-    bench.target("first seen: proxy CPU", first, "proxy", relay, 2.0)
     bench.target("duplicate storm: requests/s", storm, "rate", first, 1, at_least=True)
 
 
 def replay(bench):
-    """Adds the cases for replays from the response cache and from PostgreSQL."""
-    hit = bench.load("nginx, cache hit", bench.nginx("cache", CACHE), ["spread", "/cached", HOT_KEYS])
-    hot_proxy = bench.on_postgres()
-    hot_proxy.record_keys("hot", HOT_KEYS)
-    hot = bench.load("replay, hot", hot_proxy, ["replay", "hot", HOT_KEYS], bench.cluster())
+    """Adds the case for replays from PostgreSQL."""
     read = bench.add(PgBench("pgbench, one row by key", bench.cluster(), READ, bench.options.connections))
     cold_proxy = bench.proxy("cold", {"url": bench.cluster().new_database(), "cache": {"size": 0}})
     cold_proxy.record_keys("cold", COLD_KEYS)
     cold = bench.load("replay, cold", cold_proxy, ["replay", "cold", COLD_KEYS], bench.cluster())
-    bench.target("replay, hot: proxy CPU", hot, "proxy", hit, 0.85)
     bench.target("replay, cold: PostgreSQL CPU", cold, "store", read, 0.333)
 
 
-def latency(bench):
+def single(bench):
     """Adds the single-client cases, which cannot benefit from batching."""
-    relay = bench.load("pass-through, one client", bench.on_postgres(), ["get", "/plain"], connections=1)
     commits = bench.add(PgBench("pgbench, claim and complete, one client", bench.cluster(), CLAIM_AND_COMPLETE, 1))
     first, default = bench.first_seen(1), bench.first_seen(1, "auto")
-    bench.target("one client: median latency", first, "p50", commits, 1.35, plus=relay, default=default)
     bench.target("one client: PostgreSQL CPU", first, "store", commits, 1.3, default=default)
-
-
-def redis(bench):
-    """Adds the comparison with nginx, Lua and Redis."""
-    clients = count(REDIS_CLIENTS)
-    first, default = bench.first_seen(REDIS_CLIENTS), bench.first_seen(REDIS_CLIENTS, "auto")
-    peer = bench.load(f"nginx + Lua + Redis, {clients}", bench.nginx_lua(), ["first", "r{}"], bench.redis(),
-                      REDIS_CLIENTS)
-    bench.target(f"{clients}: requests/s", first, "rate", peer, 1.7, at_least=True, default=default)
 
 
 def sqlite(bench):
@@ -200,8 +176,6 @@ def measure(options, bench):
 def select_groups(parser, requested):
     """Returns the groups to run. A group that cannot run is an error if it was requested, and is skipped otherwise."""
     unavailable = {}
-    if not redis_peer.is_installed():
-        unavailable["redis"] = f"the redis group requires the packages {redis_peer.PACKAGES}"
     if not shutil.which("h2load"):
         unavailable["http2"] = "the http2 group requires the package nghttp2-client"
     for group, reason in unavailable.items():

@@ -53,7 +53,7 @@ function(oncegate_postgresql_18_test name)
       "ONCEGATE_TEST_POSTGRES_BIN=${PROJECT_SOURCE_DIR}/build/tools/postgresql-18/bin" "ONCEGATE_TEST_STORE_URL=")
 endfunction()
 
-if(NOT ONCEGATE_SANITIZE)
+if(NOT build_prefix)
   foreach(name exactly_once byte_exact async_delivery records attempt_api lifetime postgres_pgbouncer postgres_settings)
     oncegate_postgresql_18_test(${name} system/${name}_test.py)
   endforeach()
@@ -92,3 +92,10 @@ oncegate_python_test("bench: smoke run" system bench/run.py
 oncegate_python_test("bench: shared database smoke run" system bench/shared_database.py
     $<TARGET_FILE:oncegate> --smoke FULL)
 oncegate_python_test("bench: hostile clients smoke run" system bench/hostile.py $<TARGET_FILE:oncegate> --smoke FULL)
+
+if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT build_prefix)
+  oncegate_python_test("bench: instruction and system call counts" system bench/instructions.py
+      $<TARGET_FILE:oncegate> --check FULL)
+  set_tests_properties("bench: instruction and system call counts" PROPERTIES
+      RUN_SERIAL ON SKIP_REGULAR_EXPRESSION "Not compared: ")
+endif()
