@@ -26,8 +26,8 @@ server:
     request_body: 64MiB                        # a larger body gets 413
     memory: 0                                  # budget of the process; 0: 3/4 of the cgroup limit or physical memory
     spool: 1GiB                                # temporary files for large bodies; at least request_body
-    connections: 10000                         # maximum number of open client connections
-    in_flight: 10000                           # maximum number of concurrent requests
+    connections: 10000                         # open client connections; above this, the largest clients get 503
+    in_flight: 10000                           # concurrent requests; above this, the largest clients get 503
     min_body_rate: 256B                        # per second; a slower request body gets 408; 0 disables the limit
   timeouts:
     head: 10s                                  # time to receive the request line and headers
@@ -46,7 +46,7 @@ store:
   schema: oncegate                             # PostgreSQL schema
   # The number of database connections. With 0, Oncegate chooses the number.
   connections: 0
-  # Near this size, the clients that have stored most are refused. With 0, only the disk of an SQLite store is a limit.
+  # Above 90% of this size, the clients that have stored most cannot use new keys. 0 sets no limit.
   max_size: 0
   timeout: 2s                                  # time limit for each store operation
   required: false                              # true exits with status 2 if the store is unavailable at startup
