@@ -20,7 +20,7 @@ using SteadyTime = base::SteadyClock::time_point;
 constexpr auto time_slice = 2ms;
 /// The interval of shedding while a limit is exceeded or a consumer waits for a permit.
 constexpr auto shedding_interval = 10ms;
-/// A waiting client gets one of the next permits that are released. After this time, a holder is shed for it.
+/// The time for which a consumer waits for a permit before a stalled holder is shed for it.
 constexpr auto permit_wait_max = 25ms;
 /// A holder has stalled if it has transferred less than this in `permit_wait_max`.
 constexpr std::uint64_t progress_bytes_min = 1024;

@@ -37,7 +37,8 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
     /// Restarts the age, which is how long the consumer has held its resources.
     void reset_age() { since_ = base::SteadyClock::coarse_now(); }
 
-    /// Returns true if the consumer waits for its client and can end without losing a result.
+    /// Returns true if the consumer can end without losing a result: a request that waits for its client, or a
+    /// connection whose requests can all be shed.
     virtual bool can_shed() const = 0;
     /// Makes the consumer end soon. It destroys no consumer, and may be called again.
     void shed() {

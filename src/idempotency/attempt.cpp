@@ -52,7 +52,7 @@ std::optional<Recording> error_response(const proxy::RouteContext& request, core
     return UpstreamResult::buffered(request, std::move(rendered)).response;
 }
 
-/// Returns the bytes that remain in the store of a response. Chunks remain even if the record is not completed.
+/// Returns the bytes of a response that remain in the store. Chunks remain even if the record is not completed.
 std::uint64_t stored_response_bytes(const UpstreamResult& result, Disposition disposition) {
     if (!result.response) return 0;
     const auto& response = *result.response->stored();

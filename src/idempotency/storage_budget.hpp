@@ -2,8 +2,8 @@
 // Shares the space of the store between clients.
 //
 // Unlike the resources of async::Budget, stored data outlives the process and is shared by all instances. The total is
-// therefore measured, and the client of most data can be unknown. A client that returns after a restart, or at another
-// instance or address, starts with nothing, so the allowance falls steeply enough to survive many such returns.
+// therefore measured, and much of it may belong to no known client. A client's count starts at zero after a restart,
+// at another instance and at another address. The allowance falls steeply so that this gains the client little space.
 
 #include <atomic>
 #include <deque>
@@ -26,9 +26,9 @@ inline std::uint64_t with_page_overhead(std::uint64_t bytes) { return bytes + by
 /// Returns the size up to which a store with `capacity` bytes accepts the new keys of any client.
 inline std::uint64_t storage_limit(std::uint64_t capacity) { return capacity - capacity / 10; }
 
-/// Returns the bytes from which a client's new keys are refused while the store holds `total`. Above storage_limit(),
-/// that is half of the capacity. It halves again for each sixteenth of the remaining space, and is zero in a full
-/// store.
+/// Returns how many bytes a client may hold before its new keys are refused, while the store holds `total`. The result
+/// is unlimited up to storage_limit(), and half of the capacity just above it. It halves again for each sixteenth of
+/// the remaining space, and is zero in a full store.
 std::uint64_t storage_allowance(std::uint64_t capacity, std::uint64_t total);
 
 /// Estimates the size of the store, and the unexpired data that this process has written for each client. The capacity

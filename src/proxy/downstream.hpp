@@ -55,7 +55,7 @@ class Downstream final : public async::Consumer {
     Task<void> write(std::string_view data) { return write_part({data, false}); }
     Task<void> finish(std::string_view data) { return write_part({data, true}); }
 
-    /// While the request has a claim, or a response that a retry would not get, it is never shed.
+    /// Exempts the request from shedding. Set it while the request has a claim, or a response that a retry would miss.
     void protect_from_shedding(bool is_protected) { is_protected_ = is_protected; }
     bool can_shed() const override { return !is_protected_ && stream_.waits_for_client(); }
     bool disconnected() const { return stream_.write_failed(); }

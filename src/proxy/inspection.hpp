@@ -31,7 +31,8 @@ struct BodyCost {
 using BodyFunction = std::function<void(std::string_view)>;
 
 /// Calls `function` with the body in `spool`, or with `bytes` if `spool` is null. Returns a 503 error if the queue or
-/// the memory is exhausted, so a client's request must not hold a claim. The function may have run partly in that case.
+/// the memory is exhausted, in which case the function may have run partly. A client's request must therefore call
+/// this before it claims a key.
 Task<Result<void, Rejection>> inspect_body(const RouteContext& request, const net::Spool* spool, std::string_view bytes,
                                            BodyCost cost, BodyFunction function);
 

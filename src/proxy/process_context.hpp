@@ -29,7 +29,7 @@ struct ProcessContext {
     std::atomic<bool> draining{false};
 
     async::Budget budget{};
-    /// The least that a temporary file counts in `budget`. This limits their number, because each needs a descriptor.
+    /// The minimum bytes that `budget` counts for a temporary file. This limits the number of open descriptors.
     std::atomic<std::uint64_t> min_file_bytes{0};
     std::atomic<std::uint64_t> own_preflights{0};  ///< See send_own_preflight(). The limit is fixed.
 

@@ -82,7 +82,7 @@ bool Connection::can_shed() const {
     return transport_ != nullptr && std::ranges::all_of(dispatcher_.requests(), &async::Consumer::can_shed);
 }
 
-/// The first call gives the requests a chance to respond with 503.
+/// The first call sheds the requests, so that they can respond with 503. Otherwise the socket is closed.
 void Connection::interrupt() {
     if (was_shed() || dispatcher_.requests().empty()) return transport_->close();
     for (auto* request : dispatcher_.requests()) request->shed();

@@ -36,7 +36,7 @@ struct BatcherLimits {
     std::size_t queue_bytes = 64U << 20;    ///< maximum queued bytes; more fail as `overloaded`
     milliseconds operation_timeout{2000};   ///< store.timeout, which includes time in the queue
     std::size_t connections = 1;            ///< the maximum number of backends; at least 1
-    /// If set, returns the bytes that the results of the next batch may use. Batches are smaller while that is little.
+    /// If set, returns the bytes that the results of the next batch may use. A low value reduces the batch size.
     std::function<std::uint64_t()> result_bytes{};
 };
 

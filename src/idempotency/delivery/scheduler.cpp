@@ -88,8 +88,8 @@ std::uint64_t DeliveryScheduler::spare_memory() const {
                     limit - std::min(limit, budget.total(memory)));
 }
 
-/// A backlog leaves as much memory as it holds, so that a slow upstream does not delay the others. An empty backlog
-/// always accepts a request, so that deliveries continue under any load.
+/// A backlog is full when it holds more than the spare memory, so that a slow upstream does not delay the others. An
+/// empty backlog always accepts a request, so that deliveries continue under any load.
 bool DeliveryScheduler::is_full(const Backlog& backlog) const {
     return backlog.requests >= max_backlog_requests || backlog.bytes > spare_memory();
 }

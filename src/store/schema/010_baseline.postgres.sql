@@ -64,8 +64,8 @@ BEGIN
     END IF;
     path := format('pg_catalog, %I, %s', names[(get_byte(id, 3) * 256 + get_byte(id, 4)) % cardinality(names) + 1],
                    current_setting('search_path'));
-    -- Citus repeats each SET LOCAL on the worker. The second one undoes a search path that the caller has sent there,
-    -- with which the caller's functions would run as the owner of the store.
+    -- Citus repeats each SET LOCAL on the worker. Resetting search_path there removes any path that the caller has
+    -- set, with which the caller's functions would run as the owner of the store.
     PERFORM set_config('citus.propagate_set_commands', 'local', true);
     EXECUTE format('SET LOCAL synchronous_commit = %L',
                    CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END);

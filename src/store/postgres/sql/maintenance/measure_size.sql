@@ -9,7 +9,7 @@ FROM (SELECT c.oid,
                   ELSE greatest(greatest(c.reltuples, 0)::bigint + pg_stat_get_tuples_inserted(c.oid)
                                 - pg_stat_get_tuples_deleted(c.oid), 0)
              END AS live_rows,
-             -- A row has a header and index entries. A TOAST row, and any row before ANALYZE, has up to a quarter page.
+             -- 128 bytes cover the header and index entries. A row without statistics counts as a quarter page.
              coalesce((SELECT sum(avg_width) + 128 FROM pg_stats
                        WHERE schemaname = current_schema() AND tablename = c.relname), 2048) AS row_bytes
       FROM pg_class t
