@@ -29,7 +29,7 @@ std::uint64_t allowance(std::uint64_t limit, std::uint64_t total) {
     return total - limit > limit / 4 ? 0 : limit / 2 >> excess_steps(limit, total);
 }
 
-std::chrono::milliseconds shedding_age(std::uint64_t limit, std::uint64_t total) {
+std::chrono::milliseconds shedding_delay(std::uint64_t limit, std::uint64_t total) {
     const auto steps = total > limit ? excess_steps(limit, total) : 0;
     return std::chrono::milliseconds(std::int64_t{1000} >> (2 * steps));
 }

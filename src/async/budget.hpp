@@ -31,9 +31,9 @@ enum class ClientId : std::uint16_t {};
 /// above, it is half of the limit. It halves again for each 1/32 of the limit, and is zero above 5/4 of the limit.
 std::uint64_t allowance(std::uint64_t limit, std::uint64_t total);
 
-/// Returns the minimum age of work that is shed while `total` exceeds `limit`. It falls from one second to zero as the
-/// excess grows, so that a brief excess ends no healthy transfer.
-std::chrono::milliseconds shedding_age(std::uint64_t limit, std::uint64_t total);
+/// Returns how long `total` must have exceeded `limit`, and a transfer must have stalled, before the transfer is shed.
+/// It falls from one second to zero as the excess grows.
+std::chrono::milliseconds shedding_delay(std::uint64_t limit, std::uint64_t total);
 
 /// The limits and the current use of all resources. All limits are initially unlimited. Thread-safe.
 class Budget {

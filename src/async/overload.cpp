@@ -4,6 +4,7 @@
 #include <boost/asio/any_completion_handler.hpp>
 #include <boost/asio/post.hpp>
 #include <map>
+#include <optional>
 #include <tuple>
 
 #include "async/fair_queue.hpp"
@@ -22,7 +23,9 @@ constexpr auto time_slice = 2ms;
 constexpr auto shedding_interval = 10ms;
 /// The time for which a consumer waits for a permit before a stalled holder is shed for it.
 constexpr auto permit_wait_max = 25ms;
-/// A holder has stalled if it has transferred less than this in `permit_wait_max`.
+/// A holder that has begun a transfer may pause this long, because its client may be distant.
+constexpr auto transfer_pause_max = 500ms;
+/// A smaller transfer does not count as progress.
 constexpr std::uint64_t progress_bytes_min = 1024;
 
 }  // namespace
@@ -98,41 +101,58 @@ class OverloadManager::State {
         consumer.shed();
     }
 
+    /// Returns the time since the consumer's last progress. It is sampled here, so that transfers do no bookkeeping.
+    static base::SteadyClock::duration stall_time(Consumer& consumer, SteadyTime now) {
+        if (const auto bytes = consumer.bytes_transferred();
+            bytes - consumer.bytes_at_progress_ >= progress_bytes_min) {
+            consumer.progress_at_ = now;
+            consumer.bytes_at_progress_ = bytes;
+        }
+        return now - consumer.progress_at_;
+    }
+
     /// Sheds until `resource` will be within its limit. Returns false if it already is.
     bool shed_excess(Resource resource) {
         const auto limit = budget_.limit(resource);
         auto total = budget_.total(resource);
-        if (total <= limit) return false;
+        auto& excess_since = excess_since_[static_cast<std::size_t>(resource)];
+        const auto now = base::SteadyClock::now();
+        excess_since = total > limit ? std::optional(excess_since.value_or(now)) : std::nullopt;
+        if (!excess_since) return false;
 
-        const auto started_before = base::SteadyClock::now() - shedding_age(limit, total);
+        const auto delay = shedding_delay(limit, total);
         std::map<ClientId, std::uint64_t> held;  // Other threads change the counts, so the sort needs a copy.
-        std::vector<std::tuple<std::uint64_t, std::uint64_t, Consumer*>> candidates;
+        const auto subtract = [&](const Account& account) {
+            total -= std::min(total, account.held(resource));
+            held[account.client()] -= std::min(held[account.client()], account.held(resource));
+        };
+        using Rank = std::tuple<std::uint64_t, std::uint64_t, base::SteadyClock::duration>;
+        std::vector<std::pair<Rank, Consumer*>> candidates;
         for (auto& consumer : consumers) {
             const auto& account = consumer.account();
-            if (account.held(resource) == 0 || consumer.since_ > started_before || !consumer.can_shed()) continue;
-            const auto entry = held.try_emplace(account.client(), budget_.held(account.client(), resource)).first;
-            candidates.emplace_back(entry->second, account.held(resource), &consumer);
+            if (account.held(resource) == 0) continue;
+            const auto of_client = budget_.held(account.client(), resource);
+            held.try_emplace(account.client(), of_client);
+            const auto stalled = stall_time(consumer, now);
+            if (consumer.was_shed_) {
+                subtract(account);
+                if (consumer.can_shed()) consumer.shed();
+            } else if (std::min(stalled, now - *excess_since) >= delay && consumer.can_shed()) {
+                candidates.emplace_back(Rank(of_client, account.held(resource), stalled), &consumer);
+            }
         }
-        std::ranges::stable_sort(candidates, std::greater(),
-                                 [](const auto& entry) { return std::pair(std::get<0>(entry), std::get<1>(entry)); });
-        for (const auto& [client_amount, amount, consumer] : candidates) {
-            auto& remaining = held[consumer->account().client()];
-            if (remaining <= allowance(limit, total)) continue;
+        std::ranges::stable_sort(candidates, std::greater(), [](const auto& entry) { return entry.first; });
+        for (const auto& [rank, consumer] : candidates) {
+            if (held[consumer->account().client()] <= allowance(limit, total)) continue;
+            subtract(consumer->account());
             shed(*consumer, resource);
-            remaining -= std::min(remaining, amount);
-            total -= std::min(total, amount);
         }
         return true;
     }
 
-    /// Progress is sampled only while the manager runs, so that transfers do no bookkeeping.
     static bool has_stalled(Consumer& holder, SteadyTime now) {
-        const auto bytes = holder.bytes_transferred();
-        if (!holder.waiting_since_ || bytes - holder.bytes_seen_ >= progress_bytes_min) {
-            holder.waiting_since_ = now;
-            holder.bytes_seen_ = bytes;
-        }
-        return now - *holder.waiting_since_ >= permit_wait_max;
+        const auto stalled = stall_time(holder, now);
+        return stalled >= (holder.bytes_at_progress_ > 0 ? transfer_pause_max : permit_wait_max);
     }
 
     /// Sheds a stalled holder for each consumer that has waited too long for a permit, if the holder's client would
@@ -150,7 +170,7 @@ class OverloadManager::State {
             if (consumer.semaphore_ == nullptr) continue;
             auto& share = semaphores[consumer.semaphore_][consumer.account().client()];
             has_waiter = has_waiter || !consumer.has_permit_;
-            if (!consumer.has_permit_ && now - *consumer.waiting_since_ >= permit_wait_max) ++share.overdue;
+            if (!consumer.has_permit_ && now - consumer.waiting_since_ >= permit_wait_max) ++share.overdue;
             if (consumer.has_permit_) ++share.permits;
             if (consumer.has_permit_ && has_stalled(consumer, now) && consumer.can_shed())
                 share.sheddable.push_back(&consumer);
@@ -159,7 +179,7 @@ class OverloadManager::State {
             auto& largest = std::ranges::max_element(shares, {}, [](const auto& entry) {
                                 return entry.second.sheddable.empty() ? 0 : entry.second.permits;
                             })->second;
-            std::ranges::stable_sort(largest.sheddable, {}, [](const auto* holder) { return *holder->waiting_since_; });
+            std::ranges::stable_sort(largest.sheddable, {}, [](const auto* holder) { return holder->progress_at_; });
             auto next = largest.sheddable.begin();
             for (auto& [client, share] : shares) {
                 for (; share.overdue > 0 && share.permits + 1 < largest.permits && next != largest.sheddable.end();
@@ -175,6 +195,7 @@ class OverloadManager::State {
     SteadyTime slice_start_;
     bool is_slice_open_ = false;
     std::atomic<bool> is_shedding_posted_ = false;
+    std::array<std::optional<SteadyTime>, all_resources.size()> excess_since_;
     Timer timer_;
     bool is_timer_armed_ = false;
 };
@@ -211,7 +232,7 @@ void Consumer::wait_for_permit(const Semaphore& semaphore) {
 void Consumer::hold_permit(const Semaphore* semaphore) {
     semaphore_ = semaphore;
     has_permit_ = true;
-    waiting_since_.reset();
+    note_progress();
 }
 
 }  // namespace oncegate::async

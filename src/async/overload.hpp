@@ -3,7 +3,6 @@
 
 #include <boost/intrusive/list.hpp>
 #include <memory>
-#include <optional>
 
 #include "async/budget.hpp"
 #include "async/task.hpp"
@@ -34,8 +33,10 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
     /// Reports that the consumer holds a permit of `semaphore`. Null means that it neither holds nor waits for one.
     void hold_permit(const Semaphore* semaphore);
 
-    /// Restarts the age, which is how long the consumer has held its resources.
-    void reset_age() { since_ = base::SteadyClock::coarse_now(); }
+    /// Reports progress that bytes_transferred() does not show.
+    void note_progress() { progress_at_ = base::SteadyClock::coarse_now(); }
+    /// Returns the bytes that the current requests have received from and sent to the client.
+    virtual std::uint64_t bytes_transferred() const = 0;
 
     /// Returns true if the consumer can end without losing a result: a request that waits for its client, or a
     /// connection whose requests can all be shed.
@@ -45,6 +46,7 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
         interrupt();
         was_shed_ = true;
     }
+    bool was_shed() const { return was_shed_; }
 
  protected:
     /// `manager` must outlive the consumer.
@@ -53,20 +55,16 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
 
     /// Interrupts the wait for the client, on behalf of shed().
     virtual void interrupt() = 0;
-    /// Returns the bytes received from and sent to the client so far.
-    virtual std::uint64_t bytes_transferred() const { return 0; }
-    bool was_shed() const { return was_shed_; }
 
  private:
     friend class OverloadManager;
 
     OverloadManager& manager_;
     Account account_;
-    base::SteadyClock::time_point since_ = base::SteadyClock::coarse_now();
+    base::SteadyClock::time_point progress_at_ = base::SteadyClock::coarse_now();
+    std::uint64_t bytes_at_progress_ = 0;
     const Semaphore* semaphore_ = nullptr;
-    /// When the wait for the permit began, or when the manager last saw its holder make progress.
-    std::optional<base::SteadyClock::time_point> waiting_since_;
-    std::uint64_t bytes_seen_ = 0;
+    base::SteadyClock::time_point waiting_since_;
     bool has_permit_ = false;
     bool was_shed_ = false;
 };

@@ -228,8 +228,11 @@ class Acquisition {
         }
         if (!resource) co_return reject_at_scope_limit();
         auto refusal = request_.refuse(*resource);
-        // A full store has one error, whichever check finds it.
-        co_return resource == async::Resource::storage ? reject(ProblemKind::store_unavailable) : std::move(refusal);
+        if (resource != async::Resource::storage) co_return std::move(refusal);
+        // A full store has one error type, whichever check finds it.
+        co_return proxy::rejection(ProblemKind::store_unavailable,
+                                   "The store has no space for new idempotency keys of this client. The request was "
+                                   "not processed. Retry later with the same key.");
     }
 
     proxy::Rejection reject_at_scope_limit() const {

@@ -121,11 +121,14 @@ struct ReplySender {
         return request.client.send(std::move(reply.head), reply.stored->body, std::move(reply.trailers));
     }
 
-    Task<void> operator()(const Replayed& reply) const {
+    Task<void> operator()(Replayed& reply) const {
         const auto& record = *reply.record;
         // A body in chunks is read one chunk at a time, while the previous one is still in memory.
         const auto bytes = record.response->chunks > 0 ? 2 * chunk_bytes : record.response->body.size();
-        if (!request.client.reserve_response(bytes)) return request.reject(request.refuse(async::Resource::memory));
+        if (!request.client.reserve_response(bytes)) {
+            reply.record.reset();  // The client may not read the error either.
+            return request.reject(request.refuse(async::Resource::memory));
+        }
         request.info.outcome = telemetry::Outcome::replayed;
         request.info.replayed = true;
         request.info.attempt = record.attempt;

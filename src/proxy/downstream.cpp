@@ -91,6 +91,7 @@ Task<void> Downstream::write_part(codec::BodyPart part) {
 }
 
 void Downstream::interrupt() {
+    if (on_shedding_) return on_shedding_();
     if (status_ == 0) return stream_.cancel();  // The failed read leads to a 503 response.
     stream_.reset();
 }

@@ -57,6 +57,10 @@ class Downstream final : public async::Consumer {
 
     /// Exempts the request from shedding. Set it while the request has a claim, or a response that a retry would miss.
     void protect_from_shedding(bool is_protected) { is_protected_ = is_protected; }
+    bool is_protected() const { return is_protected_; }
+    /// Makes shedding call `stop` instead of interrupting the client's stream. An empty function restores the default.
+    void on_shedding(std::function<void()> stop) { on_shedding_ = std::move(stop); }
+    std::uint64_t bytes_transferred() const override { return bytes_received_ + stream_.bytes_sent(); }
     bool can_shed() const override { return !is_protected_ && stream_.waits_for_client(); }
     bool disconnected() const { return stream_.write_failed(); }
 
@@ -70,7 +74,6 @@ class Downstream final : public async::Consumer {
  private:
     Task<void> write_part(codec::BodyPart part);
     void interrupt() override;
-    std::uint64_t bytes_transferred() const override { return bytes_received_ + stream_.bytes_sent(); }
 
     codec::ServerStream& stream_;
     const http::RequestHead& request_;
@@ -83,6 +86,7 @@ class Downstream final : public async::Consumer {
     int status_ = 0;
     std::optional<unsigned> grpc_status_;
     async::Charge response_memory_{&account(), async::Resource::memory};
+    std::function<void()> on_shedding_;
     bool is_protected_ = false;
 };
 

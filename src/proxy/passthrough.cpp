@@ -23,6 +23,8 @@ struct Tunnel {
     net::BufferedStream& downstream = client.stream().upgraded();
     error_code error = {};
 
+    ~Tunnel() { client.on_shedding({}); }
+
     void set_deadlines(std::chrono::milliseconds timeout) {
         downstream.stream().deadline(timeout);
         upstream.stream().deadline(timeout);
@@ -69,6 +71,8 @@ struct Tunnel {
 /// if either fails. The caller must close the connections.
 Task<void> tunnel(Downstream& client, net::BufferedStream& upstream, std::chrono::milliseconds idle) {
     Tunnel state{client, upstream, idle};
+    // After a half-close, the tunnel waits only for the upstream.
+    client.on_shedding([&state] { state.stop(asio::error::operation_aborted); });
     async::ChildTask download(upstream.stream().executor(), state.copy(upstream, state.downstream));
     const auto abort = [&] {
         state.stop(asio::error::operation_aborted);

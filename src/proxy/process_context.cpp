@@ -15,7 +15,7 @@ void ProcessContext::count_refusal(async::Resource resource, std::string_view ad
     ++budget.counts(resource).refused;
     log.warn_throttled(
         fmt::format("{} limit", async::resource_name(resource)),
-        fmt::format("refusing the clients that hold most, such as {}", address.empty() ? "unix" : address));
+        fmt::format("refusing the clients with the largest share, such as {}", address.empty() ? "unix" : address));
 }
 
 }  // namespace oncegate::proxy

@@ -78,14 +78,24 @@ Task<void> Connection::run(std::unique_ptr<net::Stream> stream) {
     co_await http1_->close();
 }
 
-bool Connection::can_shed() const {
-    return transport_ != nullptr && std::ranges::all_of(dispatcher_.requests(), &async::Consumer::can_shed);
+std::uint64_t Connection::bytes_transferred() const {
+    std::uint64_t bytes = 0;
+    for (const auto* request : dispatcher_.requests().active) bytes += request->bytes_transferred();
+    return bytes;
 }
 
-/// The first call sheds the requests, so that they can respond with 503. Otherwise the socket is closed.
+bool Connection::can_shed() const {
+    const auto& requests = dispatcher_.requests();
+    if (transport_ == nullptr || !std::ranges::all_of(requests.active, &async::Consumer::can_shed)) return false;
+    return !requests.has_unrepeatable_response || transport_->unsent_bytes() == 0;
+}
+
+/// The first call lets the requests respond with 503, and tells an HTTP/2 client which requests were not processed.
 void Connection::interrupt() {
-    if (was_shed() || dispatcher_.requests().empty()) return transport_->close();
-    for (auto* request : dispatcher_.requests()) request->shed();
+    const auto& requests = dispatcher_.requests().active;
+    if (was_shed() || (requests.empty() && !http2_)) return transport_->close();
+    drain();
+    for (auto* request : requests) request->shed();
 }
 
 /// Charges the connection to its client. If the budget does not admit it, queues it for a refusal and returns false.

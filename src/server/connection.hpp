@@ -26,6 +26,7 @@ class Connection final : public ConnectionHook, private async::Consumer {
     void drain();
 
  private:
+    std::uint64_t bytes_transferred() const override;
     bool can_shed() const override;
     void interrupt() override;
 

@@ -38,8 +38,8 @@ std::uint64_t estimated_memory(const http::RequestHead& head) {
 /// The state of one request. It keeps the configuration with which the request started.
 class ActiveRequest {
  public:
-    ActiveRequest(Worker& worker, std::size_t listener, async::Consumer& connection,
-                  std::vector<async::Consumer*>& requests, codec::ServerStream& stream)
+    ActiveRequest(Worker& worker, std::size_t listener, async::Consumer& connection, ConnectionRequests& requests,
+                  codec::ServerStream& stream)
         : engine_(worker.engine),
           process_(worker.process),
           worker_config_(worker.config),
@@ -52,12 +52,13 @@ class ActiveRequest {
         if (info_.client != client_.peer().address) client_.account().move_to(process_.client_at(info_.client));
         // The head is already in memory, so it also counts if the request is refused.
         client_.account().add(Resource::memory, estimated_memory(head_));
-        requests_.push_back(&client_);
-        connection_.reset_age();
+        requests_.active.push_back(&client_);
+        connection_.note_progress();
     }
     ~ActiveRequest() {
-        std::erase(requests_, &client_);
-        connection_.reset_age();
+        std::erase(requests_.active, &client_);
+        if (client_.is_protected()) requests_.has_unrepeatable_response = true;
+        connection_.note_progress();
     }
 
     /// Returns the task that produces the response.
@@ -98,6 +99,9 @@ class ActiveRequest {
 
     void log() {
         in_flight_ = {};
+        if (client_.was_shed())
+            process_.log.warn_throttled(
+                "overload", fmt::format("ended a stalled request of {}, which held more than its share", info_.client));
         proxy::log_request_end(process_, config_, head_, &client_, info_, start_);
         (context_ ? context_->metrics() : process_.metrics.unmatched()).requests[info_.outcome].observe(info_.total);
         process_.recent.add(info_);
@@ -280,7 +284,7 @@ class ActiveRequest {
     const config::Config& config_ = worker_config_->config();
     const config::Listener& listener_;
     async::Consumer& connection_;
-    std::vector<async::Consumer*>& requests_;  ///< The requests of the connection, which include this one.
+    ConnectionRequests& requests_;  ///< The requests of the connection, which include this one.
     proxy::Downstream client_;
     const http::RequestHead& head_ = client_.request();
     telemetry::RequestInfo info_;

@@ -6,14 +6,18 @@
 
 namespace oncegate::server {
 
+struct ConnectionRequests {
+    std::vector<async::Consumer*> active;
+    bool has_unrepeatable_response = false;  ///< A request has ended with a response that a retry would not get.
+};
+
 class Dispatcher final : public codec::RequestHandler {
  public:
     /// `listener` is the index of the listener in the configuration. `connection` must outlive the dispatcher.
     Dispatcher(Worker& worker, std::size_t listener, async::Consumer& connection)
         : worker_(worker), listener_(listener), connection_(connection) {}
 
-    /// Returns the requests in progress.
-    const std::vector<async::Consumer*>& requests() const { return requests_; }
+    const ConnectionRequests& requests() const { return requests_; }
 
     codec::ServerLimits limits() const override;
     async::Consumer* consumer() override { return &connection_; }
@@ -24,7 +28,7 @@ class Dispatcher final : public codec::RequestHandler {
     Worker& worker_;
     std::size_t listener_;
     async::Consumer& connection_;
-    std::vector<async::Consumer*> requests_;
+    ConnectionRequests requests_;
 };
 
 }  // namespace oncegate::server

@@ -192,7 +192,9 @@ void expire(Core& core) {
         if (now - item->queued_at < core.limits.operation_timeout) break;
         if (item->result) continue;
         if (item->is_running && item->is_batched && !item->met_lock) core.reachable = false;
-        finish(core, *item, timeout_error(*item));
+        auto error = timeout_error(*item);
+        error.lacks_space = item->backlog_position && core.reachable;
+        finish(core, *item, std::move(error));
         if (!item->backlog_position) continue;
         core.backlog.erase(*std::exchange(item->backlog_position, std::nullopt));
         core.queued_bytes -= item->bytes;
@@ -523,6 +525,7 @@ class BatchedStore final : public Store {
         const auto client = client_of(item->call);
         if (!has_room(*core_, client, item->bytes)) {
             auto full = not_applied(StoreError::Kind::overloaded, "the store queue is full");
+            full.lacks_space = client != async::ClientId() && core_->reachable;
             core_->observer->on_error(full);
             co_return full;
         }

@@ -83,7 +83,8 @@ struct StoreError {
     std::string detail;  ///< for the log; never sent to a client
     /// The call found a record or a lock before it failed. The key may be in use, so the request must not be forwarded.
     bool saw_record = false;
-    /// The store refused a new key for lack of space. Clients can cause this, so the request must not be forwarded.
+    /// The store works, but its disk or its queue is full. Clients can cause this, so the request must not be
+    /// forwarded.
     bool lacks_space = false;
 };
 

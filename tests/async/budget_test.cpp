@@ -45,15 +45,15 @@ TEST_CASE("greedy clients leave room for a small one, and never pass the limit b
     CHECK(budget.total(slots) <= 1250);
 }
 
-TEST_CASE("the allowance and the age for shedding never grow with the total") {
+TEST_CASE("the allowance and the shedding delay never grow with the total") {
     for (std::uint64_t total = 900; total < 3000; ++total) {
         REQUIRE(allowance(1000, total + 1) <= allowance(1000, total));
-        REQUIRE(shedding_age(1000, total + 1) <= shedding_age(1000, total));
+        REQUIRE(shedding_delay(1000, total + 1) <= shedding_delay(1000, total));
     }
     CHECK(allowance(1000, 1001) == 500);
     CHECK(allowance(1000, 1251) == 0);
-    CHECK(shedding_age(1000, 1001) == 1s);
-    CHECK(shedding_age(1000, 1250) == 0s);
+    CHECK(shedding_delay(1000, 1001) == 1s);
+    CHECK(shedding_delay(1000, 1250) == 0s);
 }
 
 TEST_CASE("an account releases what it holds from the client to which it has moved") {

@@ -13,17 +13,19 @@ namespace {
 
 /// A consumer that releases its memory and its permit when it is shed.
 struct Holder final : Consumer {
-    Holder(OverloadManager& manager, std::uint16_t client, std::uint64_t bytes) : Consumer(manager, ClientId{client}) {
-        account().add(Resource::memory, bytes);
+    Holder(OverloadManager& manager, std::uint16_t client, std::uint64_t memory) : Consumer(manager, ClientId{client}) {
+        account().add(Resource::memory, memory);
     }
     bool can_shed() const override { return !is_protected; }
     void interrupt() override {
         account().release(Resource::memory, account().held(Resource::memory));
         hold_permit(nullptr);
     }
-    using Consumer::was_shed;
+    std::uint64_t bytes_transferred() const override { return is_active ? bytes += 4096 : bytes; }
 
     bool is_protected = false;
+    bool is_active = false;
+    mutable std::uint64_t bytes = 0;
 };
 
 struct Loop {
@@ -56,6 +58,15 @@ TEST_CASE_METHOD(Loop, "a client within its allowance is not shed for one that c
     budget.set_limit(Resource::memory, 1000);
     while (!stalled.was_shed()) io.run_one();
     CHECK_FALSE(small.was_shed());
+}
+
+TEST_CASE_METHOD(Loop, "a small excess sheds a stalled consumer instead of a larger one that makes progress") {
+    Holder active(manager, 1, 1000), stalled(manager, 1, 40);
+    active.is_active = true;
+    budget.set_limit(Resource::memory, 1000);
+    io.run();
+    CHECK(stalled.was_shed());
+    CHECK_FALSE(active.was_shed());
 }
 
 TEST_CASE_METHOD(Loop, "a client that waits for a permit sheds a holder only of a client that has more") {

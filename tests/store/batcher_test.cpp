@@ -85,9 +85,13 @@ TEST_CASE("the backlog of one client neither delays another client nor fills the
         boost::asio::co_spawn(client.io, client.store->execute(std::move(call)),
                               [&, number](const std::exception_ptr&, store::StoreResult<store::ClaimOutcome> outcome) {
                                   if (outcome) return completed.push_back(number);
+                                  CHECK(outcome.error().lacks_space);  // `store_down: pass` must not forward it.
                                   ++refused;
                               });
     };
+    claim(2000, 1);
+    run_until(client, [&] { return completed.size() == 1; });
+    completed.clear();
     database.pause();
     for (std::uint32_t number = 0; number < 200; ++number) claim(number, 1);
     claim(1000, 2);

@@ -13,7 +13,7 @@ from harness.http import request_bytes, response_bytes
 from harness.ports import free_port
 from harness.tokens import HmacSigner, bearer
 from harness.upstream import Gate
-from harness.waiting import DEFAULT_TIMEOUT
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 LARGE, SMALL = "127.0.0.2", "127.0.0.3"  # The addresses of the client that holds most, and of another client.
 LIMIT = 8
@@ -196,6 +196,29 @@ class Connections(OverloadCase):
         self.assertTrue(self.first_readable(idle).closed_by_peer())
         self.assert_executed(self.post(small, "refused"))
 
+    def test_one_excess_connection_ends_only_one_upload(self):
+        self.start(limits={"connections": LIMIT}, threads=1)
+        clients = [self.connect_http2(LARGE) for _ in range(LIMIT)]
+        for client in clients:
+            client.send(headers(1, request_fields("POST", "/upload"), False))
+            self.assertTrue(client.ping())
+        self.assert_executed(self.post(self.connect(SMALL), "small"))
+        wait_until(lambda: self.oncegate.metric("oncegate_connections", side="client") == LIMIT, "a connection closes")
+        self.assert_metric(self.oncegate, 1, "oncegate_budget_shed_total", resource="connections")
+
+    def test_unsent_response_that_cannot_be_replayed_is_not_shed(self):
+        self.start({"record": {"body_limit": "64KiB"}}, limits={"connections": LIMIT}, threads=1)
+        self.app.respond_once(response_bytes(201, DOWNLOAD))
+        client = self.enterContext(FrameClient(self.port, (INITIAL_WINDOW_SIZE, MAX_INT31), source=LARGE))
+        client.send(window_update(0, len(DOWNLOAD)), keyed_post(1, "large"))
+        self.assert_metric(self.oncegate, 1, "oncegate_requests_total", outcome="forwarded")
+        for _ in range(LIMIT - 1):
+            self.assertEqual(self.connect(LARGE).request("GET", "/").status, 201)
+        self.assert_executed(self.post(self.connect(SMALL), "small"))
+        self.assert_metric(self.oncegate, 1, "oncegate_budget_shed_total", resource="connections")
+        self.assertTrue(client.ping())
+        self.assertEqual(len(client.finish(1).body), len(DOWNLOAD))
+
     def test_refused_connections_do_not_delay_another_client(self):
         """The refusal of a TLS connection waits for the handshake, which these connections never start."""
         port, (certificate, key) = free_port(), CertificateAuthority(self.directory).issue("localhost")
@@ -218,6 +241,20 @@ class UpstreamConnections(OverloadCase):
         self.assert_executed(self.post(self.connect(SMALL), "small"))
         self.assertTrue(client.ping())
         self.assertEqual(sum(client.stream(stream).reset is not None for stream in streams), 1)
+
+    def test_half_closed_tunnel_is_shed(self):
+        self.app, self.gate = self.upstream(), Gate()
+        config = self.config(self.app, server={"threads": 1}, upstreams={"app": {"pool": {"max_connections": 2}}})
+        config["routes"][1]["upgrade"] = True
+        self.port = self.proxy(config).port
+        upgrade = [("Connection", "Upgrade"), ("Upgrade", "websocket")]
+        for _ in range(2):
+            self.app.respond_once(b"HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n", self.gate)
+            tunnel = self.connect(LARGE)
+            tunnel.send(request_bytes("GET", "/socket", upgrade))
+            self.assertEqual(tunnel.receive_head().status, 101)
+            tunnel.shutdown_send()
+        self.assert_executed(self.post(self.connect(SMALL), "small"))
 
 
 class Memory(OverloadCase):

@@ -178,6 +178,8 @@ Task<ServerConnection::State> ServerConnection::serve_request() {
         }
     }
 
+    if (consumer != nullptr && consumer->was_shed())
+        co_return State::broken;  // It was closed while it waited for a turn.
     auto response = complete ? handler_.handle(request) : handler_.reject(request, complete.error());
     co_await std::move(response);
     if (request.write_failed()) co_return State::broken;

@@ -63,7 +63,7 @@ constexpr auto problem_table = std::to_array<Entry>({
     {ProblemKind::head_too_large, 431, "head-too-large", invalid_request, "Request headers too large",
      "The request line and headers exceed the size limit. The request was not processed."},
     {ProblemKind::overloaded, 503, "overloaded", api_error, "Too many requests in progress",
-     "The proxy (503) or the caller (429) has reached its limit of concurrent requests. The request was not processed. "
+     "The proxy (503) or the caller (429) has reached a limit on its concurrent work. The request was not processed. "
      "Retry with the same key."},
     {ProblemKind::unauthorized, 401, "unauthorized", "authentication_error", "Unauthorized",
      "The credentials were rejected. The request was not processed."},
