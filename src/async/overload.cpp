@@ -19,6 +19,9 @@ using SteadyTime = base::SteadyClock::time_point;
 /// How long one iteration of the event loop may start new work. A request needs several iterations, and the work that
 /// it has started continues outside the slice.
 constexpr auto time_slice = 2ms;
+/// The number of connections and requests that may start in a slice. A start is cheap compared with the work that
+/// follows it, so time alone would admit more than an iteration can finish.
+constexpr int starts_per_slice = 64;
 /// The interval of shedding while a limit is exceeded or a consumer waits for a permit.
 constexpr auto shedding_interval = 10ms;
 /// The time for which a consumer waits for a permit before a stalled holder is shed for it.
@@ -37,12 +40,13 @@ class OverloadManager::State {
     std::weak_ptr<State> self;
     boost::intrusive::list<Consumer, boost::intrusive::constant_time_size<false>> consumers;  ///< Oldest first.
     FairQueue<asio::any_completion_handler<void()>> turns;
+    std::int64_t starts = 0;  ///< The number of consumers that were created in this slice.
 
     bool has_turn() {
         const auto now = base::SteadyClock::now();
         // An unused slice is renewed only now and then, because its end costs a handler and a poll of the sockets.
-        if (!is_slice_open_ && now - slice_start_ >= time_slice / 2) start_slice(now);
-        return now - slice_start_ < time_slice;
+        if (!is_slice_open_ && (now - slice_start_ >= time_slice / 2 || starts >= starts_per_slice)) start_slice(now);
+        return now - slice_start_ < time_slice && starts < starts_per_slice;
     }
 
     /// Thread-safe.
@@ -76,6 +80,7 @@ class OverloadManager::State {
     /// The posted handler runs after the loop has run all ready handlers and polled the sockets.
     void start_slice(SteadyTime now) {
         slice_start_ = now;
+        starts = 0;
         is_slice_open_ = true;
         post([](State& state) { state.end_slice(); });
     }
@@ -213,6 +218,7 @@ OverloadManager::~OverloadManager() = default;
 
 Consumer::Consumer(OverloadManager& manager, ClientId client) : manager_(manager), account_(manager.budget_, client) {
     manager_.state_->consumers.push_back(*this);
+    ++manager_.state_->starts;
 }
 
 bool Consumer::has_turn() { return manager_.state_->has_turn(); }

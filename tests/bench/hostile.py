@@ -38,6 +38,7 @@ KIB, MIB = 1 << 10, 1 << 20
 BUDGET = 256 * MIB
 SIDECAR_LIMITS = {"server": {"limits": {"request_body": "16MiB", "connections": 1000, "in_flight": 1000}}}
 TIMEOUT_SECONDS = 30
+THREADS = max(1, len(os.sched_getaffinity(0)) // 2)  # The other cores run the attacker, the client and the upstream.
 
 # nginx serves files only for GET, and error_page changes the method to that.
 UPSTREAM = """large_client_header_buffers 4 128k; client_max_body_size 0;
@@ -261,7 +262,8 @@ def configuration(directory, upstream, storage):
     secret, candidate = os.path.join(directory, "secret"), os.path.join(directory, "candidate.yaml")
     with open(secret, "w", encoding="ascii") as file:
         file.write(os.urandom(16).hex())
-    config = {"server": {}, "store": {"url": f"sqlite:{directory}/records.db"}, "log": {"file": os.devnull},
+    config = {"server": {"threads": THREADS}, "store": {"url": f"sqlite:{directory}/records.db"},
+              "log": {"file": os.devnull},
               "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"]}},
               "routes": [{"name": "pay", "match": {"methods": ["POST"], "path": "/pay/**"}, "upstream": "app",
                           "idempotency": {"key": {"syntax": "any"}, "scope": ["route", "caller?"]}},

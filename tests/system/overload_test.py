@@ -198,7 +198,7 @@ class Connections(OverloadCase):
 
     def test_one_excess_connection_ends_only_one_upload(self):
         self.start(limits={"connections": LIMIT}, threads=1)
-        clients = [self.connect_http2(LARGE) for _ in range(LIMIT)]
+        clients = [self.enterContext(FrameClient(self.port, source=LARGE)) for _ in range(LIMIT)]
         for client in clients:
             client.send(headers(1, request_fields("POST", "/upload"), False))
             self.assertTrue(client.ping())

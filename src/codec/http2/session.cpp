@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::size_t max_input_bytes = 64U << 10;
 /// HPACK can expand a few bytes into a large head, so the size of the input does not limit the work of one turn.
-constexpr std::size_t max_decoded_bytes = 16U << 10;
+constexpr std::size_t max_decoded_bytes = 8U << 10;
 constexpr std::size_t max_output_bytes = 64U << 10;
 constexpr std::size_t max_idle_output_bytes = 16U << 10;
 constexpr std::size_t max_sent_head_bytes = 1U << 20;
