@@ -45,8 +45,11 @@ class OverloadManager::State {
     bool has_turn() {
         const auto now = base::SteadyClock::now();
         // An unused slice is renewed only now and then, because its end costs a handler and a poll of the sockets.
-        if (!is_slice_open_ && (now - slice_start_ >= time_slice / 2 || starts >= starts_per_slice)) start_slice(now);
-        return now - slice_start_ < time_slice && starts < starts_per_slice;
+        // While memory is short, new work must not outpace shedding, which takes a few iterations to free anything.
+        const auto max_starts =
+            budget_.total(Resource::memory) > budget_.limit(Resource::memory) ? 4 : starts_per_slice;
+        if (!is_slice_open_ && (now - slice_start_ >= time_slice / 2 || starts >= max_starts)) start_slice(now);
+        return now - slice_start_ < time_slice && starts < max_starts;
     }
 
     /// Thread-safe.

@@ -29,11 +29,11 @@ using async::Resource;
 using core::ProblemKind;
 using proxy::rejection;
 
-/// Returns the memory of a request without its bodies: its coroutine frames, and the copies of the head for the
-/// upstream and the store.
-std::uint64_t estimated_memory(const http::RequestHead& head) {
-    return (20U << 10) + 3 * (head.target.size() + head.fields.memory_bytes());
-}
+/// The estimated memory of a request's coroutine frames before it is admitted, and the increase afterwards.
+constexpr std::uint64_t received_request_bytes = 8U << 10;
+constexpr std::uint64_t admitted_request_bytes = 12U << 10;
+
+std::uint64_t head_bytes(const http::RequestHead& head) { return head.target.size() + head.fields.memory_bytes(); }
 
 /// The state of one request. It keeps the configuration with which the request started.
 class ActiveRequest {
@@ -51,7 +51,7 @@ class ActiveRequest {
         info_.client = client_.address();
         if (info_.client != client_.peer().address) client_.account().move_to(process_.client_at(info_.client));
         // The head is already in memory, so it also counts if the request is refused.
-        client_.account().add(Resource::memory, estimated_memory(head_));
+        client_.account().add(Resource::memory, received_request_bytes + head_bytes(head_));
         requests_.active.push_back(&client_);
         connection_.note_progress();
     }
@@ -127,7 +127,9 @@ class ActiveRequest {
                           "The proxy is shutting down and did not forward the request. Retry with the same key."));
         }
         auto& account = client_.account();
-        if (!process_.budget.admits(account.client(), Resource::memory, 0)) return refuse(Resource::memory);
+        // The head is copied for the upstream and for the store.
+        if (!account.try_add(Resource::memory, admitted_request_bytes + 2 * head_bytes(head_)))
+            return refuse(Resource::memory);
         if (!account.try_add(Resource::requests, 1)) return refuse(Resource::requests);
         if (const auto expect = head_.fields.combined("Expect"); expect && !base::iequals(*expect, "100-continue")) {
             return rejection(ProblemKind::bad_request, "The only supported value of the Expect header is 100-continue.",
