@@ -132,6 +132,8 @@ class MemoryBudget(SystemCase):
                 self.assertLess(used("memory"), 64 << 20)
             self.assert_metric(proxy, 1, "oncegate_cache_evictions_total")
             self.assertEqual(proxy.metric("oncegate_cache_records"), 0)
+        # The replay comes from the same address, so it is refused until the proxy has noticed the disconnections.
+        wait_until(lambda: used("connections") == 0, "the uploads have ended")
         wait_until(is_cached_after_replay, "the record is cached again")
         self.assertEqual(upstream.hits(), 1)
 
