@@ -32,6 +32,11 @@ class BlockingThread {
     template <class Call>
     Task<std::invoke_result_t<Call>> run(Call call);
 
+    /// Releases `object` on the thread, before any later call runs.
+    void dispose(std::shared_ptr<void> object) {
+        boost::asio::post(thread_, [object = std::move(object)] {});
+    }
+
  private:
     boost::asio::thread_pool thread_;
 };

@@ -1,5 +1,5 @@
 #pragma once
-// Runs computations that are too long for an event loop on a second thread, and limits their total memory.
+// Runs jobs that are too long for an event loop on a second thread, and limits their total memory.
 
 #include <condition_variable>
 #include <functional>
@@ -23,6 +23,11 @@ class WorkQueue {
     ///
     /// A cancellation takes effect only after a running job has ended, so the job may refer to the caller's data.
     Task<bool> run(std::function<void()> job, std::chrono::milliseconds timeout, ClientId client);
+
+    /// Releases an object whose destructor can block. If the thread is running, it does so before the next job.
+    void dispose(std::shared_ptr<void> object) {
+        if (thread_) thread_->dispose(std::move(object));
+    }
 
  private:
     bool start_thread();

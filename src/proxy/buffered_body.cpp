@@ -2,21 +2,36 @@
 
 namespace oncegate::proxy {
 
-Result<void, Rejection> BufferedBody::append(std::string_view data) {
+BufferedBody::~BufferedBody() {
+    // Closing a large file frees its pages and can wait for the disk.
+    if (!spool_.in_memory())
+        request_.worker_config.file_queue().dispose(std::make_shared<net::Spool>(std::move(spool_)));
+}
+
+bool BufferedBody::append_in_memory(std::string_view data) {
     const auto size = spool_.size() + data.size();
     // A string that grows by doubling can take twice the size of its contents.
-    if (!spool_.in_memory() || size > max_memory_body_bytes || !memory_.try_resize(2 * size)) {
-        if (!file_.try_resize(std::max(size, request_.process.min_file_bytes.load())))
-            return request_.refuse(async::Resource::files);
-        spool_.leave_memory();
-    }
-    if (const auto error = spool_.append(data)) {
+    return spool_.in_memory() && size <= max_memory_body_bytes && memory_.try_resize(2 * size) && !spool_.append(data);
+}
+
+Task<Result<void, Rejection>> BufferedBody::append_to_file(std::string_view data) {
+    constexpr std::chrono::seconds queue_timeout{10};
+    if (!file_.try_resize(std::max(spool_.size() + data.size(), request_.process.min_file_bytes.load())))
+        co_return request_.refuse(async::Resource::files);
+    spool_.leave_memory();
+    error_code error;
+    auto job = request_.worker_config.file_queue().run([&] { error = spool_.append(data); }, queue_timeout,
+                                                       request_.client_id());
+    const bool has_run = co_await std::move(job);
+    if (!has_run) co_return request_.refuse(async::Resource::files);
+    if (error) {
         request_.process.log.warn_throttled("spool",
                                             "cannot write a request body to a temporary file: " + error.message());
-        return rejection(core::ProblemKind::overloaded, "There is no space to buffer the request body. Retry later.");
+        co_return rejection(core::ProblemKind::overloaded,
+                            "There is no space to buffer the request body. Retry later.");
     }
     if (!spool_.in_memory()) memory_.resize(0);
-    return {};
+    co_return Result<void, Rejection>();
 }
 
 Task<Result<void, Rejection>> BufferedBody::read() {
@@ -24,9 +39,12 @@ Task<Result<void, Rejection>> BufferedBody::read() {
     while (!digest_) {
         auto part = co_await request_.client.read();
         if (!part) co_return std::move(part).error();
-        if (auto appended = append(part->data); !appended) {
-            request_.client.stream().close_after_response();
-            co_return std::move(appended).error();
+        if (!append_in_memory(part->data)) {
+            auto appended = co_await append_to_file(part->data);
+            if (!appended) {
+                request_.client.stream().close_after_response();
+                co_return std::move(appended).error();
+            }
         }
         hash.update(part->data);
         if (part->last) digest_ = hash.finish();

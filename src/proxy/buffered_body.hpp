@@ -18,6 +18,7 @@ class BufferedBody {
           spool_(max_memory_body_bytes),
           memory_(&request.client.account(), async::Resource::memory),
           file_(&request.client.account(), async::Resource::files) {}
+    ~BufferedBody();
 
     /// Reads and hashes the body if it has not been read yet. Must succeed before the body is accessed.
     Task<Result<void, Rejection>> read();
@@ -52,7 +53,8 @@ class BufferedBody {
     RequestBody to_forward() const;
 
  private:
-    Result<void, Rejection> append(std::string_view data);
+    bool append_in_memory(std::string_view data);
+    Task<Result<void, Rejection>> append_to_file(std::string_view data);
     bool is_trivial(BodyCost cost) const;
 
     RequestContext& request_;

@@ -273,7 +273,8 @@ std::size_t per_worker_limit(std::size_t total, std::size_t index, std::size_t w
 WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const Executor& executor, WorkerIndex worker,
                            std::atomic<int>& open_connections, telemetry::Logger& log, const WorkerConfig* previous)
     : snapshot_(std::move(loaded)),
-      work_queue_(previous != nullptr ? previous->work_queue_ : std::make_shared<async::WorkQueue>(executor)) {
+      work_queue_(previous != nullptr ? previous->work_queue_ : std::make_shared<async::WorkQueue>(executor)),
+      file_queue_(previous != nullptr ? previous->file_queue_ : std::make_shared<async::WorkQueue>(executor)) {
     const auto& upstreams = config().upstreams;
     for (std::size_t i = 0; i < upstreams.size(); ++i) {
         const auto old_index =

@@ -141,6 +141,8 @@ class WorkerConfig {
     const config::Config& config() const { return snapshot_->config(); }
     upstream::Pool& pool(std::size_t upstream) const { return *pools_[upstream]; }
     async::WorkQueue& work_queue() const { return *work_queue_; }
+    /// Returns the queue for temporary files. It is separate, so that uploads do not wait for long computations.
+    async::WorkQueue& file_queue() const { return *file_queue_; }
 
     /// Shuts down the pools that `next` does not reuse, or all pools if `next` is null. Idle connections close
     /// immediately, and active connections close when they are released.
@@ -149,7 +151,7 @@ class WorkerConfig {
  private:
     std::shared_ptr<const ConfigSnapshot> snapshot_;
     std::vector<std::shared_ptr<upstream::Pool>> pools_;
-    std::shared_ptr<async::WorkQueue> work_queue_;  ///< Shared with the previous configuration.
+    std::shared_ptr<async::WorkQueue> work_queue_, file_queue_;  ///< Shared with the previous configuration.
 };
 
 }  // namespace oncegate::proxy

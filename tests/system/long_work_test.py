@@ -4,6 +4,8 @@ import gzip
 import hmac
 import json
 import os
+import pathlib
+import re
 import resource
 import unittest
 import uuid
@@ -44,6 +46,17 @@ class LongWork(SystemCase):
         self.gate.reload(self.settings)
         self.assert_replay_of(first, self.gate.post(key, padded))
         self.assertEqual(self.gate.post(key, document(500_000)).status, 422)
+
+    @unittest.skipUnless(os.path.exists("/proc/self/io"), "the kernel does not count I/O")
+    def test_event_loop_does_not_write_request_bodies_to_disk(self):
+        self.start()
+        body = os.urandom(8 << 20)
+        self.assertEqual(self.gate.post("k", body).status, 201)
+        self.assertTrue(self.app.requests[0].body == body)
+        writers = [(thread / "comm").read_text().strip()
+                   for thread in pathlib.Path(f"/proc/{self.gate.process.pid}/task").iterdir()
+                   if int(re.search(r"wchar: (\d+)", (thread / "io").read_text())[1]) >= len(body)]
+        self.assertEqual(writers, ["oncegate-work"])
 
     def test_large_message_is_signed_for_delivery(self):
         self.start({"preset": "webhook", "key": {"from": "json:/id"}, "delivery": "async"}, is_signed=True)
