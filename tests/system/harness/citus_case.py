@@ -118,13 +118,14 @@ class CitusCase(OnPostgres, SystemCase):
 
     def deliver(self, proxy, prefix):
         """Sends asynchronous messages with and without an order, and waits until all records are completed."""
-        for route in ("inbox", "ordered"):
-            for number, key in enumerate(new_keys(f"{prefix}-{route}", 16)):
-                response = proxy.post(key, b'{"id":"%s%d","created":%d}' % (prefix.encode(), number % 4, number),
-                                      f"/{route}")
+        # Each round ends before the next, because a message is discarded if a newer one for its entity overtakes it.
+        for version in range(4):
+            for route, entity in itertools.product(("inbox", "ordered"), range(4)):
+                body = b'{"id":"%s%d","created":%d}' % (prefix.encode(), entity, version)
+                response = proxy.post(f"{prefix}-{route}-{4 * version + entity}", body, f"/{route}")
                 self.assertEqual(response.status, 202, response)
-        wait_until(lambda: self.sql("SELECT count(*) FROM records WHERE state <> 'completed'") == "0",
-                   "all messages are delivered", 60, 0.2)
+            wait_until(lambda: self.sql("SELECT count(*) FROM records WHERE state <> 'completed'") == "0",
+                       "all messages are delivered", 60, 0.2)
 
     @staticmethod
     def store_errors(proxy):
