@@ -38,8 +38,8 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
     /// Returns the bytes that the current requests have received from and sent to the client.
     virtual std::uint64_t bytes_transferred() const = 0;
 
-    /// Returns true if the consumer can end without losing a result: a request that waits for its client, or a
-    /// connection whose requests can all be shed.
+    /// Returns true if the consumer can end without losing a result: a request that waits for its client or in a
+    /// WorkQueue, or a connection whose requests can all be shed.
     virtual bool can_shed() const = 0;
     /// Makes the consumer end soon. It destroys no consumer, and may be called again.
     void shed() {

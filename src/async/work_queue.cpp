@@ -30,8 +30,9 @@ bool WorkQueue::start_thread() {
     return true;
 }
 
-Task<bool> WorkQueue::run(std::function<void()> job, std::chrono::milliseconds timeout, ClientId client) {
-    const auto permit = co_await turn_.acquire(timeout, nullptr, client);
+Task<bool> WorkQueue::run(std::function<void()> job, std::chrono::milliseconds timeout, ClientId client,
+                          Event* interrupt) {
+    const auto permit = co_await turn_.acquire(timeout, interrupt, client);
     if (!permit || !start_thread()) co_return false;
     auto call = thread_->run([&job] {
         lower_thread_priority();

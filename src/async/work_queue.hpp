@@ -19,10 +19,11 @@ class WorkQueue {
     explicit WorkQueue(Executor executor) : turn_(std::move(executor), 1) {}
 
     /// Runs `job` and rethrows its exception. Returns false without running it if `client` has too many waiting jobs,
-    /// the job cannot start within `timeout`, or the thread cannot be started.
+    /// the job cannot start within `timeout` or before `interrupt` is set, or the thread cannot be started.
     ///
     /// A cancellation takes effect only after a running job has ended, so the job may refer to the caller's data.
-    Task<bool> run(std::function<void()> job, std::chrono::milliseconds timeout, ClientId client);
+    Task<bool> run(std::function<void()> job, std::chrono::milliseconds timeout, ClientId client,
+                   Event* interrupt = nullptr);
 
     /// Releases an object whose destructor can block. If the thread is running, it does so before the next job.
     void dispose(std::shared_ptr<void> object) {

@@ -20,13 +20,14 @@ Task<Result<void, Rejection>> BufferedBody::append_to_file(std::string_view data
         co_return request_.refuse(async::Resource::files);
     spool_.leave_memory();
     error_code error;
-    auto job = request_.worker_config.file_queue().run([&] { error = spool_.append(data); }, queue_timeout,
-                                                       request_.client_id());
+    const auto append = [&] { error = spool_.append(data); };
+    auto job = request_.client.run_queued(request_.worker_config.file_queue(), append, queue_timeout);
     const bool has_run = co_await std::move(job);
-    if (!has_run) co_return request_.refuse(async::Resource::files);
-    if (error) {
-        request_.process.log.warn_throttled("spool",
-                                            "cannot write a request body to a temporary file: " + error.message());
+    if (request_.client.was_shed()) co_return rejection(core::ProblemKind::overloaded);
+    if (!has_run || error) {
+        ++request_.process.budget.counts(async::Resource::files).refused;
+        const auto cause = has_run ? error.message() : "the write did not start in time";
+        request_.process.log.warn_throttled("spool", "cannot write a request body to a temporary file: " + cause);
         co_return rejection(core::ProblemKind::overloaded,
                             "There is no space to buffer the request body. Retry later.");
     }

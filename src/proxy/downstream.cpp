@@ -90,7 +90,16 @@ Task<void> Downstream::write_part(codec::BodyPart part) {
     return stream_.write(part, server_.timeouts.write_idle);
 }
 
+Task<bool> Downstream::run_queued(async::WorkQueue& queue, std::function<void()> job,
+                                  std::chrono::milliseconds timeout) {
+    auto running = queue.run(std::move(job), timeout, account().client(), &queue_wait_.emplace());
+    const bool has_run = co_await std::move(running);
+    queue_wait_.reset();
+    co_return has_run;
+}
+
 void Downstream::interrupt() {
+    if (queue_wait_) return queue_wait_->set();
     if (on_shedding_) return on_shedding_();
     if (status_ == 0) return stream_.cancel();  // The failed read leads to a 503 response.
     stream_.reset();

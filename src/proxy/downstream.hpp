@@ -1,6 +1,7 @@
 #pragma once
 // The client's stream with the configured timeouts, body limit, trusted proxies and CORS fields applied.
 
+#include "async/work_queue.hpp"
 #include "codec/stream.hpp"
 #include "config/config.hpp"
 #include "http/routing/client_address.hpp"
@@ -55,13 +56,16 @@ class Downstream final : public async::Consumer {
     Task<void> write(std::string_view data) { return write_part({data, false}); }
     Task<void> finish(std::string_view data) { return write_part({data, true}); }
 
+    /// Runs `job` as async::WorkQueue::run() does. The request can be shed while it waits, because it keeps its
+    /// buffers.
+    Task<bool> run_queued(async::WorkQueue& queue, std::function<void()> job, std::chrono::milliseconds timeout);
     /// Exempts the request from shedding. Set it while the request has a claim, or a response that a retry would miss.
     void protect_from_shedding(bool is_protected) { is_protected_ = is_protected; }
     bool is_protected() const { return is_protected_; }
     /// Makes shedding call `stop` instead of interrupting the client's stream. An empty function restores the default.
     void on_shedding(std::function<void()> stop) { on_shedding_ = std::move(stop); }
     std::uint64_t bytes_transferred() const override { return bytes_received_ + stream_.bytes_sent(); }
-    bool can_shed() const override { return !is_protected_ && stream_.waits_for_client(); }
+    bool can_shed() const override { return !is_protected_ && (queue_wait_ || stream_.waits_for_client()); }
     bool disconnected() const { return stream_.write_failed(); }
 
     /// Returns the status of the response, or zero if none was started.
@@ -87,6 +91,7 @@ class Downstream final : public async::Consumer {
     std::optional<unsigned> grpc_status_;
     async::Charge response_memory_{&account(), async::Resource::memory};
     std::function<void()> on_shedding_;
+    std::optional<async::Event> queue_wait_;  ///< Present during run_queued().
     bool is_protected_ = false;
 };
 

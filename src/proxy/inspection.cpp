@@ -85,9 +85,14 @@ Task<Result<void, Rejection>> inspect_body(const RouteContext& request, const ne
 
     auto account = request.new_account();
     bool has_memory = false;
-    auto job = request.worker_config.work_queue().run([&] { has_memory = inspection.run_within_memory(account); },
-                                                      inspection_timeout, account.client());
+    const auto inspect = [&] { has_memory = inspection.run_within_memory(account); };
+    auto& queue = request.worker_config.work_queue();
+    auto* client = request.downstream;
+    auto job = client != nullptr ? client->run_queued(queue, inspect, inspection_timeout)
+                                 : queue.run(inspect, inspection_timeout, account.client());
     const bool has_started = co_await std::move(job);
+    // The connection of a shed request may close, so the request must not go on to claim its key.
+    if (client != nullptr && client->was_shed()) co_return rejection(core::ProblemKind::overloaded);
     if (has_memory) co_return Result<void, Rejection>();
     request.warn("body inspection on route", has_started ? "not enough memory to read a large or compressed body"
                                                          : "no thread is available to read a large or compressed body");

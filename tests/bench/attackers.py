@@ -6,7 +6,7 @@ import socket
 import time
 
 from harness.frames import (ACK, DATA, END_STREAM, GOAWAY, HEADERS, INITIAL_WINDOW_SIZE, MAX_INT31, PREFACE, RST_STREAM,
-                            SETTINGS, frame, headers, settings, window_update)
+                            SETTINGS, WINDOW_UPDATE, frame, headers, settings, window_update)
 from harness.http import reset
 
 ADDRESS = "127.0.0.2"
@@ -61,13 +61,14 @@ class Http1(Attacker):
 class Http2(Attacker):
     """Keeps MAX_STREAMS streams open. `block(is_first)` returns the field block of the next request.
 
-    With `reads` false, the window of each stream is zero. With `ends` false, the announced body is never sent."""
+    With `reads` false, the window of each stream is zero. With `ends` false, the announced body is never completed.
+    With `uploads` true, each stream sends as much data as its window allows."""
 
     MAX_REQUESTS = 5_000  # The responses to this many requests fit into the window of the connection.
 
-    def __init__(self, block, reads=True, ends=True):
+    def __init__(self, block, reads=True, ends=True, uploads=False):
         super().__init__()
-        self._block, self._reads, self._ends = block, reads, ends
+        self._block, self._reads, self._ends, self._uploads = block, reads, ends, uploads
         self._open, self._sent, self._input = set(), 0, b""
 
     def start(self):
@@ -84,6 +85,13 @@ class Http2(Attacker):
         self._open.update(numbers)
         self._sent += count
         self.counts["requests"] += count
+        for number in numbers:
+            self._upload(number, INITIAL_WINDOW)
+
+    def _upload(self, number, size):
+        if self._uploads and number in self._open:
+            frames, rest = divmod(size, 16_384)
+            self.output.extend([frame(DATA, 0, number, bytes(16_384))] * frames + [frame(DATA, 0, number, bytes(rest))])
 
     def receive(self, data):
         data, start = self._input + data, 0
@@ -92,6 +100,8 @@ class Http2(Attacker):
             start = end
             if kind == GOAWAY:
                 return False
+            if kind == WINDOW_UPDATE:
+                self._upload(number, int.from_bytes(data[end - 4:end], "big"))
             if kind == SETTINGS and not flags & ACK:
                 self.output.append(frame(SETTINGS, ACK))
             # The server counts a stream without an end of the request until it has sent RST_STREAM.

@@ -142,6 +142,11 @@ def multiplexed_keys(_):
     return lambda: Http2(lambda _: block())
 
 
+def multiplexed_uploads(_):
+    block = keyed_block("/pay")
+    return lambda: Http2(lambda _: block(), ends=False, uploads=True)
+
+
 def wrong_signatures(_):
     fields = [("X-GitHub-Delivery", "1"), ("X-Hub-Signature-256", "sha256=" + "0" * 64)]
     return keyed_http1("/hook", bytes(60 * MIB), fields)
@@ -177,6 +182,7 @@ ATTACKS = {
     "pipelined_requests": Attack(pipelined_requests, 256),
     "multiplexed_requests": Attack(multiplexed_requests, 32),
     "multiplexed_keys": Attack(multiplexed_keys, 32),
+    "multiplexed_uploads": Attack(multiplexed_uploads, 20),
     "wrong_signatures": Attack(wrong_signatures, 16),
 }
 

@@ -127,7 +127,7 @@ class MemoryBudget(SystemCase):
             while used("spool") == 0:
                 expected = used("memory") + 1_990_000
                 request = request_bytes("POST", "/pay", keyed(f'"upload{expected}"'), bytes(1_000_000))
-                uploads.enter_context(proxy.connect()).send(request[:-1])
+                uploads.enter_context(proxy.connect()).send_ignoring_errors(request[:-1])
                 wait_until(lambda: used("memory") >= expected or used("spool") > 0, "the body is buffered")
                 self.assertLess(used("memory"), 64 << 20)
             self.assert_metric(proxy, 1, "oncegate_cache_evictions_total")

@@ -157,6 +157,7 @@ class Requests(OverloadCase):
         oldest.send(BODY)
         self.assert_executed(oldest.receive())
         self.release()
+        wait_until(lambda: self.oncegate.metric("oncegate_budget_used", resource="in_flight") < LIMIT, "a slot is free")
         self.assert_executed(self.post(self.connect(LARGE), stalled[shed]))
 
     def test_request_with_a_claim_is_not_shed(self):

@@ -9,7 +9,7 @@ import uuid
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import Connection, keyed
 from harness.http import response_bytes
-from harness.waiting import wait_until
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 LONG = "--long" in sys.argv
 MAX_SIZE = 8 << 20
@@ -79,7 +79,7 @@ class StorageBudget(SystemCase):
                 accepted.append(len(PAGE))
             return sum(accepted) > MAX_SIZE / 2
 
-        wait_until(store_is_half_full, "new keys are accepted", 90)
+        wait_until(store_is_half_full, "new keys are accepted", 4.5 * DEFAULT_TIMEOUT)
 
 
 if __name__ == "__main__":

@@ -65,9 +65,11 @@ class SystemLimits(SystemCase):
         upstream = self.upstream(response_bytes(201, bytes(50_000)))
         proxy = self.limited_proxy(f"--fsize={limit}", self.config(upstream))
         self.assert_problem(self.post_large_body(proxy), "overloaded")
+        self.assert_metric(proxy, 1, "oncegate_budget_refused_total", resource="spool")
         first = proxy.post('"first"')
         while (response := proxy.post(new_key())).status == 201:
             self.assertIsNone(response.get("Idempotency-Recorded"))
+            self.assertLess(upstream.hits(), 500)
         self.assert_problem(response, "store-unavailable")
         self.assert_replay_of(first, proxy.post('"first"'))
         wait_until(lambda: proxy.metric("oncegate_log_lines_dropped_total", log="access"), "the access log has failed")

@@ -84,6 +84,12 @@ class Session {
     async::Charge memory_charge() const {
         return {consumer_ != nullptr ? &consumer_->account() : nullptr, async::Resource::memory};
     }
+    /// Returns true if less than half of the memory limit is in use, or if the session has no budget.
+    bool has_spare_memory() const {
+        if (consumer_ == nullptr) return true;
+        const auto& budget = consumer_->account().budget();
+        return budget.total(async::Resource::memory) < budget.limit(async::Resource::memory) / 2;
+    }
     bool has_ended() const { return has_ended_; }
     /// Returns true if terminate() was called with an error.
     bool has_failed() const { return has_failed_; }

@@ -89,9 +89,10 @@ void StreamBase::fail_read(StreamError error) {
 }
 
 void StreamBase::update_charge() {
+    const auto buffers = std::max<std::size_t>(incoming_.capacity() + returned_.capacity(),
+                                               has_large_window_ ? 2 * large_window_bytes : 0);
     // A string that grows by doubling can take twice the size of its contents.
-    memory_.resize(fixed_bytes_ + 2 * head_bytes_ + trailers_.memory_bytes() + incoming_.capacity() +
-                   returned_.capacity());
+    memory_.resize(fixed_bytes_ + 2 * head_bytes_ + trailers_.memory_bytes() + buffers);
 }
 
 bool StreamBase::on_field_received(std::string_view name, std::string_view value) {
@@ -149,8 +150,12 @@ std::optional<ReadResult> StreamBase::try_read_body(std::size_t min_bytes) {
 void StreamBase::release_window() {
     if (unreleased_bytes_ == 0 || has_received_end_ || is_closed_) return;
     auto* native = session_.native();
-    if (bytes_received_ >= NGHTTP2_INITIAL_WINDOW_SIZE / 2 && !std::exchange(has_large_window_, true))
+    // The peer can fill a window at any time, so a large one counts as memory from the start.
+    if (bytes_received_ >= NGHTTP2_INITIAL_WINDOW_SIZE / 2 && !has_large_window_ && session_.has_spare_memory()) {
+        has_large_window_ = true;
+        update_charge();
         nghttp2_session_set_local_window_size(native, NGHTTP2_FLAG_NONE, id_, large_window_bytes);
+    }
     nghttp2_session_consume_stream(native, id_, std::exchange(unreleased_bytes_, 0));
     session_.flush_soon();
 }
