@@ -318,12 +318,19 @@ TEST_CASE("a probe succeeds without leaving a record") {
     CHECK(store_query("SELECT count(*) FROM " + sut->schema() + ".records") == "1");
 }
 
+/// Grants `privilege` on the tables of the store and of its partitions.
+static void grant_on_tables(const TemporarySchema& schema, const std::string& privilege, const TemporaryRole& role) {
+    const auto names =
+        schema.query("SELECT array_to_string(partition_schemas() || '" + schema.name() + "'::text, ',')");
+    schema.query("GRANT USAGE ON SCHEMA " + names + " TO " + role.name());
+    schema.query("GRANT " + privilege + " ON ALL TABLES IN SCHEMA " + names + " TO " + role.name());
+}
+
 TEST_CASE("a probe fails if the database can be read but cannot run a claim", "[R70]") {
     const TemporaryRole reader;
     const TemporarySchema schema;
     REQUIRE(error_message(schema.open()->migrate()) == "");
-    schema.query("GRANT USAGE ON SCHEMA " + schema.name() + " TO " + reader.name());
-    schema.query("GRANT SELECT ON ALL TABLES IN SCHEMA " + schema.name() + " TO " + reader.name());
+    grant_on_tables(schema, "SELECT", reader);
     const bool is_read_only = GENERATE(true, false);
     // By default, the store does not connect to a read-only server at all.
     const auto read_only_url = store_url_with("default_transaction_read_only", "on") + "&target_session_attrs=any";
@@ -334,7 +341,8 @@ TEST_CASE("a probe fails if the database can be read but cannot run a claim", "[
     REQUIRE(probe.has_error());
     CAPTURE(probe.error().detail);
     CHECK(probe.error().detail.find(is_read_only ? "SQLSTATE 25006" : "SQLSTATE 42501") != std::string::npos);
-    CHECK_FALSE(client.store->reachable());
+    // A cluster counts as reachable while any node responds, and its coordinator runs no claims.
+    CHECK(client.store->reachable() == store_is_distributed());
     CHECK(schema.query("SELECT count(*) FROM records") == "0");
 }
 
@@ -342,12 +350,11 @@ TEST_CASE("a probe fails if a key can be claimed but its response cannot be reco
     const TemporaryRole proxy;
     const TemporarySchema schema;
     REQUIRE(error_message(schema.open()->migrate()) == "");
-    schema.query("GRANT USAGE ON SCHEMA " + schema.name() + " TO " + proxy.name());
-    schema.query("GRANT ALL ON ALL TABLES IN SCHEMA " + schema.name() + " TO " + proxy.name());
+    grant_on_tables(schema, "ALL", proxy);
     const auto database = schema.open(proxy.url());
     Client client(*database);
     REQUIRE(client.probe().has_value());
-    schema.query("REVOKE INSERT ON responses FROM " + proxy.name());
+    schema.query("SELECT in_each_partition('REVOKE INSERT ON responses FROM " + proxy.name() + "')");
     CHECK(client.probe().has_error());
 }
 
