@@ -100,6 +100,8 @@ struct ProxyOptions {
     std::optional<std::string> token_file;
     std::vector<std::string> labels;    ///< each in the form NAME=SOURCE
     std::vector<std::string> settings;  ///< each in the form PATH=VALUE
+    std::vector<std::string> dedupe;    ///< path patterns
+    std::optional<std::string> window;
     bool outgoing = false;
     bool print_config = false;
 
@@ -124,6 +126,8 @@ constexpr ProxyFlag store_flag{"--store", "ONCEGATE_STORE", "store.url"};
 constexpr ProxyFlag admin_flag{"--admin", admin_variable, "admin.bind"};
 constexpr ProxyFlag token_flag{"--token-file", token_file_variable, "admin.token_file"};
 constexpr ProxyFlag label_flag{"--label", "ONCEGATE_LABEL", "routes[0].idempotency.record.labels"};
+constexpr ProxyFlag dedupe_flag{"--dedupe", "ONCEGATE_DEDUPE", "routes[0].idempotency.key.content_paths"};
+constexpr ProxyFlag window_flag{"--window", "ONCEGATE_WINDOW", "routes[0].idempotency.key.content_window"};
 
 /// The route `api` has the name and the policy of config/sidecar.yaml, so that its records remain valid when an
 /// operator changes to that file. The limits are higher, so that the command works without tuning: each WebSocket
@@ -157,7 +161,8 @@ routes:
 /// Replaces the paths of settings in a message of the loader with the options that set them.
 std::string with_flag_names(std::string message) {
     boost::replace_all(message, std::string(label_flag.setting) + '.', label_flag.text() + ": ");
-    for (const auto& flag : {to_flag, listen_flag, store_flag, admin_flag, token_flag, label_flag})
+    for (const auto& flag :
+         {to_flag, listen_flag, store_flag, admin_flag, token_flag, label_flag, dedupe_flag, window_flag})
         boost::replace_all(message, flag.setting, flag.text());
     return message;
 }
@@ -177,6 +182,8 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
     if (options.store == "") return Error{store_flag.text() + " is empty; set a URL, or unset it to use SQLite"};
     if (options.token_file == "")
         return Error{token_flag.text() + " is empty; set a file, or unset it to run without a token"};
+    if (options.window && options.dedupe.empty())
+        return Error{fmt::format("{} requires {}", window_flag.text(), dedupe_flag.text())};
     if (options.name && !schema_of_name(*options.name))
         return Error{name_flag.text() + " must consist of 1 to 54 lower-case letters, digits and hyphens"};
     if (config::binds_overlap(options.listen, admin_bind(options.admin)))
@@ -287,6 +294,11 @@ class ProxyDocument {
         if (!options.has_setting("routes[0].idempotency.preset=") &&
             !options.has_setting("routes[0].idempotency.policy="))
             add_policy(options);
+        else if (!options.dedupe.empty())
+            set_yaml("routes[0].idempotency.key.from", "content");
+        for (std::size_t i = 0; i < options.dedupe.size(); ++i)
+            set_text(fmt::format("{}[{}]", dedupe_flag.setting, i), options.dedupe[i]);
+        if (options.window) set_text(window_flag.setting, *options.window);
         if (!config::is_h2c(options.to) && !options.has_setting("upstreams.app.protocol=http2"))
             set_yaml("routes[1].upgrade", "true");
         if (!options.outgoing) return;
@@ -303,6 +315,8 @@ class ProxyDocument {
         for (std::size_t i = 0; i < core::key_headers.size(); ++i)
             set_yaml(fmt::format("routes[0].idempotency.key.from.any[{}]", i),
                      fmt::format("header:{}", core::key_headers[i]));
+        if (!options.dedupe.empty())
+            set_yaml(fmt::format("routes[0].idempotency.key.from.any[{}]", core::key_headers.size()), "content");
         set_yaml("routes[0].idempotency.in_flight", "{ action: wait, wait: 5s }");
         // The client's Host names an instance of the proxy, and the service does not receive it.
         if (options.outgoing)
@@ -420,12 +434,14 @@ void add_environment_settings(ProxyOptions& options) {
 constexpr const char* proxy_footer = R"(Examples:
   oncegate proxy --to http://127.0.0.1:3000
   oncegate proxy --to http://127.0.0.1:3000 --label order=json:/order_id --set 'routes[0].idempotency.ttl=72h'
+  oncegate proxy --to http://127.0.0.1:3000 --dedupe /orders --dedupe '/orders/{id}/refunds'
   oncegate proxy --to http://app:3000 --listen 0.0.0.0:8080 --name orders --store postgresql://oncegate@db/oncegate
   oncegate proxy --to https://api.vendor.example --outgoing
   ONCEGATE_TO=http://127.0.0.1:3000 oncegate proxy
 
 POST, PUT, PATCH and DELETE requests with an idempotency key header are forwarded at most once.
-All other requests pass through. To continue with a configuration file, add --print-config.)";
+All other requests pass through, unless --dedupe lists their path.
+To continue with a configuration file, add --print-config.)";
 
 }  // namespace
 
@@ -463,6 +479,12 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
     add(label_flag, options->labels, "NAME=SOURCE", "Value to store with each record (repeatable or comma-separated)")
         ->delimiter(',')
         ->allow_extra_args(false);
+    add(dedupe_flag, options->dedupe, "PATH",
+        "Path on which equal writes without a key execute once (repeatable or comma-separated); list only operations "
+        "that create something")
+        ->delimiter(',')
+        ->allow_extra_args(false);
+    add(window_flag, options->window, "DURATION", "Time for which --dedupe replays a completed write; 10s by default");
     add(admin_flag, options->admin, "ADDR", "Address of the admin API and the console")->capture_default_str();
     add(token_flag, options->token_file, "FILE",
         "File with the admin token; required unless --admin is a loopback address");

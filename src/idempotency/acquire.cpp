@@ -3,8 +3,10 @@
 #include <fmt/format.h>
 
 #include "base/result.hpp"
+#include "core/key/content.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/scope_limit.hpp"
+#include "idempotency/content.hpp"
 #include "idempotency/delivery/message.hpp"
 #include "idempotency/redirect.hpp"
 #include "idempotency/store_call.hpp"
@@ -78,6 +80,8 @@ class Acquisition {
     Acquisition(Engine& engine, KeyedRequest& keyed) : engine_(engine), keyed_(keyed) {
         if (policy_.in_flight.action == core::InFlightRule::Action::wait)
             wait_until_ = base::SteadyClock::now() + policy_.in_flight.wait;
+        // A client without keys does not retry after a 409, and a browser shows the response to the last copy.
+        if (is_content_) wait_until_ = base::SteadyClock::now() + request_.response_timeout();
     }
 
     /// Claims the key, unless another request in this process is already handling it. In that case, this request
@@ -95,6 +99,8 @@ class Acquisition {
     /// Performs the action that core::decide() chooses for the key's `record`.
     Task<Step> act_on(const RecordPtr& record) {
         has_seen_record_ = true;
+        is_concurrent_ = is_concurrent_ || record->state == core::State::in_flight;
+        if (is_content_ && !core::is_copy(policy_, *record, is_concurrent_)) return retire(record);
         return comparable_fingerprint().spec == record->fingerprint.spec ? compare_and_decide(record)
                                                                          : recompute_and_decide(record);
     }
@@ -138,6 +144,10 @@ class Acquisition {
         if (kind != ProblemKind::in_flight && kind != ProblemKind::outcome_unknown) return error;
         const bool held = kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
         error.problem.retry_after = std::max(policy_.in_flight.retry_after, held ? held_retry_after : milliseconds(0));
+        if (is_content_)
+            error.problem.detail =
+                "This request was not forwarded, because it repeats a recent one whose result is not known. Check "
+                "whether that request took effect before you send it again.";
         return error;
     }
 
@@ -145,6 +155,12 @@ class Acquisition {
 
  private:
     static Task<Step> ready(Step step) { co_return std::move(step); }
+
+    Task<Step> retire(RecordPtr record) {
+        const bool is_retired = co_await retire_record(engine_, keyed_, *record);
+        if (!is_retired) co_return reject(ProblemKind::store_unavailable);
+        co_return DecideAgain();
+    }
 
     Task<Step> follow() {
         if (follower_->phase() == SingleFlight::Phase::running) co_return DecideAgain{follower_->running_record()};
@@ -282,6 +298,7 @@ class Acquisition {
         input.fingerprint_matches =
             comparable_fingerprint().digest == stored.digest && comparable_fingerprint().spec == stored.spec;
         input.may_wait = record.state == core::State::in_flight && !is_shadow_ && remaining_wait() > milliseconds(0);
+        input.always_waits = is_content_;
         return input;
     }
 
@@ -435,7 +452,7 @@ class Acquisition {
     }
 
     void report_new_key(const Grant& grant) {
-        if (grant.after_expiry) {
+        if (grant.after_expiry && !is_content_) {
             ++request_.metrics().expired_key_retries;
             request_.warn("expired key on route",
                           fmt::format("key reused after its ttl; executing the request as a new request; key_hash {}",
@@ -469,6 +486,8 @@ class Acquisition {
     const core::RecordId& id_ = keyed_.identity.id;
     const core::Policy& policy_ = *request_.route.policy;
     const bool is_shadow_ = policy_.mode == core::Mode::shadow;
+    const bool is_content_ = keyed_.identity.is_content;
+    bool is_concurrent_ = false;  ///< The request has seen its key in flight.
     /// The key is known to be in use, so `store_down: pass` must not forward this request.
     bool has_seen_record_ = keyed_.identity.has_record;
     base::SteadyClock::time_point wait_until_{};
@@ -487,7 +506,7 @@ Task<std::variant<Attempt, Reply>> acquire(Engine& engine, KeyedRequest& keyed) 
     Acquisition acquisition(engine, keyed);
     RecordPtr record;
     for (int round = 0; round < max_rounds; ++round) {
-        if (!record) record = engine.store.peek(keyed.identity.id);
+        if (!record && !keyed.identity.is_content) record = engine.store.peek(keyed.identity.id);
         const bool needs_record = !record;
         auto next = needs_record ? acquisition.claim_or_follow() : acquisition.act_on(record);
         auto step = co_await std::move(next);

@@ -59,7 +59,9 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
         co_return co_await std::move(ending);
     }
     auto reply = reply_for(request, result, finished);
-    if (is_redirect(request, reply, finished)) reply = co_await record_redirect(engine, keyed, std::move(reply));
+    // The new target has another content key, so its record cannot conflict with a copy of this request.
+    if (!keyed.identity.is_content && is_redirect(request, reply, finished))
+        reply = co_await record_redirect(engine, keyed, std::move(reply));
     co_await respond(request, engine.store, reply);
 }
 

@@ -6,6 +6,7 @@
 #include "base/text/ascii.hpp"
 #include "config/coverage.hpp"
 #include "config/units.hpp"
+#include "core/key/content.hpp"
 #include "core/key/key.hpp"
 #include "core/policy/grpc.hpp"
 #include "core/record/summary.hpp"
@@ -62,6 +63,25 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
     }
     if (request.config().log.keys == config::Log::Keys::plain) request.info.key = key;
     return RequestIdentity{{}, std::move(key), std::move(*scope), std::move(subject), std::move(claims)};
+}
+
+/// Returns the identity of a request without a key, or nullopt if the key source `content` does not apply to it.
+std::optional<RequestIdentity> content_identity(const proxy::RequestContext& request,
+                                                std::optional<boost::json::object> claims) {
+    // A key in a header that the policy does not read still distinguishes the client's operations.
+    if (!core::is_content_path(request.route.policy->key, request.head()) || proxy::has_key_header(request.head()) ||
+        http::is_safe_method(request.head().method))
+        return std::nullopt;
+    auto identity = make_identity(request, {}, std::move(claims));
+    if (identity && core::identifies_caller((*identity)->credentials(request), (*identity)->scope)) {
+        (*identity)->is_content = true;
+        return std::move(*identity);
+    }
+    ++request.metrics().unprotected;
+    request.warn("unprotected write on route",
+                 "forwarded a request that has neither a key nor a credential that identifies its caller; if it has "
+                 "one under an unusual name, add that to credentials.include");
+    return std::nullopt;
 }
 
 /// Returns the cost of core::read_key(), which may parse the body for each location.
@@ -149,8 +169,11 @@ Task<IdentityResult> read_identity(proxy::RequestContext& request, proxy::Buffer
     }
     if (!key && key.error().kind == core::KeyError::Kind::missing && core::uses_signed_content(rule))
         key = base::to_hex(request.signed_payload.value());
-    if (!key) co_return handle_key_error(request, key.error());
-    co_return make_identity(request, std::move(*key), std::move(*claims));
+    if (key) co_return make_identity(request, std::move(*key), std::move(*claims));
+    if (key.error().kind == core::KeyError::Kind::missing) {
+        if (auto identity = content_identity(request, std::move(*claims))) co_return std::move(identity);
+    }
+    co_return handle_key_error(request, key.error());
 }
 
 Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestContext& request,
@@ -188,6 +211,8 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
         auto examined = co_await body.inspect(cost, examine);
         if (!examined) co_return std::move(examined).error();
     }
+    if (auto& own = **identity; own.is_content)
+        own.key = core::content_key(own.credentials(request), own.scope, fingerprint.digest);
     request.info.fingerprint = request.process.log_ids.hash_fingerprint(fingerprint.digest);
     // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
     if (!request.gate().enter()) co_return proxy::closed_route_rejection();

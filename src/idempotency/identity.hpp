@@ -20,6 +20,7 @@ struct RequestIdentity {
     std::string client_cert;                    ///< the result of http::certificate_identity(), or empty
     std::optional<boost::json::object> claims;  ///< the verified JWT claims, if any
     bool has_record = false;                    ///< identify() has read a record with this ID
+    bool is_content = false;  ///< the request has no key, and identify() derives `key` from its content
 
     /// The result refers to this object and `request`.
     core::CredentialSource credentials(const proxy::RequestContext& request) const {

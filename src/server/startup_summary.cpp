@@ -54,8 +54,14 @@ std::vector<std::string> startup_summary(const config::Config& config, std::uint
     std::vector<std::string> lines;
     std::size_t routes = 0;
     for (const auto& route : config.routes) {
-        if (!route.enforced_methods.empty() && ++routes <= summary_routes_max)
-            lines.push_back(route_summary(config, route));
+        if (route.enforced_methods.empty() || ++routes > summary_routes_max) continue;
+        lines.push_back(route_summary(config, route));
+        if (const auto& key = route.policy->key; key.uses_content) {
+            const auto paths = config::comma_separated(key.content_paths, [](const auto& path) { return path.text(); });
+            lines.push_back(
+                fmt::format("identifying requests without a key by their content on {}, with a window of {}", paths,
+                            config::duration_text(key.content_window)));
+        }
     }
     if (routes == 0) lines.emplace_back("no route has an idempotency policy, so no request is protected");
     if (routes > summary_routes_max)

@@ -263,6 +263,8 @@ struct Delete {
     bool unless_delivery_pending = false;
     /// If not 0, a record with another creation time is kept and the result is WriteResult::stale.
     std::int64_t created_ms = 0;
+    /// If false, no Invalidation is written. No request may then read this record with Store::peek().
+    bool invalidates = true;
     using Output = WriteResult;
     static constexpr std::string_view name = "delete";
     static constexpr bool is_batched = true;

@@ -8,6 +8,7 @@
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
 #include "config/load/sections.hpp"
+#include "config/policy/content.hpp"
 #include "core/policy/presets.hpp"
 #include "http/known_fields.hpp"
 #include "http/routing/cors.hpp"
@@ -74,13 +75,6 @@ void read_match_headers(const Node& node, Diagnostics& errors, RouteMatch& match
         if (base::trim_ows(*wanted) != *wanted) errors.add(value, "must not start or end with whitespace");
         match.headers.add(header, *wanted);
     }
-}
-
-std::optional<http::PathPattern> read_path(const Node& node, Diagnostics& errors) {
-    if (!text(node, errors)) return std::nullopt;
-    auto pattern = http::PathPattern::parse(node.text);
-    if (pattern) return std::move(*pattern);
-    return errors.reject(node, "'{}' is not a valid path pattern: {}", node.text, pattern.error().message);
 }
 
 /// The error message lists the booleans first, unlike the reference.
@@ -449,7 +443,10 @@ void check_grpc_route(const Node& node, const Route& route, const RouteContext& 
 void load_policy(const Node& node, const RouteContext& context, Route& route, Diagnostics& errors) {
     if (node.kind == Node::Kind::scalar) return reject_bare_policy(node, context.policies, errors);
     const auto layer = read_policy_layer(node, "route " + route.name, errors);
-    const auto adjust = [&route](ResolvedPolicy& policy) { apply_sender_defaults(route, policy); };
+    const auto adjust = [&route](ResolvedPolicy& policy) {
+        apply_sender_defaults(route, policy);
+        apply_content_defaults(route, policy);
+    };
     auto resolved = resolve_policy(layer, context.policies, adjust, errors);
     if (!resolved) return;
     check_combinations(*resolved, errors);
@@ -459,6 +456,7 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
     }
     check_scope_sources(*resolved, route, errors);
     check_event_id(route, *resolved, errors);
+    check_content_source(route, *resolved, errors);
     if (resolved->policy.mode != core::Mode::off) {
         if (resolved->policy.grpc) check_grpc_route(node, route, context, errors);
         route.enforced_methods = enforced_methods(route.match);

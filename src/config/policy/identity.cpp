@@ -62,13 +62,20 @@ Locations read_alternative(const Node& node, Diagnostics& errors) {
     return single ? Locations{std::move(*single)} : Locations{};
 }
 
-void read_from(const Node& node, Diagnostics& errors, std::vector<Locations>& from) {
-    from.clear();
+void read_from(const Node& node, Diagnostics& errors, KeyRule& key) {
+    const auto is_content = [](const Node& item) { return item.kind == Node::Kind::scalar && item.text == "content"; };
+    auto& from = key.from;
+    auto inherited_sources = std::exchange(from, {});
+    key.uses_content = is_content(node);
     if (node.kind == Node::Kind::mapping) {
         const Section section(node, errors);
         if (const Node* all = section.find("all")) from.push_back(read_compound_key(*all, errors));
         if (const Node* any = section.find("any")) {
             for (const Node* item : list_items(*any, errors, "must contain at least one key source")) {
+                if (key.uses_content)
+                    errors.add(*item, "must precede content, because a client's key takes precedence");
+                key.uses_content = key.uses_content || is_content(*item);
+                if (key.uses_content) continue;
                 auto parts = read_alternative(*item, errors);
                 const auto same = [&](const Locations& other) { return same_locations(parts, other); };
                 if (std::ranges::any_of(from, same)) errors.add(*item, "is already in this list");
@@ -79,9 +86,32 @@ void read_from(const Node& node, Diagnostics& errors, std::vector<Locations>& fr
         }
         if ((node.find("any") == nullptr) == (node.find("all") == nullptr))
             errors.add(node, "must have either the key 'any' or the key 'all'");
-    } else {
+    } else if (!key.uses_content) {
         from.push_back(read_alternative(node, errors));
     }
+    if (key.uses_content && from.empty()) from = std::move(inherited_sources);
+}
+
+std::string show_from(const KeyRule& key) {
+    if (!key.uses_content) return yaml_text(key.from);
+    const auto text_of = [](const Locations& parts) { return yaml_text(std::vector<Locations>{parts}); };
+    return fmt::format("{{any: [{}, content]}}", comma_separated(key.from, text_of));
+}
+
+void read_content_paths(const Node& node, Diagnostics& errors, std::vector<http::PathPattern>& paths) {
+    paths.clear();
+    for (const Node* item : list_items(node, errors, "must contain at least one path")) {
+        if (auto path = read_path(*item, errors)) paths.push_back(std::move(*path));
+    }
+}
+
+std::string show_content_paths(const KeyRule& key) {
+    const auto text_of = [](const http::PathPattern& path) { return yaml_text(path.text()); };
+    return key.uses_content ? fmt::format("[{}]", comma_separated(key.content_paths, text_of)) : "";
+}
+
+std::string show_content_window(const KeyRule& key) {
+    return key.uses_content ? duration_text(key.content_window) : "";
 }
 
 void read_pattern(const Node& node, Diagnostics& errors, KeyRule& key) {
@@ -97,7 +127,7 @@ void read_pattern(const Node& node, Diagnostics& errors, KeyRule& key) {
 }
 
 constexpr ValueType key_sources = list_of(one_of("header:NAME query:NAME json:/POINTER form:NAME"), "list of sources");
-constexpr ValueType key_choice = one_of("header:NAME query:NAME json:/POINTER form:NAME signed_content");
+constexpr ValueType key_choice = one_of("header:NAME query:NAME json:/POINTER form:NAME signed_content content");
 
 constexpr Definition key_alternative_settings[] = {
     {"all", key_sources, required,
@@ -111,7 +141,8 @@ constexpr Definition key_from_settings[] = {
 };
 
 constexpr Setting<KeyRule> key_settings[] = {
-    {"from", member<&KeyRule::from, read_from>(), or_mapping<key_from_settings>(key_choice, "source or mapping"),
+    {"from", member<&KeyRule::from, read_from, show_from>(),
+     or_mapping<key_from_settings>(key_choice, "source or mapping"),
      "The part of the request that contains the idempotency key."},
     {"required", member<&KeyRule::required>(), boolean, "Whether to reject requests that have no idempotency key."},
     {"syntax", choice<&KeyRule::syntax>(), "Whether clients must enclose the idempotency key in double quotes."},
@@ -125,6 +156,12 @@ constexpr Setting<KeyRule> key_settings[] = {
      "Rejects idempotency keys that contain an email address, payment card number, US Social Security number or Korean "
      "resident registration number."},
     {"ignore_uuid_case", member<&KeyRule::ignore_uuid_case>(), boolean, "Compares UUID keys case-insensitively."},
+    {"content_paths", member<&KeyRule::content_paths, read_content_paths, show_content_paths>(),
+     list_of(text_value(), "list of path patterns"), described("the route's path"),
+     "The paths on which the key source `content` identifies requests that have no key."},
+    {"content_window", member<&KeyRule::content_window, nullptr, show_content_window>(),
+     duration(std::chrono::seconds(1), std::chrono::hours(1)), described("`10s`"),
+     "How long after a request has completed the key source `content` treats an equal request as a copy."},
 };
 
 /// Describes one kind of entry in the `scope` or `fingerprint.include` list. An entry has the form

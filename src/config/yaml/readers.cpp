@@ -206,4 +206,11 @@ std::optional<std::string> read_secret(const Node& node, Diagnostics& errors) {
     return *secret;
 }
 
+std::optional<http::PathPattern> read_path(const Node& node, Diagnostics& errors) {
+    if (!text(node, errors)) return std::nullopt;
+    auto pattern = http::PathPattern::parse(node.text);
+    if (pattern) return std::move(*pattern);
+    return errors.reject(node, "'{}' is not a valid path pattern: {}", node.text, pattern.error().message);
+}
+
 }  // namespace oncegate::config

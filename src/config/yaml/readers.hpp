@@ -13,6 +13,7 @@
 #include "config/units.hpp"
 #include "config/yaml/diagnostics.hpp"
 #include "config/yaml/node.hpp"
+#include "http/routing/route_table.hpp"
 
 namespace oncegate::config {
 
@@ -76,5 +77,8 @@ std::optional<std::size_t> find_keyword(const Node& node, Diagnostics& errors,
                                         const std::vector<std::string>& keywords);
 /// Like find_keyword(), with the keywords in the type of the node.
 std::optional<std::size_t> read_keyword(const Node& node, Diagnostics& errors);
+
+/// Reads a path pattern, such as `/orders/{id}`.
+std::optional<http::PathPattern> read_path(const Node& node, Diagnostics& errors);
 
 }  // namespace oncegate::config

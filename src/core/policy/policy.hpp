@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "core/policy/error_template.hpp"
+#include "http/routing/route_table.hpp"
 
 namespace oncegate::core {
 
@@ -82,6 +83,10 @@ struct KeyRule {
     std::shared_ptr<const KeyPattern> pattern;
     bool reject_personal_data = false;
     bool ignore_uuid_case = false;  ///< convert UUID keys to lower case
+    /// `key.from` ends with `content`, which is not part of `from`. See core/key/content.
+    bool uses_content = false;
+    std::vector<http::PathPattern> content_paths;
+    milliseconds content_window{10'000};
 };
 
 struct ScopePart {

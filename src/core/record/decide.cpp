@@ -4,14 +4,9 @@ namespace oncegate::core {
 
 namespace {
 
-Action decide_in_flight(const InFlightRule& rule, bool may_wait) {
-    switch (rule.action) {
-        case InFlightRule::Action::reject: return Reject{ProblemKind::in_flight};
-        case InFlightRule::Action::wait:
-            if (may_wait) return Wait{};
-            return Reject{ProblemKind::in_flight};
-    }
-    std::abort();
+Action decide_in_flight(const InFlightRule& rule, const DecisionInput& input) {
+    if (input.may_wait && (input.always_waits || rule.action == InFlightRule::Action::wait)) return Wait{};
+    return Reject{ProblemKind::in_flight};
 }
 
 Action decide_unknown(UnknownOutcome rule) {
@@ -39,7 +34,7 @@ Action decide(const Policy& policy, const Record* existing, const DecisionInput&
     // With asynchronous delivery, a duplicate does not wait for the delivery of the original.
     if (policy.delivery == Delivery::async) return Accept{};
     switch (existing->state) {
-        case State::in_flight: return decide_in_flight(policy.in_flight, input.may_wait);
+        case State::in_flight: return decide_in_flight(policy.in_flight, input);
         case State::unknown: return decide_unknown(policy.unknown_outcome);
         case State::completed: return Replay{};
         case State::not_replayable: return Reject{ProblemKind::not_replayable};

@@ -15,6 +15,7 @@ struct DecisionInput {
     bool fingerprint_matches = true;
     bool may_wait = true;  ///< True if the request still has time to wait for the original request to finish.
     bool credentials_match = true;
+    bool always_waits = false;  ///< `in_flight.action: reject` does not apply to this request
 };
 
 struct Forward {};        ///< forward the request if it holds the claim; otherwise try to claim again

@@ -51,7 +51,10 @@ const std::vector<PolicyRow> policy_rows{
     {"Key location", {{"", "{/key/from}"}}},
     {"Key required", {{"", "Yes. A request without a key is rejected."}}, "/key/required"},
     {"Key required",
-     {{"", "No. A request without a key is forwarded without duplicate protection."}},
+     {{"", "No. A request without a key is forwarded without duplicate protection."},
+      {"/key/content_paths",
+       " The exception is {/key/content_paths}, where an equal request with the same credentials receives the first "
+       "response for {/key/content_window_ms}."}},
      "!/key/required"},
     {"Key format",
      {{"/key/syntax=string", "A Structured Field String in double quotes (RFC 9651), such as \"8e03978e-40d5\"."},

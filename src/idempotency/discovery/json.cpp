@@ -30,14 +30,20 @@ json::object key_json(const core::KeyRule& rule) {
     const auto name = [](const core::KeyLocation& location) {
         return fmt::format("{}{}{}", to_string(location.kind), location.name.empty() ? "" : ":", location.name);
     };
-    return {{"from", to_json_array(rule.from, [&](const auto& locations) { return to_json_array(locations, name); })},
-            {"required", rule.required},
-            {"syntax", to_string(rule.syntax)},
-            {"min_length", rule.min_length},
-            {"max_length", rule.max_length},
-            {"pattern", or_null(rule.pattern_text)},
-            {"reject_personal_data", rule.reject_personal_data},
-            {"ignore_uuid_case", rule.ignore_uuid_case}};
+    json::object out{
+        {"from", to_json_array(rule.from, [&](const auto& locations) { return to_json_array(locations, name); })},
+        {"required", rule.required},
+        {"syntax", to_string(rule.syntax)},
+        {"min_length", rule.min_length},
+        {"max_length", rule.max_length},
+        {"pattern", or_null(rule.pattern_text)},
+        {"reject_personal_data", rule.reject_personal_data},
+        {"ignore_uuid_case", rule.ignore_uuid_case}};
+    if (rule.uses_content) {
+        out["content_paths"] = to_json_array(rule.content_paths, [](const auto& path) { return path.text(); });
+        out["content_window_ms"] = rule.content_window.count();
+    }
+    return out;
 }
 
 json::value fingerprint_json(const core::FingerprintRule& rule) {

@@ -224,6 +224,7 @@ void PgBatch::add_delete_queries(std::size_t index, std::vector<PgQuery>& querie
                                      operation.unless_delivery_pending));
         add_cleanup(operation.id, queries);
     }
+    if (!operation.invalidates) return;
     queries.push_back(make_query(Sql::invalidate, operation.id, PgText(operation.reason), full_id(operation.id)));
 }
 
@@ -326,7 +327,11 @@ void PgBatch::inspect(std::size_t index, const RecordRow* record) {
     if (std::holds_alternative<Lookup>(operation)) {
         results_[index] = lookup_result(record);
     } else if (const auto* deletion = std::get_if<Delete>(&operation)) {
-        if (record == nullptr) return restart(index, Step::invalidate);
+        if (record == nullptr && deletion->invalidates) return restart(index, Step::invalidate);
+        if (record == nullptr) {
+            results_[index] = WriteResult::applied;
+            return;
+        }
         const bool is_kept = transition_for(*deletion, &record->stored, record->now_ms) == Transition::stale;
         if (!is_kept && !(deletion->unless_delivery_pending && record->is_queued)) return restart(index, Step::run);
         results_[index] = WriteResult::stale;

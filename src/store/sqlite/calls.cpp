@@ -201,6 +201,7 @@ class SqliteCall {
             if (const auto deleted = db_.execute(SqliteSql::delete_record, (*found)->number); !deleted)
                 return deleted.error();
         }
+        if (!call.invalidates) return WriteResult::applied;
         return applied(db_.execute(SqliteSql::invalidate, call.id, call.reason, now_ms_));
     }
 

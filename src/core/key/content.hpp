@@ -1,0 +1,30 @@
+#pragma once
+// The key source `content`, which identifies a request without a key by its caller and fingerprint. Equal content does
+// not prove equal intent, so such a record applies to copies only for a short time.
+
+#include <string>
+#include <vector>
+
+#include "core/credentials/selection.hpp"
+#include "core/record/record.hpp"
+
+namespace oncegate::core {
+
+/// Returns true if `key.content_paths` lists the request's path, with or without a trailing slash.
+bool is_content_path(const KeyRule& rule, const http::RequestHead& head);
+
+/// Returns true if the request has a value that distinguishes its caller from all others. A tenant header, an address
+/// or a cookie such as "logged_in=no" does not. `scope` must be the result of read_scope() for the policy.
+bool identifies_caller(const CredentialSource& source, const std::vector<ScopeValue>& scope);
+
+/// Returns the key of a request with `fingerprint`. It covers every value that a record with a guessable key is bound
+/// to, so a request with other credentials has another key. `source.key` must be empty.
+std::string content_key(const CredentialSource& source, const std::vector<ScopeValue>& scope,
+                        const base::Digest& fingerprint);
+
+/// Returns true if a request with the content key of `record` is a copy of its request, and false if it is a new write.
+/// `is_concurrent` is true if the request has seen the key in flight. `record` must not come from a cache, because the
+/// result depends on the time at which it was read.
+bool is_copy(const Policy& policy, const Record& record, bool is_concurrent);
+
+}  // namespace oncegate::core

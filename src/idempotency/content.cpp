@@ -1,0 +1,54 @@
+#include "idempotency/content.hpp"
+
+#include <fmt/format.h>
+
+#include "idempotency/store_call.hpp"
+
+namespace oncegate::idempotency {
+
+namespace {
+
+/// Every request that retires `record` derives the same ID, so the outcome is listed once.
+Task<bool> keep_unknown_outcome(Engine& engine, const KeyedRequest& keyed, const core::Record& record) {
+    const auto& request = keyed.request;
+    // Only a lookup returns the summary.
+    const auto found = co_await lookup(request, engine.store, record.id);
+    if (!found) co_return false;
+    if (!*found || (*found)->created_ms != record.created_ms || (*found)->state != core::State::unknown) co_return true;
+
+    const auto key = fmt::format("{}-{}", keyed.identity.key, record.created_ms);
+    auto claim = claim_for(request.route, core::make_record_id(keyed.identity.scope, key), record.fingerprint);
+    claim.summary = (*found)->summary;
+    claim.trace = record.trace;
+    const auto result = co_await claim_key(engine.store, &engine.finalizer, claim);
+    const auto* grant = result ? std::get_if<Grant>(&*result) : nullptr;
+    if (grant == nullptr) co_return result.has_value();
+
+    const auto reason = fmt::format(
+        "{}; the request arrived {} s before this record was created, had no key, and was "
+        "then repeated under its reference {}",
+        record.reason, (record.now_ms - record.created_ms) / 1000, request.info.key_hash);
+    const store::MarkUnknown unknown{grant->token, reason};
+    co_await call_store(request, engine.store, unknown);  // If this fails, the record is unknown when its lease ends.
+    request.warn("repeated write on route",
+                 fmt::format("a request without a key repeats one whose outcome is unknown; key_hash {}",
+                             request.process.log_ids.encode_record(claim.id)));
+    co_return true;
+}
+
+}  // namespace
+
+Task<bool> retire_record(Engine& engine, const KeyedRequest& keyed, const core::Record& record) {
+    if (record.state == core::State::unknown) {
+        const bool is_kept = co_await keep_unknown_outcome(engine, keyed, record);
+        if (!is_kept) co_return false;
+    }
+    store::Delete removal;
+    removal.id = record.id;
+    removal.created_ms = record.created_ms;
+    removal.invalidates = false;  // Clients could otherwise disable all caches; see invalidations_listed_max.
+    const auto removed = co_await call_store(keyed.request, engine.store, removal);
+    co_return removed.has_value();
+}
+
+}  // namespace oncegate::idempotency
