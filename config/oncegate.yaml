@@ -131,6 +131,9 @@ routes:                                        # required; the first matching ro
       key:
         # Where to read the idempotency key. Other sources are query:NAME, json:/pointer, form:NAME and signed_content.
         # { any: [...] } uses the first source that is present, and { all: [...] } combines several into one key.
+        # `content` identifies a request without a key by its caller and content. It has two settings:
+        # content_paths: [/orders]
+        # content_window: 10s
         from: header:Idempotency-Key
         required: true
         # `string` requires the key in double quotes, `bare` expects it unquoted, and `any` accepts both.

@@ -77,7 +77,6 @@ std::optional<RequestIdentity> content_identity(const proxy::RequestContext& req
         (*identity)->is_content = true;
         return std::move(*identity);
     }
-    ++request.metrics().unprotected;
     request.warn("unprotected write on route",
                  "forwarded a request that has neither a key nor a credential that identifies its caller; if it has "
                  "one under an unusual name, add that to credentials.include");

@@ -137,10 +137,9 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
                        route.stale_completions, labels);
         scrape.counter("keyless_requests_total", "Requests forwarded without a key on routes where the key is optional",
                        route.keyless, labels);
-        scrape.counter(
-            "unprotected_requests_total",
-            "Unsafe requests forwarded with a key that no policy covers, or without a caller on a content path",
-            route.unprotected, labels);
+        scrape.counter("unprotected_requests_total",
+                       "Unsafe requests forwarded with an idempotency key that no policy covers", route.unprotected,
+                       labels);
         scrape.counter("suspected_duplicates_total",
                        "Requests that differ from a recent request only in their idempotency key",
                        route.suspected_duplicates, labels);

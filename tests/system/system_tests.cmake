@@ -8,7 +8,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         request_variants routers route_identity redirected_retries server_addresses
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
         matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
-        credentials signature summary
+        credentials signature summary content
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
         jwks scope_limit body_rate threads gateway proxy_command proxy_settings
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
