@@ -141,13 +141,13 @@ class Acquisition {
 
     proxy::Rejection reject(ProblemKind kind) const {
         auto error = proxy::rejection(kind);
+        if (is_content_ && kind != ProblemKind::store_unavailable)
+            error.problem.detail =
+                "This request was not forwarded, because it repeats a recent one whose response is not available. "
+                "Check whether that request took effect before you send it again.";
         if (kind != ProblemKind::in_flight && kind != ProblemKind::outcome_unknown) return error;
         const bool held = kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
         error.problem.retry_after = std::max(policy_.in_flight.retry_after, held ? held_retry_after : milliseconds(0));
-        if (is_content_)
-            error.problem.detail =
-                "This request was not forwarded, because it repeats a recent one whose result is not known. Check "
-                "whether that request took effect before you send it again.";
         return error;
     }
 
@@ -292,7 +292,8 @@ class Acquisition {
         core::DecisionInput input;
         const auto& stored = record.fingerprint;
         request_.info.differing_credential.clear();
-        input.credentials_match = is_same_caller || record.state == core::State::tombstone ||
+        // A content key is derived from the credentials.
+        input.credentials_match = is_same_caller || is_content_ || record.state == core::State::tombstone ||
                                   stored.credentials == keyed_.fingerprint.credentials ||
                                   check_credentials(request_, keyed_.identity, record);
         input.fingerprint_matches =

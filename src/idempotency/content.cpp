@@ -8,7 +8,8 @@ namespace oncegate::idempotency {
 
 namespace {
 
-/// Every request that retires `record` derives the same ID, so the outcome is listed once.
+/// Every request that retires `record` derives the same ID, so the outcome is listed once. Returns false if the store
+/// failed.
 Task<bool> keep_unknown_outcome(Engine& engine, const KeyedRequest& keyed, const core::Record& record) {
     const auto& request = keyed.request;
     // Only a lookup returns the summary.
@@ -38,10 +39,18 @@ Task<bool> keep_unknown_outcome(Engine& engine, const KeyedRequest& keyed, const
 
 }  // namespace
 
+std::optional<core::Disposition> content_disposition(const KeyedRequest& keyed, const Attempt& attempt,
+                                                     const UpstreamResult& result) {
+    const bool is_unstored = keyed.identity.is_content &&
+                             attempt.classify(keyed.request, result) == core::Disposition::complete_unreplayable;
+    if (is_unstored && result.response->outcome().status >= 400) return core::Disposition::release;
+    return std::nullopt;
+}
+
 Task<bool> retire_record(Engine& engine, const KeyedRequest& keyed, const core::Record& record) {
     if (record.state == core::State::unknown) {
-        const bool is_kept = co_await keep_unknown_outcome(engine, keyed, record);
-        if (!is_kept) co_return false;
+        const bool has_succeeded = co_await keep_unknown_outcome(engine, keyed, record);
+        if (!has_succeeded) co_return false;
     }
     store::Delete removal;
     removal.id = record.id;

@@ -1,6 +1,7 @@
 #include "idempotency/handler.hpp"
 
 #include "idempotency/acquire.hpp"
+#include "idempotency/content.hpp"
 #include "idempotency/exchange.hpp"
 #include "idempotency/redirect.hpp"
 #include "proxy/passthrough.hpp"
@@ -49,7 +50,8 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
     auto& request = keyed.request;
     co_await exchange.connect(keyed.upstream_head(), keyed.body.to_forward());
     auto result = co_await exchange.send();
-    const auto finished = co_await attempt.finish(request, result);
+    const auto disposition = content_disposition(keyed, attempt, result);
+    const auto finished = co_await attempt.finish(request, result, disposition);
     if (is_repeatable(finished)) request.client.protect_from_shedding(false);
     start_late_reader(request, std::move(attempt), result, finished);
 

@@ -31,7 +31,7 @@ class Copies(SystemCase):
         first = write(proxy)
         proxy.kill()
         proxy.restart()
-        self.assert_replay_of(first, write(proxy, [*ALICE, ("X-Request-Id", "2")]))
+        self.assert_replay_of(first, write(proxy, [("Cookie", "sessionid=alice; messages=a"), ("X-Request-Id", "2")]))
         self.assertEqual([request.key for request in app.requests], [None])
 
     def test_repeat_after_the_window_executes(self):
@@ -43,12 +43,12 @@ class Copies(SystemCase):
         self.assertEqual(app.hits(), 2)
 
     def test_error_is_not_replayed_to_a_later_copy(self):
-        app, proxy = self.setup_pair(policy=content_policy())
-        for status in 400, 500, 201:
-            app.respond_once(response_bytes(status))
+        app, proxy = self.setup_pair(policy=content_policy(record={"body_limit": "64KiB"}))
+        for status, size in (400, 1), (500, 1), (500, 70_000), (201, 1):
+            app.respond_once(response_bytes(status, bytes(size)))
             self.assertEqual(write(proxy).status, status)
         self.assertTrue(write(proxy).replayed)
-        self.assertEqual(app.hits(), 3)
+        self.assertEqual(app.hits(), 4)
 
     def test_concurrent_copy_waits_and_shares_an_error(self):
         gate = Gate()
@@ -69,7 +69,7 @@ class Copies(SystemCase):
         self.assertEqual(write(proxy).status, 502)
         wait_until(lambda: write(proxy).status == 201, "the block ends", pause_seconds=0.05)
         self.assertEqual(app.hits(), 2)
-        records = json.loads(proxy.admin("/v1/records?state=unknown").body)["records"]
+        records = json.loads(proxy.admin_request("GET", "/v1/records?state=unknown").body)["records"]
         self.assertEqual(["A-1" in json.dumps(record) for record in records], [True])
 
 
@@ -113,17 +113,20 @@ class Callers(SystemCase):
 
     def test_other_credentials_or_content_are_a_separate_write(self):
         for fields in (ALICE, [("Cookie", "sessionid=bob")], [("Authorization", "Bearer a")], [("X-Api-Key", "a")],
-                       [*ALICE, ("X-Tenant", "a")], [*ALICE, ("X-Tenant", "b")], [*ALICE, ("X-Unknown", "a")]):
+                       [*ALICE, ("X-Tenant", "a")], [*ALICE, ("X-Tenant", "b")], [*ALICE, ("X-Unknown", "a")],
+                       [*ALICE, ("If-Match", '"2"')], [("Cookie", "csrftoken=Zk3Qv8LmT1xBn7RcYw2Hd5Js")]):
             self.assert_replayed(True, fields)
         for target in "/pay?a=1", "/pay/1/refunds", "/pay/2/refunds/":
             self.assert_replayed(True, target=target)
         self.assert_replayed(True, body=b"{}")
 
     def test_request_without_a_caller_is_forwarded_and_counted(self):
-        cookies = ("logged_in=no", "authenticated=0", "sessionid=", "theme=dark-with-high-contrast")
-        for fields in [], [("X-Forwarded-Host", "shop.example")], *([("Cookie", cookie)] for cookie in cookies):
+        cookies = ("logged_in=no", "authenticated=0", "sessionid=", "user_timezone=America/Los_Angeles",
+                   "next-auth.callback-url=https%3A%2F%2Fthe-long-name-of-a-shop.example")
+        headers = ("X-Forwarded-Host", "shop.example"), ("X-Client-Id", "web"), ("Authorization", "Bearer null")
+        for fields in [], *([header] for header in headers), *([("Cookie", cookie)] for cookie in cookies):
             self.assert_replayed(False, fields)
-        self.assert_metric(self.gate, 12, "oncegate_keyless_requests_total", route="pay")
+        self.assert_metric(self.gate, 18, "oncegate_keyless_requests_total", route="pay")
 
     def test_unlisted_path_is_not_deduplicated(self):
         self.assert_replayed(False, target="/pay/lock")
@@ -153,6 +156,9 @@ class Options(ProxyCommandCase):
                                  ("--dedupe orders", "not a valid path pattern"), ("--window 5s", "requires --dedupe"),
                                  ("--set routes[0].idempotency.key.from=content", "cannot apply to /**"),
                                  (policy + "key.from.any=[content,header:K]", "must precede"),
+                                 ("--dedupe /{a}/{b}", "cannot apply to /{a}/{b}"),
+                                 (policy + "credentials.ignore=['cookie:*']", "callers would share"),
+                                 (policy + "fingerprint.include=[method,path,query,operation,body]", "omits host"),
                                  (policy + "fingerprint=off", "a fingerprint that omits"),
                                  (policy + "unknown_outcome=retry", "would then execute again"),
                                  (policy + "ttl=1m --window 1m", "half of ttl")):

@@ -5,6 +5,7 @@
 
 #include "base/text/ascii.hpp"
 #include "config/units.hpp"
+#include "core/credentials/names.hpp"
 
 namespace oncegate::config {
 
@@ -16,6 +17,22 @@ bool covers_content(const core::FingerprintRule& rule) {
                                             [&](auto kind) { return has_kind(rule.include, kind); });
 }
 
+bool separates_hosts(const Route& route, const core::Policy& policy) {
+    return has_kind(policy.fingerprint.include, core::FingerprintPart::Kind::host) ||
+           has_kind(policy.scope, core::ScopePart::Kind::host) || route.host != HostRule();
+}
+
+bool ignores_sessions(const core::CredentialPart& entry) {
+    return entry.name == "*" || core::classify_name(entry.kind, entry.name) == core::NameClass::secret;
+}
+
+/// Returns true for a subtree, and for a pattern that has only placeholders.
+bool is_too_general(const http::PathPattern& path) {
+    std::string example;
+    for (auto count = std::ranges::count(path.text(), '{'); count > 0; --count) example += "/x";
+    return path.text().ends_with("/**") || path.matches(example);
+}
+
 /// Returns the setting that conflicts with `content` and the reason, or an empty view.
 std::string_view content_conflict(const Route& route, const core::Policy& policy) {
     using core::UnknownOutcome;
@@ -23,6 +40,9 @@ std::string_view content_conflict(const Route& route, const core::Policy& policy
     if (policy.key.required) return "key.required: true, because it applies to requests without a key";
     if (policy.delivery == core::Delivery::async) return "delivery: async, which needs an event ID";
     if (!covers_content(policy.fingerprint)) return "a fingerprint that omits method, path, query, operation or body";
+    if (!separates_hosts(route, policy)) return "a fingerprint that omits host";
+    if (std::ranges::any_of(policy.credentials.ignore, ignores_sessions))
+        return "an entry of credentials.ignore that covers a session or token, because callers would share responses";
     if (policy.credentials.largest_set != core::CredentialSet::all)
         return "a preset for events, because it does not compare all credentials";
     if (policy.unknown_outcome == UnknownOutcome::retry || policy.unknown_outcome == UnknownOutcome::fail)
@@ -54,7 +74,7 @@ void check_content_source(const Route& route, const ResolvedPolicy& resolved, Di
         errors.add(resolved.node_for("key.from"), "content cannot be combined with {}", conflict);
     const auto& paths = resolved.node_for("key.content_paths", "key.from");
     for (const auto& path : policy.key.content_paths) {
-        if (path.text().ends_with("/**")) {
+        if (is_too_general(path)) {
             errors.add(paths,
                        "content cannot apply to {}, because some equal requests are intended; list each operation that "
                        "creates something, such as /orders",

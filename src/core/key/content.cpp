@@ -4,20 +4,42 @@
 
 #include "base/text/ascii.hpp"
 #include "base/text/fold.hpp"
-#include "core/credentials/binding.hpp"
 #include "core/credentials/names.hpp"
 #include "http/cookie.hpp"
+#include "http/form/form.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::core {
 
 namespace {
 
-/// A short value may be a flag that all callers share, unless the name says that it is a session ID.
-bool is_caller_cookie(std::string_view name, std::string_view value) {
+/// Returns true if `text` contains 20 characters that look like a token, unlike words such as "America/Los_Angeles".
+bool contains_token(std::string_view text) {
+    const auto is_separator = [](char c) { return c == '-' || c == '_'; };
+    const auto is_lower_or_separator = [&](char c) { return (c >= 'a' && c <= 'z') || is_separator(c); };
+    while (!text.empty()) {
+        const auto run =
+            base::take_while(text, [&](char c) { return base::is_alpha(c) || base::is_digit(c) || is_separator(c); });
+        const bool is_words = std::ranges::any_of(run, is_separator) && std::ranges::all_of(run, is_lower_or_separator);
+        if (run.size() >= 20 && !is_words) return true;
+        if (run.empty()) text.remove_prefix(1);
+    }
+    return false;
+}
+
+/// classify_name() accepts many names, because comparing too much is safe. Here, a value that several callers share
+/// would give one the response of another, so more evidence is required.
+bool is_caller_value(CredentialKind kind, std::string_view name, std::string_view value) {
+    // Scripts send these values for a user who is not logged in.
+    const auto word = base::to_lower(value.substr(value.rfind(' ') + 1));
+    if (word == "null" || word == "undefined" || word == "none" || word == "bearer") return false;
     const auto letters = base::letters_of(name);
-    const bool is_session_id = letters == "session" || letters.ends_with("sessionid") || letters.ends_with("sid");
-    return is_session_id ? !http::is_empty_cookie_value(value) : value.size() >= 16;
+    if (classify_name(kind, name) <= NameClass::unknown || letters.ends_with("clientid")) return false;
+    if (kind != CredentialKind::cookie) return true;
+    if (letters == "session" || letters.ends_with("sessionid") || letters.ends_with("sid"))
+        return !http::is_empty_cookie_value(value);
+    const bool names_tenant = classify_name(kind, name) == NameClass::identifier && is_tenant_header(name);
+    return !names_tenant && contains_token(http::decode_urlencoded(value, value.size()));
 }
 
 bool is_error_response(const StoredResponse& response) {
@@ -42,7 +64,8 @@ bool identifies_caller(const CredentialSource& source, const std::vector<ScopeVa
     if (!verified_identity(policy.scope, scope).empty()) return true;
     for (std::size_t i = 0; i < scope.size(); ++i) {
         const auto kind = policy.scope[i].kind;
-        if (scope[i].value && (kind == ScopePart::Kind::header || kind == ScopePart::Kind::cookie)) return true;
+        const bool is_from_client = kind == ScopePart::Kind::header || kind == ScopePart::Kind::cookie;
+        if (scope[i].value && is_from_client && !is_tenant_header(policy.scope[i].name)) return true;
     }
     const CredentialFilter filter{policy, credential_set(policy, scope, KeyClass::guessable)};
     return std::ranges::any_of(read_credentials(source, filter), [&](const auto& item) {
@@ -52,8 +75,7 @@ bool identifies_caller(const CredentialSource& source, const std::vector<ScopeVa
         if (value.empty()) return false;
         const auto is_included = [&](const CredentialPart& entry) { return entry_matches(entry, kind, name); };
         if (std::ranges::any_of(policy.credentials.include, is_included)) return true;
-        return classify_name(kind, name) > NameClass::unknown &&
-               (kind != CredentialKind::cookie || is_caller_cookie(name, value));
+        return is_caller_value(kind, name, value);
     });
 }
 
@@ -61,7 +83,19 @@ std::string content_key(const CredentialSource& source, const std::vector<ScopeV
                         const base::Digest& fingerprint) {
     base::Sha256 hash;
     hash.update(fingerprint);
-    hash.update(bind_credentials(source, credential_set(source.policy, scope, KeyClass::guessable)));
+    // A client that has read another version of the resource intends another write.
+    for (const auto* name : {"If-Match", "If-None-Match", "If-Unmodified-Since"})
+        hash.update_prefixed(source.head.fields.combined(name).value_or(""));
+    auto credentials =
+        read_credentials(source, {source.policy, credential_set(source.policy, scope, KeyClass::guessable)});
+    credentials.erase({CredentialKind::cookie, "messages"});  // Django changes it in the response to most forms.
+    for (const auto& [name, values] : credentials) {
+        for (const auto& value : values) {
+            hash.update_byte(static_cast<char>(name.first));
+            hash.update_prefixed(name.second);
+            hash.update_prefixed(value);
+        }
+    }
     return std::string("content-").append(base::to_hex(hash.finish()));
 }
 

@@ -17,7 +17,7 @@ bool is_content_path(const KeyRule& rule, const http::RequestHead& head);
 /// or a cookie such as "logged_in=no" does not. `scope` must be the result of read_scope() for the policy.
 bool identifies_caller(const CredentialSource& source, const std::vector<ScopeValue>& scope);
 
-/// Returns the key of a request with `fingerprint`. It covers every value that a record with a guessable key is bound
+/// Returns the key of a request with `fingerprint`. It covers the values that a record with a guessable key is bound
 /// to, so a request with other credentials has another key. `source.key` must be empty.
 std::string content_key(const CredentialSource& source, const std::vector<ScopeValue>& scope,
                         const base::Digest& fingerprint);
