@@ -41,6 +41,7 @@ admin:
   token_file:                                  # required unless bind is a loopback address
 
 store:
+  # `url: none` runs without a database if no route has an idempotency policy.
   url: sqlite:oncegate.db                      # or postgresql://user@h1,h2/db?target_session_attrs=read-write
   # url_file: /run/secrets/oncegate-store-url  # use instead of url if the URL contains a password
   schema: oncegate                             # PostgreSQL schema
@@ -200,7 +201,6 @@ routes:                                        # required; the first matching ro
       store_down: reject
       errors: problem                          # or { key-missing: { content_type: application/json, body: '{"error": "{code}"}' } }
       documentation:                           # URL; defaults to the built-in policy page
-      suspect_window: 0s
       expose_token: false
       # Resends interrupted requests in the background if the client does not. Requires `unknown_outcome: retry`.
       # completer: { after: 60s, attempts: 5, backoff: 5s..5m }

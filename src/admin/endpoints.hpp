@@ -30,6 +30,11 @@ Task<Response> show_console(const Request& request);
 /// Returns the recent requests that this process handled for a record. See telemetry::RecentRequests.
 Task<Response> show_events(const Request& request);
 
+// report.cpp
+
+/// Returns the writes and repeated writes that this process has handled. Does not query the store.
+Task<Response> show_report(const Request& request);
+
 // records/list.cpp
 
 /// Returns one page of the records that match the filter in the query.

@@ -156,7 +156,8 @@ json::object overview_json(const Services& services, std::size_t stride) {
                                        {"version", view.version},
                                        {"started_at", format_time(services.history.started_ms())},
                                        {"not_ready", json::array(reasons.begin(), reasons.end())}};
-        out["store"] = json::object{{"type", config->store.url.starts_with("sqlite:") ? "sqlite" : "postgresql"},
+        const auto* database = config->store.url.starts_with("sqlite:") ? "sqlite" : "postgresql";
+        out["store"] = json::object{{"type", config->store.is_none() ? "none" : database},
                                     {"up", services.metrics.store_up.load()},
                                     {"records", record_counts_json(view.records)}};
         out["routes"] = route_totals_json(view, *config);

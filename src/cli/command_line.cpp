@@ -115,6 +115,7 @@ int run(int argc, char** argv) {
     const auto* migrate = add_migrate(program, migrate_options);
     HealthOptions health_options;
     const auto* health = add_health(program, health_options);
+    add_report_command(program, exit_code);
     add_keys_command(program, exit_code);
     auto* demo = program.add_subcommand("demo-upstream", "Run a mock payments API for testing");
     add_examples(*demo, {"oncegate demo-upstream --bind 127.0.0.1:3000"});

@@ -89,6 +89,8 @@ void add_init_command(CLI::App& program, int& exit_code);
 /// Adds `oncegate keys`. `exit_code` is set to 1 if the admin API rejects a request, or 2 if the admin listener or the
 /// store is unavailable.
 void add_keys_command(CLI::App& program, int& exit_code);
+/// Adds `oncegate report`, which has the same connection options and exit codes.
+void add_report_command(CLI::App& program, int& exit_code);
 
 // demo/upstream.cpp
 

@@ -103,6 +103,7 @@ struct ProxyOptions {
     std::vector<std::string> dedupe;    ///< path patterns
     std::optional<std::string> window;
     bool outgoing = false;
+    bool observe = false;
     bool print_config = false;
 
     bool has_setting(std::string_view prefix) const {
@@ -158,6 +159,29 @@ routes:
     timeouts: { body_idle: 1h }
 )";
 
+/// With --observe, the service's own limits and timeouts should apply first.
+constexpr std::string_view observe_defaults = R"(
+server:
+  listeners: []
+  limits: { min_body_rate: 0 }
+  timeouts: { write_idle: 1h }
+store:
+  url: none
+upstreams:
+  app:
+    servers: []
+    timeouts: { response: 1h, idle: 1h }
+    pool: { max_connections: 10000 }
+    ejection: { failures: 0 }
+routes:
+  - name: api
+    match: { path: /** }
+    upstream: app
+    forwarding_headers: false
+    timeouts: { body_idle: 1h }
+    limits: { request_body: 1024GiB }
+)";
+
 /// Replaces the paths of settings in a message of the loader with the options that set them.
 std::string with_flag_names(std::string message) {
     boost::replace_all(message, std::string(label_flag.setting) + '.', label_flag.text() + ": ");
@@ -182,6 +206,10 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
     if (options.store == "") return Error{store_flag.text() + " is empty; set a URL, or unset it to use SQLite"};
     if (options.token_file == "")
         return Error{token_flag.text() + " is empty; set a file, or unset it to run without a token"};
+    if (options.observe && (!options.dedupe.empty() || !options.labels.empty() || options.store)) {
+        const auto& other = options.store ? store_flag : options.dedupe.empty() ? label_flag : dedupe_flag;
+        return Error{"--observe (ONCEGATE_OBSERVE) protects and stores nothing, so it conflicts with " + other.text()};
+    }
     if (options.window && options.dedupe.empty())
         return Error{fmt::format("{} requires {}", window_flag.text(), dedupe_flag.text())};
     if (options.name && !schema_of_name(*options.name))
@@ -193,7 +221,7 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
     // Without Via, the loop would not be detected at run time.
     const auto listener = config::parse_server(
         "http://" + (options.listen.starts_with(':') ? "localhost" + options.listen : options.listen));
-    if (options.outgoing && listener && default_name(*listener) == default_name(*server))
+    if ((options.outgoing || options.observe) && listener && default_name(*listener) == default_name(*server))
         return Error{fmt::format("{} must not be the address of {}", to_flag.text(), listen_flag.text())};
     return server;
 }
@@ -282,7 +310,7 @@ class ProxyDocument {
     }
 
     void add_options(const ProxyOptions& options) {
-        const auto defaults = config::parse_value(proxy_defaults);
+        const auto defaults = config::parse_value(options.observe ? observe_defaults : proxy_defaults);
         for (const auto& entry : defaults->entries) (void)document_.set(entry.key, entry.value);
         set_text(to_flag.setting, options.to);
         set_text(listen_flag.setting, options.listen);
@@ -290,6 +318,10 @@ class ProxyDocument {
         if (options.token_file) set_text(token_flag.setting, *options.token_file);
         if (options.store) set_text(store_flag.setting, *options.store);
         set_yaml("log.format", ::isatty(STDOUT_FILENO) == 1 && ::isatty(STDERR_FILENO) == 1 ? "text" : "json");
+        if (!config::is_h2c(options.to) && !options.has_setting("upstreams.app.protocol=http2"))
+            set_yaml(options.observe ? "routes[0].upgrade" : "routes[1].upgrade", "true");
+        if (options.observe && options.outgoing) set_yaml("routes[0].host", "upstream");
+        if (options.observe) return;
         // The settings of a route would override the inherited ones, such as the location of the key.
         if (!options.has_setting("routes[0].idempotency.preset=") &&
             !options.has_setting("routes[0].idempotency.policy="))
@@ -299,8 +331,6 @@ class ProxyDocument {
         for (std::size_t i = 0; i < options.dedupe.size(); ++i)
             set_text(fmt::format("{}[{}]", dedupe_flag.setting, i), options.dedupe[i]);
         if (options.window) set_text(window_flag.setting, *options.window);
-        if (!config::is_h2c(options.to) && !options.has_setting("upstreams.app.protocol=http2"))
-            set_yaml("routes[1].upgrade", "true");
         if (!options.outgoing) return;
         // The only client is the operator's application, so a new token must not start a new scope and execute again.
         set_yaml("routes[0].idempotency.scope", "[route]");
@@ -371,7 +401,7 @@ class ProxyDocument {
         const auto loaded = load(errors);
         if (!loaded) return Error{fmt::format("{}", fmt::join(errors, "\noncegate: "))};
         warnings_ = config::warnings(*loaded);
-        if (loaded->store.url.starts_with("sqlite:") || store_setting("schema") != nullptr) return {};
+        if (!loaded->store.url.starts_with("postgres") || store_setting("schema") != nullptr) return {};
         if (!options.name) {
             return Error{name_flag.text() +
                          " is required with PostgreSQL, as in --name orders; give each service its own name, and all "
@@ -434,6 +464,7 @@ void add_environment_settings(ProxyOptions& options) {
 constexpr const char* proxy_footer = R"(Examples:
   oncegate proxy --to http://127.0.0.1:3000
   oncegate proxy --to http://127.0.0.1:3000 --label order=json:/order_id --set 'routes[0].idempotency.ttl=72h'
+  oncegate proxy --to http://127.0.0.1:3000 --observe
   oncegate proxy --to http://127.0.0.1:3000 --dedupe /orders --dedupe '/orders/{id}/refunds'
   oncegate proxy --to http://app:3000 --listen 0.0.0.0:8080 --name orders --store postgresql://oncegate@db/oncegate
   oncegate proxy --to https://api.vendor.example --outgoing
@@ -471,6 +502,10 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
     add(listen_flag, options->listen, "ADDR", "Address for clients")->capture_default_str();
     command->add_flag("--outgoing", options->outgoing, "Send the Host of --to, and add no forwarding headers")
         ->envname("ONCEGATE_OUTGOING");
+    command
+        ->add_flag("--observe", options->observe,
+                   "Protect nothing, and only find repeated writes for `oncegate report`")
+        ->envname("ONCEGATE_OBSERVE");
     add(name_flag, options->name, "NAME",
         "Name of the service, which selects its SQLite file or PostgreSQL schema; required with PostgreSQL");
     add(store_flag, options->store, "URL",

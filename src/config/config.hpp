@@ -114,6 +114,8 @@ struct Store {
     Cache cache;
     std::set<std::string> abandon_keys;  ///< The acknowledged changes, each in the form ROUTE@CODE.
 
+    /// Returns true if there is no database. No route then has an active policy, and the proxy only observes.
+    bool is_none() const { return url == std::string_view("none"); }
     friend bool operator==(const Store&, const Store&) = default;
 };
 

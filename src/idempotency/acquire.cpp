@@ -459,17 +459,6 @@ class Acquisition {
                           fmt::format("key reused after its ttl; executing the request as a new request; key_hash {}",
                                       request_.info.key_hash));
         }
-        if (policy_.suspect_window.count() == 0) return;
-        const auto& digest = keyed_.fingerprint.digest;
-        const auto content_id = core::make_record_id(keyed_.identity.scope, std::string(digest.begin(), digest.end()));
-        const auto earlier = engine_.shared.duplicates.detect(content_id, id_, policy_.suspect_window);
-        if (!earlier) return;
-        ++request_.metrics().suspected_duplicates;
-        request_.warn(
-            "suspected duplicate on route",
-            fmt::format("request matches a recent request with a different key; key_hash {}; previous key_hash {}",
-                        request_.info.key_hash, request_.process.log_ids.encode_record(*earlier)));
-        if (is_shadow_) request_.response_fields.add("Idempotency-Suspected", "true");
     }
 
     /// Returns how much longer this duplicate may wait for the original request. Returns zero during a graceful

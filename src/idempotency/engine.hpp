@@ -3,7 +3,6 @@
 
 #include "async/counters.hpp"
 #include "base/clock.hpp"
-#include "idempotency/duplicate_detector.hpp"
 #include "idempotency/finalizer.hpp"
 #include "idempotency/storage_budget.hpp"
 
@@ -12,7 +11,6 @@ namespace oncegate::idempotency {
 /// State shared by all workers. Thread-safe.
 struct SharedState {
     SingleFlight single_flight;
-    DuplicateDetector duplicates;
     async::KeyedLimiter in_flight_per_scope;
     StorageBudget storage;
 };

@@ -42,14 +42,9 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
 
 IdentityResult make_identity(const proxy::RequestContext& request, std::string key,
                              std::optional<boost::json::object> claims) {
-    core::ScopeSource source{request.route.id(), request.head(), request.info.client};
     std::string subject;
-    if (const auto* certificate = request.client.stream().peer().certificate) {
-        subject = http::certificate_identity(certificate->subject, certificate->names, certificate->fingerprint);
-        source.client_cert = subject;
-    }
+    auto source = request.scope_source(subject);
     if (claims) source.claims = &*claims;
-    if (request.authorization) source.authorization = &*request.authorization;
     auto scope = core::read_scope(request.route.policy->scope, source);
     if (!scope) {
         constexpr std::string_view prefix = "auth:";
@@ -120,7 +115,8 @@ std::vector<RecordPlace> record_places(const core::Policy& policy, const std::ve
 
 /// Sets `identity.id` and `key_hash`, and returns the value for core::Fingerprint::credentials.
 Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::RequestContext& request,
-                                                    core::KeyClass key_class, RequestIdentity& identity) {
+                                                    core::KeyClass key_class, const base::Digest& fingerprint,
+                                                    RequestIdentity& identity) {
     const auto& policy = *request.route.policy;
     auto places = record_places(policy, identity.scope, identity.key, key_class);
     // All variants of a request share a record. A record under the request's own spelling takes precedence, because
@@ -144,8 +140,12 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
     identity.id = places[index].id;
     identity.has_record = index + 1 < places.size();
     request.info.key_hash = request.process.log_ids.encode_record(identity.id);
-    co_return core::bind_credentials(identity.credentials(request),
-                                     core::credential_set(policy, identity.scope, key_class), places[index].owner);
+    const auto set = core::credential_set(policy, identity.scope, key_class);
+    auto credentials = core::read_credentials(identity.credentials(request), {policy, set});
+    if (auto* observer = request.client.observer())
+        observer->on_identity(identity.is_content ? std::string_view() : identity.key, identity.scope, credentials,
+                              fingerprint);
+    co_return core::bind_credentials(identity.key, std::move(credentials), set, places[index].owner);
 }
 
 }  // namespace
@@ -215,7 +215,7 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
     request.info.fingerprint = request.process.log_ids.hash_fingerprint(fingerprint.digest);
     // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
     if (!request.gate().enter()) co_return proxy::closed_route_rejection();
-    auto credentials = co_await select_record(engine.store, request, key_class, **identity);
+    auto credentials = co_await select_record(engine.store, request, key_class, fingerprint.digest, **identity);
     if (!credentials) co_return reply_to_store_error(request, credentials.error());
     fingerprint.credentials = std::move(*credentials);
     co_return KeyedRequest{request, body, std::move(**identity), std::move(fingerprint)};

@@ -64,6 +64,7 @@ Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes)
         if (part->has_error())
             co_return rejection(core::ProblemKind::bad_request, part->error().detail, part->error().status);
         bytes_received_ += (*part)->data.size();
+        if (observer_ != nullptr) observer_->on_body((*part)->data, (*part)->last);
         if (bytes_received_ <= body_limit_) co_return **part;
     }
     stream_.close_after_response();
@@ -75,6 +76,7 @@ Task<Result<codec::BodyPart, Rejection>> Downstream::read(std::size_t min_bytes)
 
 void Downstream::start_response(http::ResponseHead head, codec::BodyLength length, http::Fields trailers) {
     status_ = head.status;
+    if (observer_ != nullptr) observer_->on_end(status_);
     if (const auto code = head.fields.find("grpc-status")) grpc_status_ = base::parse_integer<unsigned>(*code);
     if (http::take_private_mark(head.fields) && cors_ && cors_->is_inherited()) cors_->allow_origin.clear();
     if (cors_ && status_ != 101) cors_->apply(head.fields);

@@ -6,6 +6,7 @@
 #include "config/config.hpp"
 #include "http/routing/client_address.hpp"
 #include "http/routing/cors.hpp"
+#include "observe/observer.hpp"
 #include "proxy/rejection.hpp"
 
 namespace oncegate::proxy {
@@ -37,6 +38,11 @@ class Downstream final : public async::Consumer {
     Task<Result<codec::BodyPart, Rejection>> read(std::size_t min_bytes = 1);
     /// Exempts later reads from `timeouts.body_idle` and `limits.min_body_rate`. The caller must limit the idle time.
     void disable_read_timeout() { body_idle_ = std::chrono::years(1); }
+
+    /// Reports the request body and the response status to `observer`, which must outlive all reads and writes.
+    void set_observer(observe::Observer& observer) { observer_ = &observer; }
+    /// Returns null unless the request has a route and an unsafe method.
+    observe::Observer* observer() const { return observer_; }
 
     void set_cors(std::optional<http::CorsHeaders> cors) { cors_ = std::move(cors); }
     /// See RouteContext::mark_if_private().
@@ -85,6 +91,7 @@ class Downstream final : public async::Consumer {
     std::uint64_t body_limit_ = server_.limits.request_body;
     std::chrono::milliseconds body_idle_ = server_.timeouts.body_idle;
     http::Peer peer_;
+    observe::Observer* observer_ = nullptr;
     std::optional<http::CorsHeaders> cors_;
     std::uint64_t bytes_received_ = 0;
     int status_ = 0;

@@ -223,10 +223,19 @@ Task<Result<void, core::Failure>> forward_once(RequestContext& request, Upstream
     co_return result;
 }
 
+/// A body that is already in a temporary file is not read again, so its write is counted but not compared.
+void observe_passthrough(const RequestContext& request, observe::Observer& observer, const RequestBody* buffered) {
+    std::string subject;
+    observer.on_passthrough(request.scope_source(subject));
+    if (buffered != nullptr) return observer.on_body(buffered->first.data, buffered->first.last);
+    if (request.client.stream().declared_length() == 0U) observer.on_body("", true);
+}
+
 }  // namespace
 
 Task<void> passthrough(RequestContext& request, const RequestBody* buffered) {
     request.info.outcome = telemetry::Outcome::passthrough;
+    if (auto* observer = request.client.observer()) observe_passthrough(request, *observer, buffered);
     RequestBody body{request.client.stream().declared_length(), {{}, true}};
     ForwardOptions options;
     options.is_call = buffered == nullptr && is_streamed_call(request);
@@ -235,7 +244,9 @@ Task<void> passthrough(RequestContext& request, const RequestBody* buffered) {
         body = *buffered;
     } else if (body.length != 0U) {
         // A slow client must not hold an upstream connection, so a small body is read completely first.
-        const std::size_t min_bytes = body.length <= UpstreamRequest::max_inline_bytes ? body.length.value_or(1) : 1;
+        // A proxy that only observes delays nothing.
+        const bool waits = body.length <= UpstreamRequest::max_inline_bytes && !request.config().store.is_none();
+        const std::size_t min_bytes = waits ? body.length.value_or(1) : 1;
         // In a gRPC call, the server may send the first message.
         auto first = co_await request.client.read(options.is_call ? 0 : min_bytes);
         if (!first) co_return co_await request.reject(std::move(first).error());

@@ -6,6 +6,7 @@
 #include "async/budget.hpp"
 #include "async/work_queue.hpp"
 #include "core/record/log_id.hpp"
+#include "observe/table.hpp"
 #include "proxy/filters/preflight_cache.hpp"
 #include "telemetry/access_log.hpp"
 #include "telemetry/logger.hpp"
@@ -24,6 +25,7 @@ struct ProcessContext {
     std::string pseudonym;  ///< The name of this process in Via fields.
     telemetry::SpanBuffer spans{};
     telemetry::RecentRequests recent{};
+    observe::WriteTable writes{};
     PreflightCache preflights{};
     async::MemoryGate large_jobs{};
     std::atomic<bool> draining{false};

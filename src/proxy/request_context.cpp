@@ -50,6 +50,7 @@ Task<void> RequestContext::reject(Rejection rejection) const {
 
 void RequestContext::report_unprotected() const {
     ++metrics().unprotected;
+    if (config().store.is_none()) return;
     std::string header;
     for (const auto field : head().fields) {
         if (core::is_key_header(field.name)) header = fmt::format("; see key.from and the header {:.64}", field.name);
@@ -59,6 +60,16 @@ void RequestContext::report_unprotected() const {
     warn("unprotected request on route",
          fmt::format("no policy covers the idempotency key of a {:.32} request, so a retry executes again{}",
                      head().method, header));
+}
+
+core::ScopeSource RequestContext::scope_source(std::string& subject) const {
+    core::ScopeSource source{route.id(), head(), info.client};
+    if (const auto* certificate = client.stream().peer().certificate) {
+        subject = http::certificate_identity(certificate->subject, certificate->names, certificate->fingerprint);
+        source.client_cert = subject;
+    }
+    if (authorization) source.authorization = &*authorization;
+    return source;
 }
 
 Rejection RouteContext::refuse(async::Resource resource) const {

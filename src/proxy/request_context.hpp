@@ -68,6 +68,10 @@ struct RequestContext : RouteContext {
     /// Counts and logs a request that has an idempotency key but is forwarded without deduplication.
     void report_unprotected() const;
 
+    /// Returns the values from which a scope is read, except for JWT claims. The result refers to this object and to
+    /// `subject`, which receives the identity of the client's certificate.
+    core::ScopeSource scope_source(std::string& subject) const;
+
     enum class Origin : std::uint8_t { client, subrequest };
     /// Returns the request head to send to the upstream. Adds forwarding, trace and authorization headers and applies
     /// the route's `rewrite` and `request_headers` settings. With `host: upstream`, Host is omitted until a server is

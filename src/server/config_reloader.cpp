@@ -121,7 +121,7 @@ void ConfigReloader::start(async::Services& services, std::function<void()> on_c
     update_health_checks();
 }
 
-Task<void> ConfigReloader::reload(RouteRegistry& registry) {
+Task<void> ConfigReloader::reload(RouteRegistry* registry) {
     std::vector<std::string> errors;
     std::optional<config::Config> next;
     try {
@@ -134,8 +134,9 @@ Task<void> ConfigReloader::reload(RouteRegistry& registry) {
     if (const auto names = needs_restart(snapshot_->config(), *next); !names.empty())
         co_return reject(fmt::format("changes to {} require a restart", fmt::join(names, ", ")));
     resolve_memory_budget(next->server.limits, log_);
+    if (registry == nullptr) co_return report(apply(*next, nullptr), "configuration reloaded");
     const RouteRegistry::Apply activate = [&](auto gates) { return apply(*next, std::move(gates)); };
-    const auto result = co_await registry.replace(*next, activate);
+    const auto result = co_await registry->replace(*next, activate);
     report(result, "configuration reloaded");
 }
 

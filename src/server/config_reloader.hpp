@@ -36,8 +36,8 @@ class ConfigReloader {
     void start(async::Services& services, std::function<void()> on_change,
                std::function<void(const std::string&)> on_store_url);
     /// Loads the configuration again. On failure, logs the errors and keeps the active configuration. The caller must
-    /// call start() first, and must not run two reloads at once. `registry` must accept the new routes.
-    Task<void> reload(RouteRegistry& registry);
+    /// call start() first, and must not run two reloads at once. `registry`, unless null, must accept the new routes.
+    Task<void> reload(RouteRegistry* registry);
 
     const std::shared_ptr<const proxy::ConfigSnapshot>& snapshot() const { return snapshot_; }
 

@@ -67,7 +67,8 @@ class ActiveRequest {
         info_.outcome = telemetry::Outcome::passthrough;
         if (listener_.https_redirect != 0 && client_.scheme() != "https") return redirect_to_https();
         if (proxy::max_forwards_exhausted(head_)) return proxy::respond_as_final_recipient(client_);
-        if (idempotency::is_policy_page_request(head_)) return idempotency::send_policy_page(client_, config_);
+        if (idempotency::is_policy_page_request(head_) && !config_.store.is_none())
+            return idempotency::send_policy_page(client_, config_);
 
         const auto preflight = config::preflight_route(routes(), config_, head_);
         auto index = preflight ? *preflight : find_route();
@@ -75,6 +76,8 @@ class ActiveRequest {
         const auto& request = context_.emplace(process_, *worker_config_, client_, info_, *index);
         info_.route = request.route.name;
         client_.use_settings_of(request.route);
+        if (!http::is_safe_method(head_.method))
+            client_.set_observer(observer_.emplace(process_.writes, request.route, head_, info_, request.metrics()));
         if (request.route.forwarding_headers) report_untrusted_peer();
         in_flight_ = async::CounterGuard(&request.metrics().in_flight);
         proxy::log_request_start(process_, head_, info_);
@@ -98,6 +101,7 @@ class ActiveRequest {
     }
 
     void log() {
+        if (observer_) observer_->on_end(0);
         in_flight_ = {};
         if (client_.was_shed())
             process_.log.warn_throttled(
@@ -182,7 +186,7 @@ class ActiveRequest {
     }
 
     Result<std::size_t, proxy::Rejection> find_route() {
-        is_key_status_ = idempotency::is_key_status_request(head_);
+        is_key_status_ = idempotency::is_key_status_request(head_) && !config_.store.is_none();
         if (is_key_status_) {
             if (const auto index = idempotency::key_status_route(config_, head_)) return *index;
             return rejection(ProblemKind::no_route);
@@ -292,6 +296,7 @@ class ActiveRequest {
     telemetry::RequestInfo info_;
     async::CounterGuard in_flight_;
     std::optional<proxy::RequestContext> context_;
+    std::optional<observe::Observer> observer_;
     std::optional<proxy::BufferedBody> body_;     ///< Set if the body had to be read before the request was handled.
     std::optional<std::size_t> announced_route_;  ///< Set for the preflight of a keyed request.
     bool is_key_status_ = false;

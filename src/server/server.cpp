@@ -56,6 +56,15 @@ std::string random_secret() {
     return {bytes.begin(), bytes.end()};
 }
 
+/// The store of `store.url: none`. Only the admin API calls it, because no route has a policy.
+class AbsentStore final : public store::Store {
+    Task<store::CallResult> submit(store::Call&&) override {
+        co_return store::not_applied(store::StoreError::Kind::rejected,
+                                     "this instance only observes and has no records");
+    }
+    bool reachable() const override { return false; }
+};
+
 }  // namespace
 
 const char* version() { return ONCEGATE_VERSION; }
@@ -81,13 +90,19 @@ Server::Server(ConfigLoader load, config::Config config)
     const auto& active = reloader_.snapshot()->config();
     exporter_.send_to(active.tracing);
     if (!active.log.hash_key.empty()) log_ids_.set_shared_secret(active.log.hash_key);
-    store_.emplace(*reloader_.snapshot(), process_, idempotency_.storage, log_ids_);
-    if (const auto& status = store_->startup_status(); !status && active.store.required)
-        throw StartupError(Subject::store, fmt::format("store: {}", status.error().message));
+    if (active.store.is_none()) {
+        metrics_.store_up = true;  // The alert for an outage must not fire.
+        admin_store_ = std::make_unique<AbsentStore>();
+    } else {
+        store_.emplace(*reloader_.snapshot(), process_, idempotency_.storage, log_ids_);
+        if (const auto& status = store_->startup_status(); !status && active.store.required)
+            throw StartupError(Subject::store, fmt::format("store: {}", status.error().message));
+        admin_store_ = store_->make_admin_store(main_context_.get_executor());
+        registry_.emplace(main_context_.get_executor(), *admin_store_, *reloader_.snapshot(), log_);
+    }
     make_workers();
-    admin_store_ = store_->make_admin_store(main_context_.get_executor());
-    registry_.emplace(main_context_.get_executor(), *admin_store_, *reloader_.snapshot(), log_);
-    const admin::Services services{*this, metrics_, *admin_store_, log_, log_ids_, process_.recent, history_};
+    const admin::Services services{*this,    metrics_,        *admin_store_, log_,
+                                   log_ids_, process_.recent, history_,      process_.writes};
     admin_ = std::make_unique<admin::AdminServer>(services);
     bind_listeners();
 }
@@ -99,8 +114,9 @@ void Server::make_workers() {
     for (std::size_t i = 0; i < threads; ++i) {
         const proxy::WorkerIndex index{i, threads};
         auto& thread = threads_.emplace_back(log_, failure_handler());
-        thread.set_worker(std::make_unique<Worker>(thread.executor(), process_, idempotency_, snapshot,
-                                                   store_->make_worker_store(thread.executor(), index), index));
+        auto store = store_ ? store_->make_worker_store(thread.executor(), index) : std::make_unique<AbsentStore>();
+        thread.set_worker(
+            std::make_unique<Worker>(thread.executor(), process_, idempotency_, snapshot, std::move(store), index));
     }
 }
 
@@ -136,10 +152,10 @@ void Server::bind_unix_socket(const config::Listener& listener) {
 }
 
 bool Server::run() {
-    store_->start(threads_.front(), blocking_);
+    if (store_) store_->start(threads_.front(), blocking_);
     // The first comparison precedes the workers, so that early requests wait in the listen queue and do not get 503.
     async::TaskSet comparison(main_context_.get_executor(), LogTaskFailure{log_, "route registry"});
-    if (store_->startup_status()) comparison.spawn(registry_->refresh());
+    if (store_ && store_->startup_status()) comparison.spawn(registry_->refresh());
     while (comparison.size() > 0) main_context_.run_one();
     main_context_.restart();
     try {
@@ -159,10 +175,13 @@ bool Server::run() {
     const auto sample = [this] { history_.add_sample(); };
     constexpr auto sample_interval = admin::TrafficHistory::interval;
     services_.every("traffic history", sample_interval, sample, {.first_delay = sample_interval});
-    store_->limit_cache(services_, process_.budget);
-    registry_->start(services_, [this] { return store_->status().has_value(); });
+    if (store_) store_->limit_cache(services_, process_.budget);
+    if (store_) registry_->start(services_, [this] { return store_->status().has_value(); });
     reloader_.start(
-        services_, [this] { apply_config(); }, [this](const std::string& url) { store_->set_url(url); });
+        services_, [this] { apply_config(); },
+        [this](const std::string& url) {
+            if (store_) store_->set_url(url);
+        });
     exporter_.start(exporting_);
     main_context_.run();
     access_log_.flush();
@@ -184,6 +203,7 @@ async::Services::OnFailure Server::failure_handler() {
 std::vector<std::string> Server::reasons_not_ready() const {
     std::vector<std::string> reasons;
     if (process_.draining) reasons.emplace_back("draining");
+    if (!store_) return reasons;
     const auto store = store_->status();
     if (!store) reasons.push_back("store: " + store.error().message);
     if (const auto& routes = registry_->status(); store && !routes) reasons.push_back(routes.error().message);
@@ -194,7 +214,8 @@ Task<async::NextStep> Server::handle_signal() {
     const int signal = co_await signals_.async_wait(use_task);
     if (signal == SIGUSR1 || signal == SIGHUP) {
         if (!access_log_.reopen()) log_.error("cannot reopen log.file; still writing to the previous file");
-        if (signal == SIGHUP) co_await reloader_.reload(*registry_);
+        auto* registry = registry_ ? &*registry_ : nullptr;
+        if (signal == SIGHUP) co_await reloader_.reload(registry);
     } else if (signal != SIGUSR2) {  // nginx uses SIGUSR2 for binary upgrades, which are not supported.
         const auto now = base::SteadyClock::now();
         if (!stop_signal_at_) stop_signal_at_ = now;
@@ -217,7 +238,7 @@ std::shared_ptr<const config::Config> Server::config() const {
 }
 
 void Server::apply_config() {
-    store_->apply_config(*reloader_.snapshot());
+    if (store_) store_->apply_config(*reloader_.snapshot());
     for (auto& thread : threads_) thread.apply_config(reloader_.snapshot());
     exporter_.send_to(config()->tracing);
 }
@@ -233,7 +254,7 @@ Task<void> Server::drain() {
         return 0;
     };
     co_await drain_thread_.run(std::move(join_all));
-    if (store_->status()) co_await registry_->stop();
+    if (store_ && store_->status()) co_await registry_->stop();
     co_await exporter_.finish(final_export_timeout);
     exporting_.cancel_all();
     co_await exporting_.wait_empty();

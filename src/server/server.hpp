@@ -80,7 +80,7 @@ class Server final : public admin::Status {
     telemetry::SpanExporter exporter_;
     async::Services exporting_;
     std::unique_ptr<store::Store> admin_store_;  ///< Runs on `main_context_`.
-    std::optional<RouteRegistry> registry_;
+    std::optional<RouteRegistry> registry_;      ///< Like `store_`, it is absent with `store.url: none`.
     std::unique_ptr<admin::AdminServer> admin_;
     std::unique_ptr<net::Listener> admin_listener_;
     async::Services services_;

@@ -66,8 +66,12 @@ std::vector<std::string> startup_summary(const config::Config& config, std::uint
     if (routes == 0) lines.emplace_back("no route has an idempotency policy, so no request is protected");
     if (routes > summary_routes_max)
         lines.push_back(fmt::format("/.well-known/idempotency lists all {} routes that have a policy", routes));
-    lines.push_back("storing records in " + store_location(config.store.url));
-    if (!config.store.url.starts_with("sqlite:")) lines.back() += ", schema " + config.store.schema;
+    if (config.store.is_none()) {
+        lines.emplace_back("observing without a database; `oncegate report` and the console show repeated writes");
+    } else {
+        lines.push_back("storing records in " + store_location(config.store.url));
+        if (!config.store.url.starts_with("sqlite:")) lines.back() += ", schema " + config.store.schema;
+    }
     lines.push_back("the memory budget is " + config::size_text(config.server.limits.memory));
     lines.push_back(fmt::format("console at http://{}:{}/console", console_host(config.admin.bind), admin_port));
     return lines;

@@ -129,7 +129,9 @@ class AdminFixture {
     StoreClient admin_client_;
     core::LogIdCodec log_ids_{"test"};
     telemetry::RecentRequests recent_;
-    admin::AdminServer server_{admin::Services{status, metrics, *admin_client_.store, log, log_ids_, recent_, history}};
+    observe::WriteTable writes_;
+    admin::AdminServer server_{
+        admin::Services{status, metrics, *admin_client_.store, log, log_ids_, recent_, history, writes_}};
 };
 
 /// Returns the hexadecimal ID of the record that StoreClient::claim(key) creates.

@@ -179,7 +179,6 @@ TEST_CASE("presets leave unrelated settings at their defaults") {
             CHECK(policy->tombstone == 0s);
             CHECK(policy->store_down == StoreDown::reject);
             CHECK(policy->documentation.empty());
-            CHECK(policy->suspect_window == 0s);
         }
     }
 }

@@ -167,26 +167,4 @@ TEST_CASE("shadow mode forwards a retry after an unknown outcome", "[R62]") {
     CHECK(has_shadow_count(proxy, "outcome_unknown", 1));
 }
 
-TEST_CASE("a repeated request with a new key is counted as a suspected duplicate and flagged in shadow mode") {
-    NumberedUpstream upstream;
-    const bool shadow = GENERATE(false, true);
-    ProxyUnderTest proxy(upstream.peer.port(), [shadow](config::Config& config) {
-        if (shadow) enable_shadow(config);
-        config.routes[0].policy->suspect_window = std::chrono::minutes(1);
-    });
-    const auto has_suspected_count = [&](int count) {
-        const auto line = "oncegate_suspected_duplicates_total{route=\"pay\"} " + std::to_string(count) + "\n";
-        return proxy.metrics().find(line) != std::string::npos;
-    };
-    CHECK(proxy.send(pay("one")).head.find("Idempotency-Suspected") == std::string::npos);
-    CHECK(proxy.send(pay("one")).head.find("Idempotency-Suspected") == std::string::npos);  // Same key.
-    CHECK(has_suspected_count(0));
-    const auto second = proxy.send(pay("two"));
-    CHECK(status_code(second.head) == 201);
-    CHECK(test::has_line(second.head, "Idempotency-Suspected: true") == shadow);
-    CHECK(has_suspected_count(1));
-    CHECK(proxy.send(pay("three", "{\"other\":1}")).head.find("Idempotency-Suspected") == std::string::npos);
-    CHECK(has_suspected_count(1));
-}
-
 }  // namespace shadow_test

@@ -82,7 +82,6 @@ TEST_CASE("an error response has CORS headers only for an allowed origin", "[R10
     CHECK(has_line(response.head, "Vary: Origin"));
     CHECK(has_line(response.head,
                    "Access-Control-Expose-Headers: Idempotent-Replayed, Idempotency-Recorded, Idempotency-Refreshed, "
-                   "Idempotency-Suspected, "
                    "Retry-After, Link, Location, WWW-Authenticate"));
     CHECK(proxy.send(cross_origin_request("https://other.example")).head.find("Access-Control") == std::string::npos);
 }

@@ -55,7 +55,8 @@ struct Instance::Process final : admin::Status {
                                 }};
     Executor executor = thread.executor();
     std::unique_ptr<store::Store> admin_store = supervisor.make_admin_store(executor);
-    admin::AdminServer admin_server{{*this, metrics, *admin_store, log, log_ids, context.recent, history}};
+    admin::AdminServer admin_server{
+        {*this, metrics, *admin_store, log, log_ids, context.recent, history, context.writes}};
     async::TaskSet admin_connections{executor, server::LogTaskFailure{log, "admin connection"}};
 };
 

@@ -20,7 +20,7 @@ SHOP, BACK_OFFICE = "https://shop.example", "http://localhost:3000"
 ALLOW_HEADERS = ("Access-Control-Allow-Origin", "Access-Control-Allow-Methods", "Access-Control-Allow-Headers",
                  "Access-Control-Allow-Credentials", "Access-Control-Max-Age")
 EXPOSED = (
-    "Idempotent-Replayed, Idempotency-Recorded, Idempotency-Refreshed, Idempotency-Suspected, Retry-After, Link, "
+    "Idempotent-Replayed, Idempotency-Recorded, Idempotency-Refreshed, Retry-After, Link, "
     "Location, WWW-Authenticate")
 CHROMIUM = shutil.which("chromium")
 

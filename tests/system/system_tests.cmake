@@ -7,7 +7,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         late_response recording handoff handoff_transports upstream_restart
         request_variants routers route_identity redirected_retries server_addresses
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
-        matrix webhooks shadow outcome_probe refresh duplicate_detection attempts key_sources personal_data completer
+        matrix webhooks shadow outcome_probe refresh observe duplicates attempts key_sources personal_data completer
         credentials signature summary content
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
         jwks scope_limit body_rate threads gateway proxy_command proxy_settings
@@ -64,6 +64,8 @@ if(NOT build_prefix)
   oncegate_python_test("system: all redirected retries" system system/redirected_retries_test.py --long FULL)
   oncegate_python_test("system: all front proxies" system system/front_proxies_test.py --long FULL)
   oncegate_python_test("system: all storage_budget cases" system system/storage_budget_test.py --long FULL)
+  oncegate_python_test("system: a million paths" system system/observe_test.py --long ManyPaths FULL)
+  oncegate_python_test("system: 1,000 distinct orders" system system/duplicates_test.py --long -k distinct FULL)
   oncegate_python_test("system: etcd" system system/etcd_test.py FULL)
   oncegate_python_test("system: sdks" system system/sdks_test.py FULL)
   oncegate_python_test("system: patroni" system system/patroni_test.py FULL)

@@ -95,6 +95,16 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Overview"}}}
         default: {$ref: "#/components/responses/Problem"}
 
+  /v1/report:
+    get:
+      operationId: getReport
+      summary: Get the writes and repeated writes of this instance
+      responses:
+        "200":
+          description: The figures since startup.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Report"}}}
+        default: {$ref: "#/components/responses/Problem"}
+
   /v1/records:
     get:
       operationId: listRecords
@@ -461,6 +471,46 @@ components:
         latency_ms: {$ref: "#/components/schemas/Latency"}
         store_latency_ms: {$ref: "#/components/schemas/Latency"}
         store_errors: {type: integer}
+    WriteCounts:
+      type: object
+      required: [writes, keyed, repeats, forwarded, stopped, new_key, no_caller, causes]
+      properties:
+        endpoint: {type: string, description: The method and the path template. The total has none.}
+        writes: {type: integer}
+        keyed: {type: integer, description: Writes with a key.}
+        repeats: {type: integer}
+        forwarded: {type: integer, description: Repeats that reached the upstream.}
+        stopped: {type: integer, description: Repeats that the key source content stopped.}
+        new_key: {type: integer, description: Repeats with a new key.}
+        no_caller: {type: integer, description: Repeats with neither a key nor a credential.}
+        causes: {type: object, additionalProperties: {type: integer}}
+    Report:
+      type: object
+      required: [since, observing, total, endpoints, history, examples, command, notes]
+      properties:
+        since: {type: string, format: date-time}
+        observing: {type: boolean}
+        total: {$ref: "#/components/schemas/WriteCounts"}
+        endpoints: {type: array, items: {$ref: "#/components/schemas/WriteCounts"}}
+        history:
+          type: array
+          description: The repeats in each minute of the last hour.
+          items:
+            type: object
+            properties: {start: {type: string, format: date-time}, forwarded: {type: integer}, stopped: {type: integer}}
+        examples:
+          type: array
+          description: The last 20 repeats, newest first.
+          items:
+            type: object
+            properties:
+              time: {type: string, format: date-time}
+              endpoint: {type: string}
+              cause: {enum: [disconnected, timed_out, failed, running, succeeded]}
+              gap_ms: {type: [integer, "null"], description: The time since the previous equal write.}
+              stopped: {type: boolean}
+        command: {type: [string, "null"], description: The command that would protect further endpoints.}
+        notes: {$ref: "#/components/schemas/Strings"}
     Overview:
       type: object
       required: [instance, store, routes, upstreams, window, step_seconds, history]
@@ -477,7 +527,7 @@ components:
           type: object
           required: [type, up, records]
           properties:
-            type: {enum: [sqlite, postgresql]}
+            type: {enum: [sqlite, postgresql, none]}
             up: {type: boolean}
             records:
               type: [object, "null"]

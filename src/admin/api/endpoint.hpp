@@ -11,6 +11,7 @@
 #include "config/config.hpp"
 #include "core/record/log_id.hpp"
 #include "http/message.hpp"
+#include "observe/table.hpp"
 #include "store/operation.hpp"
 #include "store/store.hpp"
 #include "telemetry/logger.hpp"
@@ -42,6 +43,7 @@ struct Services {
     const core::LogIdCodec& log_ids;  ///< produces the same key_hash values as the access log
     const telemetry::RecentRequests& recent;
     const TrafficHistory& history;
+    const observe::WriteTable& writes;
 };
 
 struct Request {

@@ -66,7 +66,7 @@ function create_chart(canvas, type, format_value) {
 }
 
 /** Draws `series` in a panel. `value_of(interval, series)` returns a number, or undefined for a gap. */
-function draw(panel, { type, series, value_of, format_value }, { history, step_seconds, window }) {
+export function draw(panel, { type, series, value_of, format_value }, { history, step_seconds, window }) {
   const canvas = $('canvas', panel);
   const chart = Chart.getChart(canvas) ?? create_chart(canvas, type, format_value);
   // The axis always spans the whole time range, even if the instance has started within it.

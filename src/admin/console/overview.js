@@ -5,7 +5,7 @@ import { $, $$, fill, format_count, format_ms, make, make_table, make_time, plur
 import { attention_states, make_record_table, records_url } from './record_table.js';
 
 const { replayed, conflict, failed } = outcome_groups;
-const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
+export const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 const count_all = (counts) => sum(Object.values(counts));
 const count_duplicates = (counts) => count_group(counts, replayed) + count_group(counts, conflict);
 
@@ -13,7 +13,7 @@ const count_duplicates = (counts) => count_group(counts, replayed) + count_group
 export const count_attention = ({ store: { records } }) =>
   (records ? records.unknown + records.undelivered : undefined);
 
-function make_tile(title, count, note, { href, warn = false } = {}) {
+export function make_tile(title, count, note, { href, warn = false } = {}) {
   const content = [make('span.title', title), make('strong', count === undefined ? '–' : format_count(count)),
     make('span.muted', count === undefined ? 'Not available' : note)];
   const classes = warn && count > 0 ? 'tile.warn' : 'tile';

@@ -4,6 +4,7 @@ import { $, $$, fill, format_clock, format_count } from './dom.js';
 import { count_attention, show_attention, show_overview } from './overview.js';
 import { open_record, refresh_record, set_up_record } from './record.js';
 import { open_records, refresh_records, set_up_records, show_route_names } from './records.js';
+import { show_report } from './report.js';
 import { open_policies, set_up_search } from './search.js';
 
 const poll_ms = 2000;
@@ -13,12 +14,14 @@ const list_max_age_ms = 30000;
 /** `open` loads a page for a URL. `refresh` is called after each poll; `stale` says whether lists may be outdated. */
 const pages = {
   overview: { title: 'Overview', open: show_attention, refresh: (stale) => stale && show_attention() },
+  report: { title: 'Repeats', open: show_report, refresh: show_report },
   records: { title: 'Records', open: open_records, refresh: (stale) => stale && refresh_records() },
   record: { title: 'Record', open: open_record, refresh: refresh_record },
   policies: { title: 'Policies', open: open_policies, refresh: () => {} },
 };
 
 let connected = false;  // Whether the admin API has accepted the token, if it needs one.
+let observing = false;  // Whether the instance has no store, so that only the report applies.
 let page_failed = false;  // Whether the page must be loaded again after an outage.
 let latest = null;  // The last overview and the time at which it arrived.
 let listed = { counts: '', at: 0 };
@@ -28,7 +31,8 @@ let poll_number = 0;
 function read_url() {
   const [, path, search] = /^#?\/?([^?]*)\??(.*)$/.exec(location.hash);
   const [first, id] = path.split('/');
-  const name = first === 'records' && id ? 'record' : ['records', 'policies'].includes(first) ? first : 'overview';
+  const page = ['report', 'records', 'policies'].includes(first) ? first : 'overview';
+  const name = observing ? 'report' : first === 'records' && id ? 'record' : page;
   const query = new URLSearchParams(search);
   return { name, id, query, window: ['15m', '60m'].includes(query.get('window')) ? query.get('window') : '5m' };
 }
@@ -111,10 +115,12 @@ async function poll() {
     const age = latest ? ` The page shows the state at ${format_clock(latest.at)}.` : '';
     show_state('Disconnected', 'bad', `${overview.message}${age} The console keeps retrying.`);
   } else {
+    // The operator can restart the instance with or without --observe while the page is open.
+    if (observing !== (overview.store.type === 'none')) [observing, connected] = [!observing, false];
     const refreshed = refresh_page(overview).catch(show_error);
     show_status(overview);
     show_route_names(overview);
-    if (name === 'overview') show_overview(overview, window);
+    if (name === 'overview' && !observing) show_overview(overview, window);
     latest = { overview, at: Date.now() };
     await refreshed;
   }
@@ -124,7 +130,7 @@ async function poll() {
 function set_connected(value) {
   connected = value;
   $('#login').hidden = connected;
-  $('#top nav').hidden = $('#search').hidden = !connected;
+  $('#top nav').hidden = $('#search').hidden = !connected || observing;
   $('#sign-out').hidden = !connected || !has_token();
 }
 

@@ -298,6 +298,19 @@ void add_response_options(CLI::App& command, KeysOptions& options) {
 
 }  // namespace
 
+void add_report_command(CLI::App& program, int& exit_code) {
+    const auto print = [](const AdminClient& admin, const KeysOptions& options) {
+        const auto report = parse_response(admin.get("/v1/report"));
+        std::cout << (options.json ? json::serialize(report) + '\n' : format_report(report));
+        return exit_ok;
+    };
+    const auto parsed = std::make_shared<KeysOptions>();
+    auto& command = *program.add_subcommand("report", "Show the repeated writes that a running proxy has seen");
+    add_common_options(command, *parsed);
+    command.footer("Examples:\n  oncegate report\n  oncegate report --json");
+    command.callback([print, parsed, &exit_code] { exit_code = run_command(print, *parsed); });
+}
+
 void add_keys_command(CLI::App& program, int& exit_code) {
     // The subcommand callbacks share ownership of the options, because they run after this function returns.
     const auto parsed = std::make_shared<KeysOptions>();

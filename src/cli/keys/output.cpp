@@ -115,6 +115,20 @@ void append_response(std::string& out, const json::object& record) {
     }
 }
 
+template <std::size_t columns>
+std::string align_columns(const std::vector<std::array<std::string, columns>>& rows) {
+    std::array<std::size_t, columns> widths{};
+    for (const auto& row : rows) {
+        for (std::size_t i = 0; i < columns; ++i) widths[i] = std::max(widths[i], row[i].size());
+    }
+    std::string out;
+    for (const auto& row : rows) {
+        for (std::size_t i = 0; i + 1 < columns; ++i) out.append(row[i]).append(widths[i] + 2 - row[i].size(), ' ');
+        out.append(row.back()).push_back('\n');
+    }
+    return out;
+}
+
 }  // namespace
 
 std::string format_table(const json::array& records) {
@@ -131,15 +145,31 @@ std::string format_table(const json::array& records) {
                         text_at(record, "status"), request_line(record, hosts.size() > 1), labels_cell(record)});
         std::ranges::replace(rows.back(), std::string(), std::string("-"));
     }
-    std::array<std::size_t, columns> widths{};
-    for (const auto& row : rows) {
-        for (std::size_t i = 0; i < columns; ++i) widths[i] = std::max(widths[i], row[i].size());
-    }
-    std::string out;
-    for (const auto& row : rows) {
-        for (std::size_t i = 0; i + 1 < columns; ++i) out.append(row[i]).append(widths[i] + 2 - row[i].size(), ' ');
-        out.append(row.back()).push_back('\n');
-    }
+    return align_columns(rows);
+}
+
+std::string format_report(const json::object& report) {
+    std::vector<std::array<std::string, 7>> rows{
+        {"ENDPOINT", "WRITES", "WITH KEY", "REPEATS", "FORWARDED", "STOPPED", "FIRST REQUEST"}};
+    const auto add_row = [&rows](const std::string& name, const json::object& counts) {
+        std::vector<std::string> causes;
+        for (const auto& cause : counts.at("causes").as_object()) {
+            if (cause.value() != 0) causes.push_back(format_pair(cause.key(), cause.value()));
+        }
+        const auto share =
+            100 * counts.at("keyed").as_int64() / std::max<std::int64_t>(1, counts.at("writes").as_int64());
+        rows.push_back({name, text_at(counts, "writes"), fmt::format("{}%", share), text_at(counts, "repeats"),
+                        text_at(counts, "forwarded"), text_at(counts, "stopped"),
+                        causes.empty() ? "-" : fmt::format("{}", fmt::join(causes, " "))});
+    };
+    for (const auto& row : report.at("endpoints").as_array())
+        add_row(display_text(row.at("endpoint")), row.as_object());
+    add_row("Total", report.at("total").as_object());
+    auto out = fmt::format("Writes on this instance since {} UTC\n\n{}\n", display_time(text_at(report, "since")),
+                           align_columns(rows));
+    if (const auto command = text_at(report, "command"); !command.empty())
+        out += fmt::format("To protect these endpoints, run this command with your other options:\n  {}\n\n", command);
+    for (const auto& note : report.at("notes").as_array()) out += display_text(note) + '\n';
     return out;
 }
 

@@ -14,4 +14,7 @@ std::string format_table(const boost::json::array& records);
 /// Formats the details of one record, followed by its response.
 std::string format_record(const boost::json::object& record);
 
+/// Formats the response of `GET /v1/report`.
+std::string format_report(const boost::json::object& report);
+
 }  // namespace oncegate::cli

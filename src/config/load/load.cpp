@@ -41,6 +41,11 @@ void load_document(const Node& root, Config& config, Diagnostics& errors) {
         load_routes(*routes, {config.upstreams, policies, allow_client_cert, config.server.limits}, config.routes,
                     errors);
     }
+    for (const auto& route : config.routes) {
+        if (config.store.is_none() && route.policy && route.policy->mode != core::Mode::off)
+            errors.add(*root.find("store")->find("url"), "cannot be none, because route '{}' has an idempotency policy",
+                       route.name);
+    }
     check_binds(root, config.admin, errors);
 }
 
@@ -88,7 +93,7 @@ std::size_t worker_threads(const Config& config, std::size_t cpus) {
     // With this default, ten instances fit within PostgreSQL's default max_connections of 100.
     constexpr std::size_t default_connections = 8;
     if (config.server.threads > 0) return config.server.threads;
-    if (config.store.url.starts_with("sqlite:")) return cpus;
+    if (config.store.url.starts_with("sqlite:") || config.store.is_none()) return cpus;
     return std::min(cpus, config.store.connections > 0 ? config.store.connections : default_connections);
 }
 

@@ -70,7 +70,7 @@ std::optional<std::string> schema_name(const Node& node, Diagnostics& errors) {
 
 std::optional<std::string> store_url(const Node& node, Diagnostics& errors) {
     auto url = name(node, errors);
-    if (url) check_store_url(node, *url, "be sqlite:PATH or postgresql://USER@HOST/DATABASE", errors);
+    if (url && url != "none") check_store_url(node, *url, "be sqlite:PATH or postgresql://USER@HOST/DATABASE", errors);
     return url;
 }
 

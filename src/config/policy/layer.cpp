@@ -23,7 +23,6 @@ bool is_sync(const Policy& policy) { return !is_async(policy); }
 bool never_redelivers(const Policy& policy) {
     return is_sync(policy) && policy.unknown_outcome != core::UnknownOutcome::retry;
 }
-bool fingerprint_disabled(const Policy& policy) { return policy.fingerprint.off; }
 bool json_comparison_disabled(const Policy& policy) { return policy.fingerprint.body != core::BodyComparison::json; }
 bool body_excluded(const Policy& policy) {
     using Kind = core::FingerprintPart::Kind;
@@ -50,7 +49,6 @@ constexpr std::array rules{
     Rule{"fingerprint.ignore", "fingerprint.body", json_comparison_disabled},
     Rule{"fingerprint.ignore", "fingerprint.include", body_excluded},
     Rule{"fingerprint.body", "fingerprint.include", body_excluded},
-    Rule{"suspect_window", "fingerprint", fingerprint_disabled},
 };
 
 bool applies_to(const Rule& rule, std::string_view path) {

@@ -219,8 +219,7 @@ bool is_reserved_header(std::string_view name) {
                                     "Upgrade",    "Proxy-Connection"};
     constexpr std::array response{"Content-Length", "Content-Encoding", "Content-Type", "Date",
                                   "Location",       "Retry-After",      "Set-Cookie"};
-    constexpr std::array proxy{"Idempotency-Recorded", "Idempotency-Refreshed", "Idempotency-Suspected",
-                               "Idempotency-Outcome"};
+    constexpr std::array proxy{"Idempotency-Recorded", "Idempotency-Refreshed", "Idempotency-Outcome"};
     const auto same = [&](std::string_view other) { return base::iequals(other, name); };
     return std::ranges::any_of(connection, same) || std::ranges::any_of(response, same) ||
            std::ranges::any_of(proxy, same);
@@ -387,8 +386,6 @@ constexpr Setting<Policy> policy_rows[] = {
     {"fingerprint", member<&Policy::fingerprint, read_fingerprint, show_fingerprint>(),
      with_keywords(mapping_of<fingerprint_table>(), "off", "mapping or {}"), described("enabled"),
      "Detects the reuse of a key for a different request."},
-    {"suspect_window", member<&Policy::suspect_window>(), duration(0s, 24h),
-     "Detects clients that mistakenly generate a new idempotency key for each retry."},
     {"in_flight", mapping_of<in_flight_settings>(), none,
      "How to handle duplicates while the original request is running."},
     {"max_in_flight_per_scope", member<&Policy::max_in_flight_per_scope, read_scope_limit, show_scope_limit>(),
@@ -435,7 +432,7 @@ constexpr Setting<Policy> policy_rows[] = {
 /// The order of the top-level keys in `oncegate explain`. A key that is not listed follows them.
 constexpr std::string_view explain_order =
     "mode key scope credentials fingerprint in_flight max_in_flight_per_scope lease unknown_outcome ask ttl after_ttl "
-    "tombstone store_down suspect_window expose_token status_endpoint record replay errors documentation";
+    "tombstone store_down expose_token status_endpoint record replay errors documentation";
 
 /// Appends the settings of `table`, which belong to the member `group`.
 template <class Rule>

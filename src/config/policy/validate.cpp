@@ -271,10 +271,6 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
     check_times(resolved, errors);
     check_ask(resolved, errors);
     check_body_comparison(resolved, errors);
-    if (policy.suspect_window.count() > 0 && policy.fingerprint.off) {
-        errors.add(resolved.node_for("suspect_window"),
-                   "requires a fingerprint; enable fingerprint or remove suspect_window");
-    }
     if (resolved.is_explicit("ask") && policy.unknown_outcome != core::UnknownOutcome::ask) {
         errors.add(resolved.node_for("ask"), "has no effect unless unknown_outcome is 'ask'");
     }

@@ -199,14 +199,18 @@ class CredentialComparison {
 
 std::string bind_credentials(const CredentialSource& source, CredentialSet set,
                              const std::optional<ScopePrefix>& owner) {
+    return bind_credentials(source.key, read_credentials(source, {source.policy, set}), set, owner);
+}
+
+std::string bind_credentials(std::string_view key, CredentialValues credentials, CredentialSet set,
+                             const std::optional<ScopePrefix>& owner) {
     std::string out(1, static_cast<char>(static_cast<char>(set) | (owner ? owner_flag : 0)));
     if (owner) out.append(owner->begin(), owner->end());
-    auto credentials = read_credentials(source, {source.policy, set});
     combine_excess(credentials);
     for (const auto& [name, values] : credentials) {
         const int flags = static_cast<int>(name.first) | (values[0].size() >= long_value_bytes_min ? long_flag : 0);
         out.append({static_cast<char>(flags), static_cast<char>(name.second.size())});
-        out.append(name.second).append(value_digest(source.key, name.second, values));
+        out.append(name.second).append(value_digest(key, name.second, values));
     }
     return out;
 }

@@ -60,15 +60,19 @@ bool is_content_path(const KeyRule& rule, const http::RequestHead& head) {
 }
 
 bool identifies_caller(const CredentialSource& source, const std::vector<ScopeValue>& scope) {
-    const auto& policy = source.policy;
+    const CredentialFilter filter{source.policy, credential_set(source.policy, scope, KeyClass::guessable)};
+    return identifies_caller(source.policy, scope, read_credentials(source, filter));
+}
+
+bool identifies_caller(const Policy& policy, const std::vector<ScopeValue>& scope,
+                       const CredentialValues& credentials) {
     if (!verified_identity(policy.scope, scope).empty()) return true;
     for (std::size_t i = 0; i < scope.size(); ++i) {
         const auto kind = policy.scope[i].kind;
         const bool is_from_client = kind == ScopePart::Kind::header || kind == ScopePart::Kind::cookie;
         if (scope[i].value && is_from_client && !is_tenant_header(policy.scope[i].name)) return true;
     }
-    const CredentialFilter filter{policy, credential_set(policy, scope, KeyClass::guessable)};
-    return std::ranges::any_of(read_credentials(source, filter), [&](const auto& item) {
+    return std::ranges::any_of(credentials, [&](const auto& item) {
         const auto kind = item.first.first;
         const auto& name = item.first.second;
         const auto& value = item.second.front();

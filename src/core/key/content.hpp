@@ -16,6 +16,8 @@ bool is_content_path(const KeyRule& rule, const http::RequestHead& head);
 /// Returns true if the request has a value that distinguishes its caller from all others. A tenant header, an address
 /// or a cookie such as "logged_in=no" does not. `scope` must be the result of read_scope() for the policy.
 bool identifies_caller(const CredentialSource& source, const std::vector<ScopeValue>& scope);
+/// The same for a caller that already has the result of read_credentials().
+bool identifies_caller(const Policy& policy, const std::vector<ScopeValue>& scope, const CredentialValues& credentials);
 
 /// Returns the key of a request with `fingerprint`. It covers the values that a record with a guessable key is bound
 /// to, so a request with other credentials has another key. `source.key` must be empty.

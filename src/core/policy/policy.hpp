@@ -283,7 +283,6 @@ struct Policy {
     StoreDown store_down = StoreDown::reject;
     ErrorTemplates errors;      ///< if empty, errors are RFC 9457 problem documents
     std::string documentation;  ///< the URL that errors link to; defaults to the built-in policy page
-    milliseconds suspect_window{0};
     bool expose_token = false;
     bool status_endpoint = false;
     std::optional<CompleterRule> completer;  ///< the background retry schedule; always set with Delivery::async

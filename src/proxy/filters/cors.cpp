@@ -33,7 +33,6 @@ std::string exposed_headers(const config::Route& route) {
         http::add_field_name(names, route.policy->replay.marker);
         http::add_field_name(names, "Idempotency-Recorded");
         http::add_field_name(names, "Idempotency-Refreshed");
-        http::add_field_name(names, "Idempotency-Suspected");
     }
     http::add_field_name(names, "Retry-After");
     if (!route.cors) return names;

@@ -1,0 +1,66 @@
+// The page of repeated writes. It shows GET /v1/report.
+import { call_api } from './api.js';
+import { draw } from './charts.js';
+import { $, fill, format_count, format_ms, make, make_table, make_time } from './dom.js';
+import { make_tile, sum } from './overview.js';
+
+const endpoints_max = 100;
+const causes = {
+  disconnected: 'client disconnected',
+  timed_out: 'first timed out',
+  failed: 'first failed',
+  running: 'first still running',
+  succeeded: 'first succeeded',
+};
+const series = [
+  { name: 'forwarded', label: 'Reached the upstream', color: 'amber' },
+  { name: 'stopped', label: 'Stopped', color: 'green' },
+];
+const key_share = ({ keyed, writes }) => `${Math.floor(100 * keyed / Math.max(1, writes))}%`;
+
+/** On a phone, the table has no headings, and each number shows its `unit` instead. */
+const number_cell = (text, unit, color = 'plain') =>
+  make('td.number', [make(`span.${text === '0' ? 'muted' : color}`, text), make('span.unit.muted', ` ${unit}`)]);
+
+const endpoint_columns = {
+  Endpoint: (row) => make('td.request', row.endpoint),
+  Writes: (row) => number_cell(format_count(row.writes), 'writes'),
+  'With a key': (row) => number_cell(key_share(row), 'with a key'),
+  'Repeats forwarded': (row) => number_cell(format_count(row.forwarded), 'repeats forwarded', 'warn'),
+  'Repeats stopped': (row) => number_cell(format_count(row.stopped), 'stopped', 'good'),
+  'Likely causes': (row) => make('td.reason', [
+    ...Object.entries(causes).map(([name, text]) => [text, row.causes[name]]),
+    ['new key', row.new_key], ['no credential', row.no_caller],
+  ].filter(([, count]) => count > 0).map(([text, count]) => `${text}: ${format_count(count)}`).join(', ')),
+};
+const example_columns = {
+  Endpoint: (row) => make('td.request', row.endpoint),
+  Time: (row) => make('td', make_time(row.time)),
+  Result: (row) => make('td', row.stopped ? make('span.pill.good', 'stopped') : make('span.pill.warn', 'forwarded')),
+  'Likely cause': (row) =>
+    make('td.reason', [causes[row.cause], row.gap_ms !== null && `, repeated after ${format_ms(row.gap_ms)}`]),
+};
+
+export async function show_report() {
+  const { since, observing, total, endpoints, history, examples, command, notes } = await call_api('/v1/report');
+  fill($('#report-note'), [observing && 'Observing only. ', 'This instance, since ', make_time(since)]);
+  fill($('#report-tiles'), [
+    make_tile('Writes', total.writes, `${key_share(total)} with a key`),
+    make_tile('Repeats forwarded', total.forwarded, 'reached the upstream', { warn: true }),
+    make_tile('Repeats stopped', total.stopped, observing ? 'protection is off' : 'by their content'),
+  ]);
+  const window = Object.fromEntries(series.map(({ name }) => [name, sum(history.map((minute) => minute[name]))]));
+  draw($('#repeats'), { type: 'bar', series, value_of: (minute, { name }) => minute[name], format_value: format_count },
+    { history, step_seconds: 60, window });
+  const table = (columns, rows, empty) => (rows.length > 0 ? make_table(columns, rows) : make('p.empty', empty));
+  fill($('#endpoints'), [
+    table(endpoint_columns, endpoints.slice(0, endpoints_max), 'No write has arrived yet.'),
+    endpoints.length > endpoints_max && make('footer', 'The command oncegate report lists all endpoints.'),
+  ]);
+  fill($('#examples'), table(example_columns, examples, 'No write has been repeated.'));
+  fill($('#protect'), [
+    command ? [make('p', 'To protect these endpoints, run this command with your other options:'), make('pre', command)]
+      : make('p', 'There is no endpoint to suggest for --dedupe.'),
+    notes.map((note) => make('p.muted', note)),
+  ]);
+}

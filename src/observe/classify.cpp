@@ -1,0 +1,63 @@
+#include "observe/classify.hpp"
+
+#include <algorithm>
+
+#include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
+
+namespace oncegate::observe {
+
+namespace {
+
+bool is_lower(char c) { return c >= 'a' && c <= 'z'; }
+
+/// Random letters differ from a word in their length or in a long run of consonants.
+bool is_word(std::string_view letters) {
+    if (letters.size() < 8) return true;
+    std::size_t consonants = 0;
+    for (const char c : letters) {
+        consonants = std::string_view("aeiouy").find(c) == std::string_view::npos ? consonants + 1 : 0;
+        if (consonants > 4) return false;
+    }
+    return letters.size() <= 16 && std::ranges::any_of(letters, [](char c) { return base::hex_value(c) < 0; });
+}
+
+/// Accepts up to five words, as in "payment_intents", "shop.v1.Orders" and "createOrder".
+bool is_literal(std::string_view segment) {
+    for (int words = 0; !segment.empty(); ++words) {
+        if (words == 5) return false;
+        base::take_while(segment, [](char c) { return c == '-' || c == '_' || c == '.' || c == ':'; });
+        const bool has_capital = !segment.empty() && base::is_alpha(segment[0]) && !is_lower(segment[0]);
+        if (has_capital) segment.remove_prefix(1);
+        const auto letters = base::take_while(segment, is_lower);
+        if (letters.size() < (has_capital ? 2U : 1U) || !is_word(letters)) return false;
+        const auto digits = base::take_while(segment, base::is_digit).size();
+        const bool is_version = letters == "v" || letters == "alpha" || letters == "beta" || letters == "oauth";
+        if (digits > (is_version ? 2U : 0U)) return false;
+    }
+    return true;
+}
+
+}  // namespace
+
+std::string endpoint_name(std::string_view method, std::string_view path) {
+    if (method.size() > 16 || !path.starts_with('/')) return {};
+    std::string name(method);
+    name += ' ';
+    while (base::consume(path, '/')) {
+        const auto segment = base::take_while(path, [](char c) { return c != '/'; });
+        name += '/';
+        name += is_literal(segment) ? segment : "{id}";
+        if (name.size() > 200) return {};
+    }
+    return name;
+}
+
+bool is_graphql(std::string_view endpoint, std::string_view body) {
+    const auto name = base::to_lower(endpoint);
+    const auto start = body.substr(0, 256);
+    return base::contains(name, "graphql") || base::contains(name, "/gql") || base::contains(start, "\"query\"") ||
+           base::contains(start, "\"operationName\"");
+}
+
+}  // namespace oncegate::observe

@@ -1,0 +1,34 @@
+#pragma once
+// Pure functions that assign a write to an endpoint, and a repeat to a cause.
+
+#include <array>
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+namespace oncegate::observe {
+
+/// Returns the method and the path template, such as "POST /orders/{id}/refunds". Every segment that does not read as
+/// words becomes `{id}`, so the result is printable ASCII. Returns an empty string for an overlong method or template.
+std::string endpoint_name(std::string_view method, std::string_view path);
+
+/// Returns true if the endpoint's name or the start of the body suggests GraphQL, in which a POST can be a query.
+bool is_graphql(std::string_view endpoint, std::string_view body);
+
+/// What had happened to a write when it was repeated.
+enum class Cause : std::uint8_t { disconnected, timed_out, failed, running, succeeded };
+inline constexpr std::array<std::string_view, 5> cause_names{"disconnected", "timed_out", "failed", "running",
+                                                             "succeeded"};
+
+/// Returns the cause for a write that ended with `status`, which is 0 if its client left before the response.
+constexpr Cause cause_of(int status) {
+    if (status == 0) return Cause::disconnected;
+    if (status == 408 || status == 504) return Cause::timed_out;
+    return status >= 400 ? Cause::failed : Cause::succeeded;
+}
+
+/// Returns true if the key source `content` stops the copy of a write that ended with `status`. It does not replay an
+/// error, but 502 and 504 leave the outcome unknown.
+constexpr bool blocks_copies(int status) { return status < 400 || status == 502 || status == 504; }
+
+}  // namespace oncegate::observe

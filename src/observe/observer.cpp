@@ -1,0 +1,126 @@
+#include "observe/observer.hpp"
+
+#include <boost/container_hash/hash.hpp>
+#include <boost/endian/conversion.hpp>
+#include <utility>
+
+#include "core/key/content.hpp"
+#include "core/key/fingerprint.hpp"
+#include "core/key/syntax.hpp"
+#include "http/form/multipart.hpp"
+#include "http/target.hpp"
+
+namespace oncegate::observe {
+
+namespace {
+
+// A collision affects only the report, so these hashes need not be cryptographic.
+std::size_t hash_text(std::string_view text) { return std::hash<std::string_view>()(text); }
+
+std::uint64_t hash_key_header(const http::Fields& fields) {
+    for (const auto field : fields) {
+        if (core::is_key_header(field.name)) return hash_text(field.value) | 1U;
+    }
+    return 0;
+}
+
+/// Returns the settings with which `oncegate proxy --dedupe` identifies a request. BodyHash covers the body.
+core::Policy make_dedupe_policy() {
+    core::Policy policy;
+    policy.scope = {{core::ScopePart::Kind::route, {}, false}, {core::ScopePart::Kind::caller, {}, true}};
+    for (const auto name : core::key_headers)
+        policy.key.from.push_back({{core::KeyLocation::Kind::header, std::string(name)}});
+    std::erase_if(policy.fingerprint.include,
+                  [](const auto& part) { return part.kind == core::FingerprintPart::Kind::body; });
+    return policy;
+}
+
+const core::Policy& dedupe_policy() {
+    static const auto policy = make_dedupe_policy();
+    return policy;
+}
+
+Write::Handling handling_of(const telemetry::RequestInfo& info) {
+    using enum telemetry::Outcome;
+    const auto outcome = info.outcome;
+    if (outcome == replayed || outcome == refreshed) return Write::Handling::stopped;
+    if (outcome == accepted) return Write::Handling::forwarded;
+    for (std::size_t i = 0; i < info.upstream.size(); ++i) {
+        if (info.upstream[i].server != nullptr && info.upstream[i].operation.empty()) return Write::Handling::forwarded;
+    }
+    const bool is_conflict = outcome == in_flight || outcome == outcome_unknown || outcome == not_replayable;
+    return is_conflict ? Write::Handling::stopped : Write::Handling::rejected;
+}
+
+}  // namespace
+
+std::int64_t steady_ms() { return base::SteadyClock::coarse_now().time_since_epoch() / std::chrono::milliseconds(1); }
+
+Observer::Observer(WriteTable& table, const config::Route& route, const http::RequestHead& head,
+                   const telemetry::RequestInfo& info, telemetry::Metrics::Route& metrics)
+    : table_(table), route_(route), head_(head), info_(info), metrics_(metrics) {
+    write_.endpoint = endpoint_name(head.method, http::split_target(head.target).path);
+}
+
+void Observer::on_identity(std::string_view key, const std::vector<core::ScopeValue>& scope,
+                           const core::CredentialValues& credentials, const base::Digest& fingerprint) {
+    write_.is_content = key.empty();
+    if (!key.empty()) write_.key = hash_text(key) | 1U;
+    // Requests that share such a fingerprint can have different content.
+    if (const auto& rule = route_.policy->fingerprint;
+        rule.off || !core::has_kind(rule.include, core::FingerprintPart::Kind::body))
+        return;
+    add_caller(*route_.policy, scope, credentials);
+    begin(fingerprint);
+}
+
+void Observer::on_passthrough(const core::ScopeSource& source) {
+    if (write_.key != 0 || write_.is_content) return;
+    write_.key = hash_key_header(head_.fields);
+    const auto* policy = route_.policy && write_.key == 0 ? &*route_.policy : &dedupe_policy();
+    auto scope = core::read_scope(policy->scope, source);
+    if (!scope) {
+        policy = &dedupe_policy();
+        scope = core::read_scope(policy->scope, source);
+    }
+    if (!scope) return;
+    const core::CredentialFilter filter{*policy, core::credential_set(*policy, *scope, core::KeyClass::guessable)};
+    add_caller(*policy, *scope, core::read_credentials({*policy, head_, {}, source.client_cert.value_or("")}, filter));
+    boost::hash_combine(hash_, core::fingerprint(dedupe_policy().fingerprint, head_, {}).digest);
+    body_ = std::make_unique<BodyHash>(http::multipart_boundary(head_.fields.find("Content-Type").value_or("")));
+}
+
+void Observer::on_body(std::string_view data, bool is_last) {
+    if (!body_ || has_ended_) return;
+    write_.is_graphql = write_.is_graphql || is_graphql(write_.endpoint, data);
+    body_->update(data);
+    if (is_last) begin(std::exchange(body_, nullptr)->finish());
+}
+
+void Observer::on_end(int status) {
+    if (std::exchange(has_ended_, true)) return;
+    if (write_.content == 0 && write_.key == 0) write_.key = hash_key_header(head_.fields);
+    write_.status = status;
+    write_.handling = handling_of(info_);
+    table_.end(write_, steady_ms());
+    if (write_.cause) ++metrics_.repeated_writes[write_.handling == Write::Handling::stopped ? 1 : 0];
+}
+
+void Observer::add_caller(const core::Policy& policy, const std::vector<core::ScopeValue>& scope,
+                          const core::CredentialValues& credentials) {
+    write_.has_caller = core::identifies_caller(policy, scope, credentials);
+    if (!write_.has_caller) hash_ = hash_text(info_.client);
+    for (const auto& part : scope) boost::hash_combine(hash_, part.value ? hash_text(*part.value) : 0);
+    for (const auto& [name, values] : credentials) {
+        boost::hash_combine(hash_, hash_text(name.second));
+        for (const auto& value : values) boost::hash_combine(hash_, hash_text(value));
+    }
+}
+
+void Observer::begin(const base::Digest& digest) {
+    write_.content = std::max<std::uint64_t>(1, hash_ ^ boost::endian::load_big_u64(digest.data()));
+    write_.start_ms = steady_ms();
+    table_.begin(write_, (route_.policy ? *route_.policy : dedupe_policy()).key.content_window.count());
+}
+
+}  // namespace oncegate::observe

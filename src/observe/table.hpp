@@ -1,0 +1,82 @@
+#pragma once
+// The recent writes of the process and their totals for each endpoint.
+
+#include <boost/circular_buffer.hpp>
+#include <mutex>
+#include <optional>
+#include <vector>
+
+#include "observe/classify.hpp"
+
+namespace oncegate::observe {
+
+/// What is known about one write. All times in this file are milliseconds of the steady clock.
+struct Write {
+    enum class Handling : std::uint8_t { forwarded, stopped, rejected };
+
+    std::string endpoint;       ///< The result of endpoint_name().
+    std::uint64_t content = 0;  ///< A hash of the caller, the target and the body, or 0 if the body was not read.
+    std::uint64_t key = 0;      ///< A hash of the client's idempotency key, or 0 if there is none.
+    bool has_caller = false;    ///< If false, the client's address stands for the caller.
+    bool is_content = false;    ///< The key source `content` applies.
+    bool is_graphql = false;
+    Handling handling = Handling::rejected;
+    int status = 0;
+    std::int64_t start_ms = 0;
+    std::optional<Cause> cause;          ///< Set if the write is a repeat.
+    std::optional<std::int64_t> gap_ms;  ///< The time since the start of the previous equal write.
+    int previous_status = 0;
+};
+
+struct Counts {
+    std::uint64_t writes = 0, keyed = 0;
+    // The other members count repeats.
+    std::uint64_t forwarded = 0, stopped = 0, new_key = 0, no_caller = 0;
+    std::uint64_t preventable = 0;  ///< Those that were forwarded, and that the key source `content` would stop.
+    std::array<std::uint64_t, cause_names.size()> causes{};
+
+    std::uint64_t repeats() const { return forwarded + stopped; }
+    void add(const Write& write);
+};
+
+struct EndpointCounts {
+    std::string name;
+    Counts counts;
+    std::int64_t used_ms = 0;
+    bool has_succeeded = false;
+};
+
+struct Figures {
+    Counts total;  ///< Includes the writes of endpoints that are not listed.
+    /// Up to 16 endpoints in each set, which the hash of the name selects.
+    std::array<std::vector<EndpointCounts>, 64> endpoints;
+    /// Pairs the number of a minute with its counts, at the index `minute % 60`.
+    std::array<std::pair<std::int64_t, Counts>, 60> minutes{};
+    boost::circular_buffer<Write> examples{20};  ///< The latest repeats, newest first.
+};
+
+/// Holds at most 65,536 writes and 1,024 endpoints in about 4 MiB. Thread-safe.
+class WriteTable {
+ public:
+    /// Adds a write whose content is known. Sets its cause if an equal write is running or has ended within the window.
+    void begin(Write& write, std::int64_t window_ms);
+    /// Counts a write and makes its cause final. If `write.content` is set, begin() must have been called.
+    void end(Write& write, std::int64_t now_ms);
+    Figures figures() const;
+
+ private:
+    struct Recent {
+        std::uint64_t content = 0, key = 0;
+        std::int64_t start_ms = 0;
+        std::int64_t end_ms = INT64_MIN;
+        int running = 0;
+        int status = 0;
+    };
+    void count_endpoint(const Write& write, std::int64_t now_ms);
+
+    mutable std::mutex mutex_;
+    std::vector<std::vector<Recent>> recent_{8192};  ///< Up to 8 writes in each set.
+    Figures figures_;
+};
+
+}  // namespace oncegate::observe

@@ -1,0 +1,148 @@
+"""Tests --observe and --dedupe with Chromium, nginx and Django. With --long, it sends 1,000 distinct orders."""
+
+import contextlib
+import fcntl
+import sqlite3
+import sys
+import time
+import unittest
+
+from harness.browser import Browser
+from harness.programs import Gunicorn, Nginx
+from harness.proxy_command import ProxyCommandCase
+from harness.waiting import wait_until
+
+RETRYING_NGINX = """
+upstream app { server 127.0.0.1:%(port)d max_fails=0; server 127.0.0.1:%(port)d max_fails=0; }
+server {
+  listen 127.0.0.1:{port};
+  proxy_http_version 1.1;
+  proxy_set_header Connection "";
+  proxy_set_header Host $http_host;
+  location / { proxy_pass http://app; }
+  location /orders { proxy_pass http://app; proxy_read_timeout 1s; proxy_next_upstream timeout non_idempotent; }
+}
+"""
+
+
+class OrdersCase(ProxyCommandCase):
+    """Runs apps/django_orders.py and a browser."""
+
+    browser = None
+
+    def open_shop(self, *options):
+        if OrdersCase.browser is None:
+            OrdersCase.browser = Browser()
+            unittest.addModuleCleanup(OrdersCase.browser.stop)
+        self.database = sqlite3.connect(f"{self.directory}/orders")
+        self.addCleanup(self.database.close)
+        self.database.execute("CREATE TABLE orders (customer, product)")
+        django = Gunicorn("django_orders:application", "--threads", "4", "--graceful-timeout", "0", "--keep-alive", "99",
+                          "-e", f"ORDERS_DATABASE={self.directory}/orders", "-e", f"ORDERS_LOCK={self.directory}/lock")
+        self.addCleanup(django.stop)
+        self.url = f"http://127.0.0.1:{django.port}"
+        self.oncegate = self.start("--to", self.url, *options)
+        self.browser.reset()
+        self.browser.visit(f"http://shop.test:{self.oncegate.port}/")
+        self.browser.fetch("/login?user=alice")
+
+    def customers(self):
+        return [row[0] for row in self.database.execute("SELECT customer FROM orders")]
+
+    def total(self, writes):
+        def read():
+            total = self.oncegate.admin("/v1/report").json()["total"]
+            return total["writes"] == writes and total
+        return wait_until(read, f"{writes} writes are counted")
+
+    def click(self):
+        self.browser.evaluate("document.querySelector('button').click()")
+
+    @contextlib.contextmanager
+    def slow_order(self):
+        """Submits the form, and delays the response until a second request has arrived."""
+        rows = len(self.customers())
+        with open(f"{self.directory}/lock", "ab") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            self.click()
+            wait_until(lambda: len(self.customers()) > rows, "the first request executes")
+            yield
+            wait_until(lambda: self.has_second_request(rows), "the second request arrives")
+
+    def submit_twice(self):
+        with self.slow_order():
+            self.click()
+
+    def submit_through_nginx(self):
+        nginx = Nginx(self.directory, RETRYING_NGINX % {"port": self.oncegate.port})
+        self.addCleanup(nginx.stop)
+        self.browser.visit(f"http://shop.test:{nginx.port}/")
+        with self.slow_order():
+            pass
+
+
+class Observe(OrdersCase):
+    def has_second_request(self, rows):
+        return len(self.customers()) == rows + 2
+
+    def test_double_submit_is_reported_in_the_console(self):
+        self.open_shop("--observe")
+        self.submit_twice()
+        self.assertEqual(self.total(2)["forwarded"], 1)
+        self.browser.visit(f"http://127.0.0.1:{self.oncegate.admin_port}/console")
+        text = wait_until(lambda: self.browser.evaluate(
+            "document.querySelector('#protect pre') && document.body.innerText"), "the report appears")
+        # The second click aborts the first request, which the proxy notices only if that has run for 500 ms.
+        self.assertRegex(text, r"POST /orders\s+2\s+0%\s+1\s+0\s+(first still running|client disconnected): 1\n")
+        self.assertIn(f"oncegate proxy --to {self.url} --dedupe /orders --window 10s", text)
+
+    def test_nginx_retry_is_reported(self):
+        self.open_shop("--observe")
+        self.submit_through_nginx()
+        self.total(2)
+        self.assertRegex(self.oncegate.run("report").stdout, r"POST /orders +2 +0% +1 +1 +0 +disconnected=1\n")
+
+    def test_distinct_orders_are_not_reported(self):
+        self.open_shop("--observe")
+        count = 1000 if "--long" in sys.argv else 50
+        for first in range(0, count, 50):
+            self.browser.evaluate("""(async () => {
+              const body = new FormData(document.forms[0]);
+              for (let number = 0; number < 50; ++number) {
+                body.set('product', %d + number);
+                await (await fetch('/orders', { method: 'POST', body })).text();
+              }
+            })()""" % first)
+        self.assertEqual((len(self.customers()), self.total(count)["repeats"]), (count, 0))
+
+
+class Dedupe(OrdersCase):
+    def has_second_request(self, _rows):
+        return self.oncegate.metric("oncegate_requests_in_flight", route="api") == 2
+
+    def test_copies_create_one_row_for_each_user(self):
+        self.open_shop("--dedupe", "/orders", "--window", "10m")
+        self.submit_twice()
+        self.assertEqual((self.total(2)["stopped"], self.customers()), (1, ["alice"]))
+        self.browser.fetch("/login?user=bob")
+        self.click()
+        self.assertEqual((self.total(3)["repeats"], self.customers()), (1, ["alice", "bob"]))
+
+    def test_nginx_retry_creates_one_row(self):
+        self.open_shop("--dedupe", "/orders")
+        self.submit_through_nginx()
+        total = self.total(2)
+        self.assertEqual((total["stopped"], total["forwarded"], self.customers()), (1, 0, ["alice"]))
+
+    def test_repeat_after_the_window_creates_two_rows(self):
+        self.open_shop("--dedupe", "/orders", "--window", "1s")
+        self.click()
+        wait_until(lambda: self.browser.evaluate("frames[0].document.body?.innerText === 'Order 1'"), "the response")
+        deadline = time.monotonic() + 1.2
+        wait_until(lambda: time.monotonic() > deadline, "the window ends")
+        self.click()
+        self.assertEqual((self.total(2)["repeats"], self.customers()), (0, ["alice"] * 2))
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2, argv=[argument for argument in sys.argv if argument != "--long"])

@@ -1,0 +1,172 @@
+"""Tests --observe and the report of repeated writes. With --long, it also sends a million distinct paths."""
+
+import concurrent.futures
+import itertools
+import json
+import os
+import shlex
+import sys
+import unittest
+
+import yaml
+
+from harness.http import request_bytes, response_bytes
+from harness.programs import Nginx
+from harness.proxy_command import ProxyCommandCase
+from harness.upstream import Gate
+
+ALICE = [("Authorization", "Bearer secret-of-alice")]
+BOB = [("Authorization", "Bearer secret-of-bob")]
+
+
+class ReportCase(ProxyCommandCase):
+    def begin(self, *options, **environment):
+        self.app = self.upstream(response_bytes(201, b"ok"))
+        self.url = f"http://127.0.0.1:{self.app.port}"
+        self.oncegate = self.start("--to", self.url, *options, **environment)
+
+    def write(self, target="/orders", fields=ALICE, body=b"secret body", method="POST", times=1):
+        return [self.oncegate.request(method, target, fields, body) for _ in range(times)][-1]
+
+    def report(self):
+        return self.oncegate.admin("/v1/report").json()
+
+    def assert_total(self, **expected):
+        total = self.report()["total"]
+        self.assertEqual({name: total[name] for name in expected}, expected)
+
+
+class Transparency(ReportCase):
+    def test_messages_are_unchanged_without_a_writable_home(self):
+        self.begin("--observe", HOME="/proc")
+        response = response_bytes(200, b"ok", [("Date", "Thu, 01 Jan 2026 00:00:00 GMT")])
+        self.app.respond_with(response)
+        fields = [("Origin", "https://a.example"), ("Idempotency-Key", '"'), ("X-Forwarded-For", "192.0.2.1"),
+                  ("Access-Control-Request-Method", "POST"), ("Access-Control-Request-Headers", "idempotency-key")]
+        cases = [("POST", "/orders", b"a"), ("POST", "/orders", b"a"), ("OPTIONS", "/orders", None),
+                 ("GET", "/.well-known/idempotency", None), ("PUT", "//a%2Fb/../c", b"a")]
+        for number, (method, target, body) in enumerate(cases, 1):
+            received = self.oncegate.request(method, target, fields, body)
+            forwarded = self.app.wait_for(number)
+            self.assertEqual(forwarded.raw + forwarded.body, request_bytes(method, target, fields, body))
+            self.assertEqual(received.raw + received.body, response)
+        self.assert_total(writes=3, keyed=3, repeats=0)
+
+    def test_body_is_forwarded_before_it_is_complete(self):
+        self.begin("--observe")
+        for number, length in enumerate((10, 5 << 30), 1):
+            with self.oncegate.connect() as client:
+                client.send(request_bytes("POST", "/files", [("Content-Length", length)]) + b"a")
+                self.app.wait_for_head(number)
+        self.assertFalse(os.path.exists(f"{self.directory}/.local"))
+
+    def test_printed_configuration_observes_and_cannot_gain_a_policy(self):
+        app = self.upstream()
+        printed = self.run_proxy("--to", f"http://127.0.0.1:{app.port}", "--observe", "--print-config")
+        self.assertEqual(printed.stderr, "")
+        config = yaml.safe_load(printed.stdout)
+        del config["admin"], config["server"]["listeners"]
+        self.oncegate = self.proxy(config)
+        self.write()
+        self.oncegate.reload()
+        self.write()
+        self.assert_total(forwarded=1)
+        self.assertIn("only observes", self.oncegate.keys("list").stderr)
+        config["routes"][0] |= {"upgrade": False, "limits": {}, "idempotency": {"scope": ["route"]}}
+        self.oncegate.reload(config, expect="failure")
+        self.assertIn("store.url: cannot be none", self.oncegate.stderr_text())
+
+    def test_options_that_need_a_store_are_rejected(self):
+        for option in ("--dedupe", "/orders"), ("--store", "sqlite:a.db"), ("--label", "a=json:/a"):
+            code, message = self.fail_to_start("--to", "http://127.0.0.1:1", "--observe", *option)
+            self.assertEqual(code, 1)
+            self.assertIn(f"conflicts with {option[0]}", message)
+
+
+class Report(ReportCase):
+    def test_cause_is_the_result_of_the_first_request(self):
+        self.begin("--observe")
+        for status in 201, 500, 504:
+            self.app.respond_once(response_bytes(status))
+            self.write(f"/orders/{status}", times=2)
+        self.app.respond_once(Gate())
+        with self.oncegate.connect() as client:
+            client.send(request_bytes("POST", "/orders", ALICE, b""))
+            self.app.wait_for(7)
+            self.write(body=b"")
+        self.assert_metric(self.oncegate, 0, "oncegate_requests_in_flight", route="api")
+        self.write(body=b"")
+        self.assertEqual([example["cause"] for example in self.report()["examples"]],
+                         ["disconnected", "running", "timed_out", "failed", "succeeded"])
+
+    def test_only_the_same_write_with_a_new_key_is_a_repeat(self):
+        """[R40] The request is forwarded, and the figures are the same in every mode."""
+        for options in ["--observe"], [], ["--set", "routes[0].idempotency.mode=shadow"]:
+            self.begin(*options)
+            keys = [[("Idempotency-Key", f"key-{number}")] for number in range(7)]
+            self.write(fields=ALICE + keys[0], times=2)
+            self.write(fields=BOB + keys[1])
+            self.write(fields=ALICE + keys[2], body=b"other")
+            self.write("/orders?a", ALICE + keys[3])
+            self.write(fields=ALICE + keys[4] + [("Cookie", "sessionid=other")])
+            self.write(method="GET", times=2)
+            self.assert_total(writes=6, keyed=6, repeats=0)
+            self.assertFalse(self.write(fields=ALICE + keys[5] + [("X-Request-Id", "2")]).replayed)
+            self.assert_total(forwarded=1, new_key=1)
+            self.assertEqual(self.oncegate.metric("oncegate_repeated_writes_total", result="forwarded"), 1)
+            self.assertIsNone(self.report()["command"])
+
+    def test_suggested_command_stops_the_repeats_that_it_can(self):
+        def send():
+            self.write("/orders/secret7/refunds?secret", times=2)
+            self.write("/a';$(id),b/items", times=2)
+            self.write("/graphql", times=2)
+            self.write("/api", body=b'{"query":"{a}"}', times=2)
+            self.write("/lock", method="PUT", times=2)
+            self.write("/orders/1", times=2)
+            self.write("/signup", [], times=2)
+
+        self.begin("--observe")
+        send()
+        self.assert_total(forwarded=7, stopped=0, no_caller=1)
+        text = self.oncegate.run("report", "--json").stdout
+        self.assertNotIn("secret", text)
+        command = f"oncegate proxy --to {self.url} --dedupe '/orders/{{id}}/refunds' --dedupe '/{{id}}/items' --window 10s"
+        self.assertEqual(json.loads(text)["command"], command)
+        table = self.oncegate.run("report").stdout
+        for part in command, "--dedupe cannot protect them", "Some repeats are intended":
+            self.assertIn(part, table)
+        self.oncegate = self.start(*shlex.split(command)[2:])
+        send()
+        self.assert_total(forwarded=5, stopped=2)
+        self.assertEqual(sum(minute["stopped"] for minute in self.report()["history"]), 2)
+        self.assertIsNone(self.report()["command"])
+
+
+class ManyPaths(ReportCase):
+    @unittest.skipUnless("--long" in sys.argv, "requires --long")
+    def test_million_paths_and_callers_add_less_than_64_mib(self):
+        nginx = Nginx(self.directory, "server { listen 127.0.0.1:{port}; return 204; }")
+        self.addCleanup(nginx.stop)
+        self.oncegate = self.start("--to", f"http://127.0.0.1:{nginx.port}", "--observe", "--set", "log.access=false")
+        self.write(times=2)
+        before = self.oncegate.memory_bytes()
+        words = ["".join(letters) for letters in itertools.product("ghijklmnop", repeat=3)]
+
+        def send(first):
+            with self.oncegate.connect() as client:
+                client.send(b"".join(request_bytes("POST", f"/{first}/{word}", [("Authorization", first + word)], b"a")
+                                     for word in words))
+                return {client.receive().status for _ in words}
+
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            self.assertEqual(set().union(*pool.map(send, words)), {204})
+        self.assert_total(writes=1_000_002, repeats=1)
+        self.assertEqual(self.report()["endpoints"][0]["endpoint"], "POST /orders")
+        growth = self.oncegate.memory_peak_bytes() - before
+        print(f"The peak memory grew by {growth / (1 << 20):.1f} MiB.")
+        self.assertLess(growth, 64 << 20)
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2, argv=[argument for argument in sys.argv if argument != "--long"])
