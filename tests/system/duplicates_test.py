@@ -51,7 +51,7 @@ class OrdersCase(ProxyCommandCase):
 
     def total(self, writes):
         def read():
-            total = self.oncegate.admin("/v1/report").json()["total"]
+            total = self.oncegate.admin_request("GET", "/v1/report").json()["total"]
             return total["writes"] == writes and total
         return wait_until(read, f"{writes} writes are counted")
 
@@ -94,7 +94,7 @@ class Observe(OrdersCase):
             "document.querySelector('#protect pre') && document.body.innerText"), "the report appears")
         # The second click aborts the first request, which the proxy notices only if that has run for 500 ms.
         self.assertRegex(text, r"POST /orders\s+2\s+0%\s+1\s+0\s+(first still running|client disconnected): 1\n")
-        self.assertIn(f"oncegate proxy --to {self.url} --dedupe /orders --window 10s", text)
+        self.assertIn(f"oncegate proxy --to {self.url} --dedupe /orders --window 10s", text.replace("\\\n  ", ""))
 
     def test_nginx_retry_is_reported(self):
         self.open_shop("--observe")

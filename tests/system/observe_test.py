@@ -14,6 +14,7 @@ from harness.http import request_bytes, response_bytes
 from harness.programs import Nginx
 from harness.proxy_command import ProxyCommandCase
 from harness.upstream import Gate
+from harness.waiting import wait_until
 
 ALICE = [("Authorization", "Bearer secret-of-alice")]
 BOB = [("Authorization", "Bearer secret-of-bob")]
@@ -29,7 +30,7 @@ class ReportCase(ProxyCommandCase):
         return [self.oncegate.request(method, target, fields, body) for _ in range(times)][-1]
 
     def report(self):
-        return self.oncegate.admin("/v1/report").json()
+        return self.oncegate.admin_request("GET", "/v1/report").json()
 
     def assert_total(self, **expected):
         total = self.report()["total"]
@@ -94,7 +95,7 @@ class Report(ReportCase):
             client.send(request_bytes("POST", "/orders", ALICE, b""))
             self.app.wait_for(7)
             self.write(body=b"")
-        self.assert_metric(self.oncegate, 0, "oncegate_requests_in_flight", route="api")
+        wait_until(lambda: self.report()["total"]["writes"] == 8, "the proxy notices the disconnect")
         self.write(body=b"")
         self.assertEqual([example["cause"] for example in self.report()["examples"]],
                          ["disconnected", "running", "timed_out", "failed", "succeeded"])
@@ -113,7 +114,7 @@ class Report(ReportCase):
             self.assert_total(writes=6, keyed=6, repeats=0)
             self.assertFalse(self.write(fields=ALICE + keys[5] + [("X-Request-Id", "2")]).replayed)
             self.assert_total(forwarded=1, new_key=1)
-            self.assertEqual(self.oncegate.metric("oncegate_repeated_writes_total", result="forwarded"), 1)
+            self.assert_metric(self.oncegate, 1, "oncegate_repeated_writes_total", route="api", result="forwarded")
             self.assertIsNone(self.report()["command"])
 
     def test_suggested_command_stops_the_repeats_that_it_can(self):

@@ -59,7 +59,8 @@ export async function show_report() {
   ]);
   fill($('#examples'), table(example_columns, examples, 'No write has been repeated.'));
   fill($('#protect'), [
-    command ? [make('p', 'To protect these endpoints, run this command with your other options:'), make('pre', command)]
+    command ? [make('p', 'To protect these endpoints, run this command with your other options:'),
+      make('pre', command.replaceAll(' --', ' \\\n  --'))]
       : make('p', 'There is no endpoint to suggest for --dedupe.'),
     notes.map((note) => make('p.muted', note)),
   ]);
