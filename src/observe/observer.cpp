@@ -4,8 +4,8 @@
 #include <boost/endian/conversion.hpp>
 #include <utility>
 
+#include "core/key/canonical.hpp"
 #include "core/key/content.hpp"
-#include "core/key/fingerprint.hpp"
 #include "core/key/syntax.hpp"
 #include "http/form/multipart.hpp"
 #include "http/target.hpp"
@@ -24,14 +24,23 @@ std::uint64_t hash_key_header(const http::Fields& fields) {
     return 0;
 }
 
-/// Returns the settings with which `oncegate proxy --dedupe` identifies a request. BodyHash covers the body.
+/// Covers the same parts of the head as the default fingerprint, without the cost of SHA-256 for each.
+std::size_t hash_head(const http::RequestHead& head) {
+    const auto target = http::split_target(head.target);
+    auto hash = hash_text(head.method);
+    for (const auto& part : {core::canonical_host(head), core::canonical_path(target.path),
+                             core::canonical_query(target.query), core::operation_headers(head.fields),
+                             core::canonical_content_type(head.fields.find("Content-Type").value_or(""))})
+        boost::hash_combine(hash, hash_text(part));
+    return hash;
+}
+
+/// Returns the settings with which `oncegate proxy --dedupe` identifies a caller.
 core::Policy make_dedupe_policy() {
     core::Policy policy;
     policy.scope = {{core::ScopePart::Kind::route, {}, false}, {core::ScopePart::Kind::caller, {}, true}};
     for (const auto name : core::key_headers)
         policy.key.from.push_back({{core::KeyLocation::Kind::header, std::string(name)}});
-    std::erase_if(policy.fingerprint.include,
-                  [](const auto& part) { return part.kind == core::FingerprintPart::Kind::body; });
     return policy;
 }
 
@@ -86,7 +95,7 @@ void Observer::on_passthrough(const core::ScopeSource& source) {
     if (!scope) return;
     const core::CredentialFilter filter{*policy, core::credential_set(*policy, *scope, core::KeyClass::guessable)};
     add_caller(*policy, *scope, core::read_credentials({*policy, head_, {}, source.client_cert.value_or("")}, filter));
-    boost::hash_combine(hash_, core::fingerprint(dedupe_policy().fingerprint, head_, {}).digest);
+    boost::hash_combine(hash_, hash_head(head_));
     body_ = std::make_unique<BodyHash>(http::multipart_boundary(head_.fields.find("Content-Type").value_or("")));
 }
 

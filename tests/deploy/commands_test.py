@@ -32,7 +32,7 @@ EXTERNAL_PREFIXES = ("docker", "kubectl", "helm", "apt-get", "systemctl", "cmake
 # Shell scripts that redirect these commands to the proxy under test.
 STUBS = {
     "oncegate": 'case " $* " in *" --admin "*|*" -c "*) ;; '
-                '*" health "*|*" keys "*) set -- "$@" --admin "$ADMIN" ;; esac\n'
+                '*" health "*|*" keys "*|*" report "*) set -- "$@" --admin "$ADMIN" ;; esac\n'
                 'exec "$BINARY" "$@"',
     "journalctl": 'case "$*" in "-u oncegate"*) cat "$OUT" "$ERR" ;; *) exit 1 ;; esac',
     "systemctl": '[ "$*" = "reload oncegate" ] && kill -HUP "$PID"',
