@@ -1,5 +1,9 @@
 // Path templates, the body hash, and the window and bounds of the table of writes.
 
+#include <fmt/format.h>
+
+#include <map>
+
 #include "observe/body_hash.hpp"
 #include "observe/table.hpp"
 #include "support/catch.hpp"

@@ -26,7 +26,7 @@ server {
 
 
 class OrdersCase(ProxyCommandCase):
-    """Runs apps/django_orders.py and a browser."""
+    """Runs apps/django_form.py and a browser."""
 
     browser = None
 
@@ -37,7 +37,7 @@ class OrdersCase(ProxyCommandCase):
         self.database = sqlite3.connect(f"{self.directory}/orders")
         self.addCleanup(self.database.close)
         self.database.execute("CREATE TABLE orders (customer, product)")
-        django = Gunicorn("django_orders:application", "--threads", "4", "--graceful-timeout", "0", "--keep-alive", "99",
+        django = Gunicorn("django_form:application", "--threads", "4", "--graceful-timeout", "0", "--keep-alive", "99",
                           "-e", f"ORDERS_DATABASE={self.directory}/orders", "-e", f"ORDERS_LOCK={self.directory}/lock")
         self.addCleanup(django.stop)
         self.url = f"http://127.0.0.1:{django.port}"
