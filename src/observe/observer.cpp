@@ -127,6 +127,10 @@ void Observer::add_caller(const core::Policy& policy, const std::vector<core::Sc
 }
 
 void Observer::begin(const base::Digest& digest) {
+    if (write_.key == 0) {  // core::content_key() also distinguishes writes by their preconditions.
+        for (const auto* name : {"If-Match", "If-None-Match", "If-Unmodified-Since"})
+            boost::hash_combine(hash_, hash_text(head_.fields.find(name).value_or("")));
+    }
     write_.content = std::max<std::uint64_t>(1, hash_ ^ boost::endian::load_big_u64(digest.data()));
     write_.start_ms = steady_ms();
     table_.begin(write_, (route_.policy ? *route_.policy : dedupe_policy()).key.content_window.count());
