@@ -173,12 +173,34 @@ class OutputFile(InitCase):
         self.assertEqual(os.listdir(self.directory), [])
 
 
+class Swagger(InitCase):
+    def test_base_path_keys_and_credentials_are_derived(self):
+        in_body = {"name": "body", "in": "body", "required": True, "schema": {"$ref": "#/definitions/Order"}}
+        parameters = {"/header": {"$ref": "#/parameters/Key"}, "/json": in_body,
+                      "/form": {"name": "idempotency_key", "in": "formData", "type": "string"},
+                      "/flag": {"name": "idempotency", "in": "query", "type": "boolean"}}
+        paths = {path: {"post": {"parameters": [parameter]}} for path, parameter in parameters.items()}
+        paths["/xml"] = {"post": {"consumes": ["application/xml"], "parameters": [in_body]}}
+        self.serve({"swagger": "2.0", "basePath": "/v1/", "consumes": ["application/json"], "paths": paths,
+                    "definitions": {"Order": KEY_MEMBER}, "parameters": {"Key": REQUIRED_HEADER["parameters"][0]},
+                    "security": [{"login": []}], "securityDefinitions": {
+                        "login": {"type": "basic"}, "token": {"type": "apiKey", "in": "header", "name": "X-Api-Key"}}})
+        for caller in "ab":
+            self.assert_protected("/v1/header", [("Idempotency-Key", "k1"), ("X-Api-Key", caller)])
+        self.assert_protected("/v1/json", content=b'{"idempotency_key":"k2"}')
+        self.assert_protected("/v1/form", content=b"idempotency_key=k3", media_type="application/x-www-form-urlencoded")
+        self.assertEqual([self.outcome(f"/v1/{path}") for path in ("header", "json", "xml")],
+                         ["key-missing", "key-missing", "forwarded"])
+        self.assertIn("idempotency (query) is not used", self.not_derived)
+
+
 class InvalidDocuments(InitCase):
     def test_error_has_the_position(self):
         start = "openapi: 3.0.3\npaths:\n"
         for text, position, words in (
             ("", "1:1", "not an OpenAPI document"),
-            ('{\n  "swagger": "2.0"}', "2:14", "Swagger 2.0"),
+            ('{\n  "swagger": "1.2"}', "2:14", "not supported"),
+            ("swagger: '2.0'\n", "1:1", "'paths' field is missing"),
             ("openapi: 4.0.0\n", "1:10", "not supported"),
             ('{"openapi": "3.0.3",\n "paths": {]}', "2:12", "invalid JSON"),
             ('{"openapi": "3.0.3", "x": ["\\"]", -1.5e3, null],\n "paths": []}', "2:11", "'paths' must be an object"),

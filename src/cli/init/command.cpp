@@ -101,7 +101,8 @@ void add_init_command(CLI::App& program, int& exit_code) {
     auto* command = program.add_subcommand("init", "Write a new configuration file");
     command->footer(init::examples);
     const auto options = std::make_shared<init::Options>();
-    command->add_option("--openapi", options->openapi, "Derive routes, keys and the scope from this OpenAPI 3 document")
+    command
+        ->add_option("--openapi", options->openapi, "Derive routes, keys and the scope from an OpenAPI or Swagger file")
         ->type_name("FILE");
     command->add_option("--to", options->upstream, "URL of the upstream")->envname("ONCEGATE_TO")->type_name("URL");
     command->add_option("-o,--output", options->output, "File to create, or - for standard output")

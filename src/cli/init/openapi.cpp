@@ -68,6 +68,13 @@ std::string server_path(std::string_view url) {
     return (url.empty() || url.starts_with('/') ? "" : "/") + std::string(url);
 }
 
+/// Returns "form" or "json" for the media types that can hold a key, and otherwise the type without its parameters.
+std::string body_format(const std::string& media_type) {
+    const auto type = base::to_lower(media_type.substr(0, media_type.find_first_of("; ")));
+    if (type == "application/x-www-form-urlencoded" || type == "multipart/form-data") return "form";
+    return type.ends_with("json") ? "json" : type;
+}
+
 class ApiReader {
  public:
     /// A header such as `Acme-Idempotency-Key` counts as a key only if `accepts_prefix` is set.
@@ -79,17 +86,20 @@ class ApiReader {
     bool needs_prefix() const { return !has_key_ && prefixed_.size() == 1; }
 
     Api read() {
-        const auto& version = text_of(root_, "openapi");
-        if (const Node* swagger = root_.find("swagger")) {
-            errors_.add(*swagger, "Swagger 2.0 is not supported; convert the document to OpenAPI 3");
-        } else if (root_.find("openapi") == nullptr) {
+        const Node* declared = root_.find(is_swagger_ ? "swagger" : "openapi");
+        const auto version = declared == nullptr ? "" : declared->text + ".";
+        if (declared == nullptr) {
             errors_.add(config::SourceLocation{1, 1}, "not an OpenAPI document: the 'openapi' field is missing");
-        } else if (!(version + ".").starts_with("3.0.") && !(version + ".").starts_with("3.1.")) {
-            errors_.add(*root_.find("openapi"), "OpenAPI '{}' is not supported; use 3.0 or 3.1", printable(version));
-        } else if (version.starts_with("3.0") && root_.find("paths") == nullptr) {
+        } else if (is_swagger_ ? version != "2.0." : !version.starts_with("3.0.") && !version.starts_with("3.1.")) {
+            errors_.add(*declared, "version '{}' is not supported; use Swagger 2.0, or OpenAPI 3.0 or 3.1",
+                        printable(declared->text));
+        } else if (!version.starts_with("3.1") && root_.find("paths") == nullptr) {
             errors_.add(root_, "the 'paths' field is missing");
         } else {
-            const auto& schemes = get(get(root_, "components", Kind::mapping), "securitySchemes", Kind::mapping);
+            if (is_swagger_) base_paths_[&root_] = {server_path(text_of(root_, "basePath"))};
+            const auto& schemes = is_swagger_
+                                      ? get(root_, "securityDefinitions", Kind::mapping)
+                                      : get(get(root_, "components", Kind::mapping), "securitySchemes", Kind::mapping);
             for (const auto& scheme : schemes.entries) read_scheme(scheme.key, resolve(scheme.value));
             if (schemes.entries.empty())
                 note("scope: no security scheme is declared; the Authorization header is assumed to name the caller");
@@ -166,7 +176,8 @@ class ApiReader {
         } else if (type == "oauth2" || type == "openIdConnect" ||
                    (type == "http" && base::iequals(text_of(scheme, "scheme"), "bearer"))) {
             note("scope: a retry with a refreshed opaque token executes again unless its key is random; see auth:NAME");
-        } else if (type == "http" || (type == "apiKey" && in == "header" && base::iequals(name, "Authorization"))) {
+        } else if (type == (is_swagger_ ? "basic" : "http") ||
+                   (type == "apiKey" && in == "header" && base::iequals(name, "Authorization"))) {
             return;  // `caller` is always in the scope.
         } else if (type != "apiKey" || (in != "header" && in != "query" && in != "cookie")) {
             errors_.add(scheme, "the security scheme '{}' has no valid '{}'", printable(id),
@@ -322,6 +333,15 @@ class ApiReader {
         return has_key;
     }
 
+    /// Applies read_members() to a Swagger 2.0 body parameter. Without `consumes`, the body is assumed to be JSON.
+    bool read_body_parameter(const Node& operation, const Node& parameter, Key& key) {
+        const auto& types =
+            get(operation.find("consumes") != nullptr ? operation : root_, "consumes", Kind::list).items;
+        bool has_key = !types.empty() || read_members("json", parameter, key);
+        for (const auto& type : types) has_key &= read_members(body_format(type.text), parameter, key);
+        return has_key && is_true(parameter, "required");
+    }
+
     Key read_operation_key(const Node& item, const Node& operation) {
         std::map<std::pair<std::string, std::string>, const Node*> parameters;
         for (const Node* owner : {&item, &operation}) {
@@ -336,19 +356,19 @@ class ApiReader {
         }
         Key key;
         for (const auto& [id, parameter] : parameters) {
-            const Node* schema = parameter->find("schema");
-            key.required |= read_key(id.first, text_of(*parameter, "name"), schema == nullptr ? absent : *schema,
-                                     is_true(*parameter, "required"), key);
+            if (is_swagger_ && id.first == "body") {
+                key.required |= read_body_parameter(operation, *parameter, key);
+                continue;
+            }
+            const Node* schema = is_swagger_ ? parameter : parameter->find("schema");
+            key.required |= read_key(id.first == "formData" ? "form" : id.first, text_of(*parameter, "name"),
+                                     schema == nullptr ? absent : *schema, is_true(*parameter, "required"), key);
             if (id.first == "header") read_header(text_of(*parameter, "name"), is_true(*parameter, "required"));
         }
         const auto& body = resolve(get(operation, "requestBody", Kind::mapping));
         const auto& content = get(body, "content", Kind::mapping).entries;
         bool always_in_body = is_true(body, "required") && !content.empty();
-        for (const auto& media : content) {
-            const auto type = base::to_lower(media.key.substr(0, media.key.find_first_of("; ")));
-            const bool is_form = type == "application/x-www-form-urlencoded" || type == "multipart/form-data";
-            always_in_body &= read_members(is_form ? "form" : type.ends_with("json") ? "json" : type, media.value, key);
-        }
+        for (const auto& media : content) always_in_body &= read_members(body_format(media.key), media.value, key);
         key.required |= always_in_body;
         return key;
     }
@@ -372,6 +392,7 @@ class ApiReader {
     }
 
     const Node& root_;
+    bool is_swagger_ = root_.find("swagger") != nullptr;
     bool accepts_prefix_;
     config::Diagnostics& errors_;
     std::set<std::string> schemes_;

@@ -1,5 +1,5 @@
 #pragma once
-// Extracts the operations, key locations and credentials from an OpenAPI 3.0 or 3.1 document.
+// Extracts the operations, key locations and credentials from a Swagger 2.0, OpenAPI 3.0 or OpenAPI 3.1 document.
 
 #include <array>
 #include <set>
