@@ -172,6 +172,7 @@ routes:                                        # required; the first matching ro
       unknown_outcome: hold
       # With `unknown_outcome: ask`, Oncegate requests the `get` URL to find out whether the request was executed.
       # ask: { get: "/payments/by-key/{key}", done: 200, not_done: 404, not_done_after: 60s }
+      # A lookup by label is { get: "/orders?order_id={order}", result: /results/*/order_id, post: /checkout }.
       record:
         free_statuses: [307, 308, 401, 403, 407, 409, 421, 423, 425, 429, "408?", "503?"]  # ?: only with evidence
         unknown_statuses: [502, 504]

@@ -98,6 +98,11 @@ void warn_about_probe(const Upstream& upstream, const Route& route, std::vector<
                         "running can be executed again; raise ask.not_done_after",
                         route.name, duration_text(ask.not_done_after)));
     }
+    if (ask.post && route.match.path && ask.post->common_examples(*route.match.path).empty()) {
+        messages.push_back(
+            fmt::format("route '{}': ask.post ({}) is outside the route; set it to the path of the write", route.name,
+                        ask.post->text()));
+    }
     const auto rewritten = route.rewrite.apply(ask.get);
     if (rewritten && !route.rewrite.to.empty() && route.rewrite.inverse().apply(ask.get)) {
         messages.push_back(fmt::format("route '{}': ask.get already starts with rewrite.to, but is rewritten to {}",

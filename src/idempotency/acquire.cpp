@@ -5,13 +5,14 @@
 #include "base/result.hpp"
 #include "core/key/content.hpp"
 #include "core/record/decide.hpp"
+#include "core/record/probe.hpp"
 #include "core/record/scope_limit.hpp"
 #include "idempotency/content.hpp"
 #include "idempotency/delivery/message.hpp"
+#include "idempotency/probe.hpp"
 #include "idempotency/redirect.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/forward_auth.hpp"
-#include "proxy/subrequest.hpp"
 
 namespace oncegate::idempotency {
 
@@ -35,43 +36,6 @@ struct DecideAgain {
     bool has_waited = false;
 };
 using Step = std::variant<DecideAgain, Attempt, Reply>;
-
-struct ProbeResponse {
-    core::ProbeResult result = core::ProbeResult::inconclusive;
-    codec::BufferedResponse response;
-};
-
-/// Requests the `ask.get` URL to find out whether the upstream executed the request with `key`. `age` is the time since
-/// that attempt ended. If the result is inconclusive, logs the cause.
-Task<ProbeResponse> probe_outcome(const proxy::RequestContext& request, std::string_view key,
-                                  std::chrono::milliseconds age) {
-    const auto inconclusive = [&request](std::string_view cause) {
-        request.process.log.warn_throttled("outcome probe to upstream " + request.upstream().name,
-                                           fmt::format("outcome is still unknown: {}", cause));
-        return ProbeResponse();
-    };
-    const auto& rule = request.route.policy->ask;
-    const auto target = core::probe_target(rule, key);
-    if (!target)
-        co_return inconclusive(
-            "probe not sent because the idempotency key is unsafe in a URL path; move {key} to the query string of the "
-            "ask.get setting");
-
-    auto head = proxy::make_subrequest(request, *target);
-    // The probe's response may be sent to the client, so the client must be authorized for the probe URL.
-    if (auto get = proxy::route_subrequest(request, *target)) {
-        const auto authorized = co_await proxy::authorize(*get, *target);
-        if (!authorized)
-            co_return inconclusive("probe not sent because authorization failed for the URL configured in ask.get");
-        get->add_auth_headers(head.fields);
-    }
-    auto response = co_await proxy::subrequest(request, std::move(head));
-    if (!response) co_return inconclusive(response.error().message);
-    const auto result = core::classify_probe(rule, response->head.status, age);
-    if (result == core::ProbeResult::inconclusive)
-        co_return inconclusive(fmt::format("status {}", response->head.status));
-    co_return ProbeResponse{result, std::move(*response)};
-}
 
 /// The steps with which one request obtains its key. Each returns what it found. Between steps, the object keeps only
 /// the request's role in SingleFlight and values that are expensive to compute.
@@ -100,7 +64,8 @@ class Acquisition {
     Task<Step> act_on(const RecordPtr& record) {
         has_seen_record_ = true;
         is_concurrent_ = is_concurrent_ || record->state == core::State::in_flight;
-        if (is_content_ && !core::is_copy(policy_, *record, is_concurrent_)) return retire(record);
+        if (is_content_ && !awaits_probe(*record) && !core::is_copy(policy_, *record, is_concurrent_))
+            return retire(record);
         return comparable_fingerprint().spec == record->fingerprint.spec ? compare_and_decide(record)
                                                                          : recompute_and_decide(record);
     }
@@ -155,6 +120,12 @@ class Acquisition {
 
  private:
     static Task<Step> ready(Step step) { co_return std::move(step); }
+
+    /// A label identifies one operation, so the probe decides about a request without a key, however late it arrives.
+    bool awaits_probe(const core::Record& record) const {
+        return record.state == core::State::unknown && policy_.unknown_outcome == core::UnknownOutcome::ask &&
+               core::probe_applies(policy_.ask, request_.head().method, request_.head().target);
+    }
 
     Task<Step> retire(RecordPtr record) {
         const bool is_retired = co_await retire_record(engine_, keyed_, *record);
@@ -380,9 +351,7 @@ class Acquisition {
         auto* attempt = replacing_attempt(step);
         if (attempt == nullptr) co_return std::move(step);
 
-        // The request may have waited for the upstream, so it can have been sent as late as the end of its lease.
-        const milliseconds age(record->now_ms - record->lease_until_ms);
-        auto probe = co_await probe_outcome(request_, keyed_.identity.key, std::max(age, milliseconds(0)));
+        auto probe = co_await probe_outcome(engine_.store, keyed_, *record);
         if (probe.result == core::ProbeResult::done) {
             auto result = UpstreamResult::buffered(request_, std::move(probe.response));
             const bool is_replayable = result.response->outcome().storability == core::Storability::replayable;
@@ -393,9 +362,10 @@ class Acquisition {
         }
         const bool not_done = probe.result == core::ProbeResult::not_done;
         auto unknown = restore(attempt->token(), *record);
-        unknown.reason = probe.result == core::ProbeResult::not_yet
-                             ? "outcome probe found no result, but the upstream may still be processing the request"
-                             : "outcome probe could not determine whether the upstream executed the request";
+        unknown.reason =
+            probe.result == core::ProbeResult::not_yet
+                ? "outcome probe found no result, but the upstream may still be processing the request"
+                : "outcome probe could not determine whether the upstream executed the request: " + probe.cause;
         FinalWrite write = std::move(unknown);
         if (not_done) write = store::Release{attempt->token()};
         const auto written = co_await attempt->end(request_, std::move(write));

@@ -8,6 +8,7 @@
 #include "base/result.hpp"
 #include "base/text/ascii.hpp"
 #include "core/policy/presets.hpp"
+#include "core/record/probe.hpp"
 #include "core/record/summary.hpp"
 
 namespace oncegate::config {
@@ -31,8 +32,12 @@ using core::StatusSet;
 /// Formats each setting of `table` as `KEY: VALUE`, separated by commas.
 template <class Object>
 std::string entries_text(std::type_identity_t<Table<Object>> table, const Object& object) {
-    return comma_separated(table,
-                           [&](const auto& row) { return fmt::format("{}: {}", row.key, row.show(row.type, object)); });
+    std::string text;
+    for (const auto& row : table) {
+        if (const auto value = row.show(row.type, object); !value.empty())
+            text += fmt::format("{}{}: {}", text.empty() ? "" : ", ", row.key, value);
+    }
+    return text;
 }
 
 /// Formats an optional block, or returns an empty string if it is absent.
@@ -117,11 +122,21 @@ std::optional<StatusSet> read_statuses(const Node& node, Diagnostics& errors) {
 std::optional<std::string> probe_path(const Node& node, Diagnostics& errors) {
     auto path = text(node, errors);
     if (!path || path->empty()) return path;
-    if (path->starts_with('/') && path->find("{key}") != std::string::npos &&
-        path->find_first_of(" #\t\r\n") == std::string::npos)
+    const auto placeholders = std::ssize(core::probe_placeholders(*path));
+    if (path->starts_with('/') && placeholders > 0 && std::ranges::count(*path, '{') == placeholders &&
+        std::ranges::count(*path, '}') == placeholders && path->find_first_of(" #\t\r\n") == std::string::npos)
         return path;
-    return errors.reject(node, "must be a path that contains {{key}}, such as /payments/by-key/{{key}}");
+    return errors.reject(node, "must be a path that contains {{key}} or a label, such as /payments/by-key/{{key}}");
 }
+
+std::optional<std::string> result_pointer(const Node& node, Diagnostics& errors) {
+    auto pointer = json_pointer(node, errors);
+    if (!pointer || (base::contains(*pointer, "/*/") && std::ranges::count(*pointer, '*') == 1)) return pointer;
+    return errors.reject(node, "must have one * for the list's element, such as /results/*/order_id");
+}
+
+std::string show_ask_post(const AskRule& rule) { return rule.post ? yaml_text(rule.post->text()) : ""; }
+std::string show_ask_result(const AskRule& rule) { return rule.result.empty() ? "" : yaml_text(rule.result); }
 
 constexpr ValueType status_type{.scalar = ValueType::Scalar::status};
 constexpr ValueType free_status_type{.scalar = ValueType::Scalar::free_status};
@@ -130,6 +145,10 @@ constexpr ValueType probe_statuses = single_or_list(status_type, "status or stat
 constexpr Setting<AskRule> ask_settings[] = {
     {"get", member<&AskRule::get>(), text_value("URL path with optional query", probe_path), required,
      "The upstream URL that Oncegate requests with `GET` to find out whether an earlier request executed."},
+    {"result", member<&AskRule::result, nullptr, show_ask_result>(), text_value("JSON pointer", result_pointer), none,
+     "The place of the requested value in a response that is a list, such as `/results/*/order_id`."},
+    {"post", member<&AskRule::post, read_path, show_ask_post>(), text_value("path pattern"),
+     described("derived from `ask.get`"), "The path of the `POST` requests whose results `ask.get` finds."},
     {"done", member<&AskRule::done, read_statuses>(), probe_statuses,
      "The statuses from the `ask.get` URL that mean the original request was executed."},
     {"not_done", member<&AskRule::not_done, read_statuses>(), probe_statuses,
@@ -141,8 +160,31 @@ constexpr Setting<AskRule> ask_settings[] = {
 
 void read_ask(const Node& node, Diagnostics& errors, AskRule& rule) {
     rule = {};
-    if (!Section(node, errors).read(ask_settings, rule).has_errors() && rule.done.overlaps(rule.not_done))
+    Section section(node, errors);
+    if (section.read(ask_settings, rule).has_errors()) return;
+    if (!rule.result.empty()) rule.not_done = {};  // A 404 response from a list means that the URL is wrong.
+    if (rule.done.overlaps(rule.not_done))
         errors.add(node, "a status code cannot be in both ask.done and ask.not_done");
+    if (!rule.result.empty() && section.find("not_done") != nullptr)
+        errors.add(node, "ask.not_done cannot be combined with ask.result, because only an empty list is evidence");
+
+    const auto is_label = [](std::string_view name) { return name != "key"; };
+    std::string_view query = rule.get;
+    auto path = base::take_until(query, '?');
+    const auto filters = core::probe_placeholders(query);
+    if (rule.result.empty() && std::ranges::any_of(filters, is_label))
+        errors.add(node, "a label in the query requires ask.result, because an empty list also has status 200");
+    if (!rule.result.empty() && filters.size() > 1)
+        errors.add(node, "ask.result verifies one value, so the query of ask.get can have only one placeholder");
+    if (!rule.post && std::ranges::any_of(core::probe_placeholders(rule.get), is_label)) {
+        Node derived = *section.find("get");
+        if (filters.empty() && (path.ends_with('}') || path.ends_with("}/")))
+            path = path.substr(0, std::max<std::size_t>(path.rfind('/', path.rfind('{')), 1));
+        derived.text = path;
+        rule.post = read_path(derived, errors);
+    }
+    if (rule.post && rule.post->text().ends_with("/**"))
+        errors.add(node, "ask.post must name one operation, such as /orders");
 }
 
 std::string show_ask(const Policy& policy) {

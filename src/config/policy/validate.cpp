@@ -10,6 +10,7 @@
 #include "core/credentials/names.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/key/key.hpp"
+#include "core/record/probe.hpp"
 #include "core/record/scope.hpp"
 
 namespace oncegate::config {
@@ -148,9 +149,21 @@ void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
     if (!resolved.is_explicit("ask")) return;
     const bool compound = std::ranges::any_of(policy.key.from, [](const auto& parts) { return parts.size() > 1; });
-    if (compound)
-        errors.add(resolved.node_for("ask"),
-                   "cannot be used with a compound key (key.from.all) because {key} expands to a single value");
+    const auto& node = resolved.node_for("ask");
+    for (const auto name : core::probe_placeholders(policy.ask.get)) {
+        const auto label = std::ranges::find(policy.record.labels, name, &core::LabelRule::name);
+        const bool is_label = label != policy.record.labels.end();
+        const bool is_key_label = is_label && label->source == core::LabelRule::Source::key;
+        if (name != "key") {
+            if (!is_label) errors.add(node, "{{{}}} in ask.get names no label in record.labels", name);
+            if (is_key_label) errors.add(node, "the label '{}' is the idempotency key; use {{key}} in ask.get", name);
+        } else if (is_label && !is_key_label) {
+            errors.add(node, "{key} in ask.get is the idempotency key; rename the label 'key'");
+        } else if (compound) {
+            errors.add(node,
+                       "cannot be used with a compound key (key.from.all) because {key} expands to a single value");
+        }
+    }
 }
 
 /// Reports `key.from` and `scope` entries that conflict with `status_endpoint`. A client queries the status of an

@@ -192,7 +192,11 @@ enum class UnknownOutcome : std::uint8_t { hold, ask, retry, fail };
 /// Settings for `unknown_outcome: ask`. The proxy sends a GET request, called the outcome probe, to find out whether
 /// the upstream executed an earlier attempt.
 struct AskRule {
-    std::string get;  ///< the path to request; `{key}` is replaced with the idempotency key
+    std::string get;  ///< the path to request; `{key}` is the idempotency key, and any other `{NAME}` is a label
+    /// The path of the POST requests to which the probe applies. It is always set if `get` has a label.
+    std::optional<http::PathPattern> post;
+    /// A JSON pointer in which the token `*` is the element of a list. If it is not empty, `not_done` is empty.
+    std::string result;
     StatusSet done{200};
     StatusSet not_done{404};
     /// How long after the end of an attempt a status in `not_done` is accepted as proof that the request was not

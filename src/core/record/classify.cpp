@@ -2,8 +2,6 @@
 
 #include <algorithm>
 #include <array>
-#include <boost/url/encode.hpp>
-#include <boost/url/rfc/unreserved_chars.hpp>
 #include <cstdlib>
 
 #include "base/text/ascii.hpp"
@@ -125,24 +123,6 @@ Disposition classify_async(const Policy& policy, const UpstreamOutcome& outcome)
                                                                                 : Disposition::unknown;
 }
 
-/// Returns false if a server could split `key` into several path segments. Some servers decode a path before splitting
-/// it, or decode it twice.
-bool is_safe_in_path(std::string_view key) {
-    constexpr std::string_view unsafe_chars("/\\%\0", 4);
-    return key.find_first_of(unsafe_chars) == std::string_view::npos;
-}
-
-bool has_dot_segment(std::string_view target) {
-    target = target.substr(0, target.find('?'));
-    while (!target.empty()) {
-        const auto end = std::min(target.find('/'), target.size());
-        const auto segment = target.substr(0, end);
-        if (segment == "." || segment == "..") return true;
-        target.remove_prefix(std::min(end + 1, target.size()));
-    }
-    return false;
-}
-
 }  // namespace
 
 Evidence find_evidence(const http::ResponseHead& head, std::string_view body,
@@ -179,22 +159,11 @@ ProbeResult classify_probe(const AskRule& rule, std::optional<int> status, milli
     if (!status) return ProbeResult::inconclusive;
     if (rule.done.contains(*status)) return ProbeResult::done;
     if (!rule.not_done.contains(*status)) return ProbeResult::inconclusive;
-    return age < rule.not_done_after ? ProbeResult::not_yet : ProbeResult::not_done;
+    return classify_absence(rule, age);
 }
 
-std::optional<std::string> probe_target(const AskRule& rule, std::string_view key) {
-    constexpr std::string_view placeholder = "{key}";
-    const auto encoded = boost::urls::encode(key, boost::urls::unreserved_chars);
-    std::string target;
-    std::string_view rest = rule.get;
-    for (auto pos = rest.find(placeholder); pos != std::string_view::npos; pos = rest.find(placeholder)) {
-        target.append(rest.substr(0, pos)).append(encoded);
-        rest.remove_prefix(pos + placeholder.size());
-    }
-    target.append(rest);
-    const bool in_path = rule.get.find(placeholder) < rule.get.find('?');
-    if ((in_path && !is_safe_in_path(key)) || has_dot_segment(target)) return std::nullopt;
-    return target;
+ProbeResult classify_absence(const AskRule& rule, milliseconds age) {
+    return age < rule.not_done_after ? ProbeResult::not_yet : ProbeResult::not_done;
 }
 
 std::string reason_text(const UpstreamOutcome& outcome) {

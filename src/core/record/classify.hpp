@@ -100,10 +100,8 @@ enum class ProbeResult : std::uint8_t {
 /// the time since the latest attempt ended, and is compared with `ask.not_done_after`.
 ProbeResult classify_probe(const AskRule& rule, std::optional<int> status, milliseconds age);
 
-/// Returns the probe's request target with `{key}` replaced by the percent-encoded key (RFC 3986 §2.1). Returns nullopt
-/// if that could allow path traversal: the path has a dot segment (§5.2.4), or a key in the path contains a slash,
-/// backslash, percent sign or NUL. A key in the query has no restrictions.
-std::optional<std::string> probe_target(const AskRule& rule, std::string_view key);
+/// Interprets a probe that found no result. `age` is as for classify_probe().
+ProbeResult classify_absence(const AskRule& rule, milliseconds age);
 
 /// Returns the human-readable reason to store in a record with an unknown outcome.
 std::string reason_text(const UpstreamOutcome& outcome);

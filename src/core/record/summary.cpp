@@ -108,4 +108,14 @@ std::optional<RequestSummary> decode_summary(std::string_view bytes) {
     return summary;
 }
 
+std::string_view exact_label(const RequestSummary& summary, std::string_view name) {
+    const auto label = std::ranges::find(summary.labels, name, &Label::name);
+    if (label == summary.labels.end()) return {};
+    const std::string_view value = label->value;
+    for (std::size_t i = 0; i < value.size(); ++i) {
+        if (value[i] == '%' && base::hex_byte(value.substr(i + 1)) >= 0) return {};
+    }
+    return may_be_truncated(value, summary_value_bytes_max) || base::trim_ows(value) != value ? "" : value;
+}
+
 }  // namespace oncegate::core

@@ -1,6 +1,6 @@
 #pragma once
 // The description of a request that is stored with its claim, so that an operator can tell which request a record
-// belongs to. It has no effect on how retries are handled.
+// belongs to. The outcome probe also reads it.
 
 #include <boost/json/fwd.hpp>
 #include <cstddef>
@@ -58,5 +58,12 @@ std::string encode_summary(const SummarySource& source, const std::vector<LabelR
 
 /// Returns nullopt if `bytes` is empty, corrupt or of an unknown version.
 std::optional<RequestSummary> decode_summary(std::string_view bytes);
+
+/// Returns true if a stored value is so long that a character of four bytes may have exceeded `limit`.
+constexpr bool may_be_truncated(std::string_view value, std::size_t limit) { return value.size() + 4 > limit; }
+
+/// Returns a view of the label's value. It is empty if the label is missing, if encode_summary() may have changed it,
+/// or if it starts or ends with a space, which many applications remove.
+std::string_view exact_label(const RequestSummary& summary, std::string_view name);
 
 }  // namespace oncegate::core

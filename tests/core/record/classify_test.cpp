@@ -6,6 +6,7 @@
 #include <chrono>
 #include <vector>
 
+#include "core/record/probe.hpp"
 #include "support/catch.hpp"
 
 namespace record_classify_test {
@@ -129,6 +130,11 @@ TEST_CASE("a response that cannot be stored completes the record as not replayab
     CHECK(classify_first(Policy(), response) == Disposition::complete_unreplayable);
     response.status = 429;
     CHECK(classify_first(Policy(), response) == Disposition::release);
+}
+
+static std::optional<std::string> probe_target(const AskRule& rule, std::string_view key) {
+    const auto probe = make_probe(rule, key, {});
+    return probe ? std::optional(probe->target) : std::nullopt;
 }
 
 TEST_CASE("the idempotency key is percent-encoded in the outcome probe URL (ask.get)", "[R62]") {

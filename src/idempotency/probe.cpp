@@ -1,0 +1,62 @@
+#include "idempotency/probe.hpp"
+
+#include <fmt/format.h>
+
+#include "core/record/probe.hpp"
+#include "idempotency/store_call.hpp"
+#include "proxy/filters/forward_auth.hpp"
+#include "proxy/subrequest.hpp"
+
+namespace oncegate::idempotency {
+
+Task<ProbeResponse> probe_outcome(store::Store& store, const KeyedRequest& keyed, const core::Record& record) {
+    const auto& request = keyed.request;
+    const auto inconclusive = [&request](std::string cause) {
+        request.process.log.warn_throttled("outcome probe to upstream " + request.upstream().name,
+                                           fmt::format("outcome is still unknown: {}", cause));
+        return ProbeResponse{core::ProbeResult::inconclusive, {}, std::move(cause)};
+    };
+    const auto& rule = request.route.policy->ask;
+    core::RequestSummary original;
+    if (rule.post) {
+        // `record` may lack the summary, and the retry's labels can differ from those of the first attempt.
+        const auto found = co_await lookup(request, store, record.id);
+        const bool is_same = found && *found && (*found)->created_ms == record.created_ms;
+        auto summary = is_same ? core::decode_summary((*found)->summary) : std::nullopt;
+        if (!summary) co_return inconclusive("probe not sent because the record's labels cannot be read");
+        original = std::move(*summary);
+    }
+    const auto probe = core::make_probe(rule, keyed.identity.key, original);
+    if (!probe) co_return inconclusive("probe not sent because " + probe.error().message);
+
+    auto head = proxy::make_subrequest(request, probe->target);
+    if (!rule.result.empty()) {
+        head.fields.set("Accept", "application/json");
+        head.fields.set("Accept-Encoding", "identity");
+    }
+    head.fields.set("Cache-Control", "no-cache");
+    // The probe's response may be sent to the client, so the client must be authorized for the probe URL.
+    if (auto get = proxy::route_subrequest(request, probe->target)) {
+        const auto authorized = co_await proxy::authorize(*get, probe->target);
+        if (!authorized)
+            co_return inconclusive("probe not sent because authorization failed for the URL configured in ask.get");
+        get->add_auth_headers(head.fields);
+    }
+    auto response = co_await proxy::subrequest(request, std::move(head));
+    if (!response) co_return inconclusive(response.error().message);
+    // The request may have waited for the upstream, so it can have been sent as late as the end of its lease.
+    const std::chrono::milliseconds age(std::max<std::int64_t>(record.now_ms - record.lease_until_ms, 0));
+    auto result = core::classify_probe(rule, response->head.status, age);
+    if (result == core::ProbeResult::inconclusive)
+        co_return inconclusive(fmt::format("status {}", response->head.status));
+    if (!rule.result.empty()) {
+        auto selected = core::select_probe_result(rule, probe->identifier, response->head.fields, response->body);
+        if (!selected) co_return inconclusive(selected.error().message);
+        if (selected->empty()) result = core::classify_absence(rule, age);
+        response->body = std::move(*selected);
+        core::describe_probe_result(response->head.fields);
+    }
+    co_return ProbeResponse{result, std::move(*response)};
+}
+
+}  // namespace oncegate::idempotency
