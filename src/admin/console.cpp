@@ -43,19 +43,26 @@ Task<Response> show_console(const Request& request) {
     co_return problem(404, "The file does not exist. The console is at /console.");
 }
 
-Task<Response> show_events(const Request& request) {
-    const auto id = co_await resolve_record_id(request);
-    if (id.has_error()) co_return id.error();
+json::array events_json(const std::vector<telemetry::RecentRequest>& requests) {
     json::array events;
-    for (const auto& event : request.services.recent.find(request.services.log_ids.encode_record(*id))) {
+    for (const auto& event : requests) {
         const auto at = std::chrono::duration_cast<std::chrono::milliseconds>(event.at.time_since_epoch());
         events.push_back(json::object{{"time", format_time(at.count())},
+                                      {"key_hash", event.key_hash()},
                                       {"outcome", telemetry::name_of(event.outcome)},
                                       {"status", event.status},
                                       {"attempt", event.attempt},
                                       {"replayed", event.replayed}});
         if (!event.differing_credential.empty()) events.back().as_object()["credential"] = event.differing_credential;
+        if (!event.rejection.empty()) events.back().as_object()["detail"] = event.rejection;
     }
+    return events;
+}
+
+Task<Response> show_events(const Request& request) {
+    const auto id = co_await resolve_record_id(request);
+    if (id.has_error()) co_return id.error();
+    auto events = events_json(request.services.recent.find(request.services.log_ids.encode_record(*id)));
     co_return json_response(json::object{{"events", std::move(events)}});
 }
 

@@ -27,6 +27,8 @@ Task<Response> redirect_to_console(const Request& request);
 /// Returns the file that the path parameter names, or the page itself if there is no parameter.
 Task<Response> show_console(const Request& request);
 
+/// Converts requests to the API's event objects.
+boost::json::array events_json(const std::vector<telemetry::RecentRequest>& requests);
 /// Returns the recent requests that this process handled for a record. See telemetry::RecentRequests.
 Task<Response> show_events(const Request& request);
 

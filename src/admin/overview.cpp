@@ -9,6 +9,7 @@
 #include <map>
 #include <numeric>
 
+#include "admin/endpoints.hpp"
 #include "admin/records/json.hpp"
 #include "base/clock.hpp"
 
@@ -163,6 +164,7 @@ json::object overview_json(const Services& services, std::size_t stride) {
         out["upstreams"] = upstream_health_json(view);
     });
     out["window"] = interval_json(samples.front(), samples.back());
+    out["rejections"] = events_json(services.recent.rejections());
     out["step_seconds"] = stride * static_cast<std::size_t>(TrafficHistory::interval.count());
     out["history"] = std::move(history);
     return out;

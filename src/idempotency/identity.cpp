@@ -62,6 +62,7 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
                         missing));
     }
     if (request.config().log.keys == config::Log::Keys::plain) request.info.key = key;
+    request.info.key_digest = std::hash<std::string_view>()(key);
     return RequestIdentity{{}, std::move(key), std::move(*scope), std::move(subject), std::move(claims)};
 }
 

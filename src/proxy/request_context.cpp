@@ -43,7 +43,7 @@ void strip_managed_headers(const config::Route& route, http::Fields& fields) {
 
 Task<void> RequestContext::reject(Rejection rejection) const {
     info.outcome = outcome_of(rejection.problem.kind);
-    info.rejection = rejection.problem.detail;
+    info.rejection = core::client_message(rejection.problem);
     rejection.problem.reference = reference();
     return client.reject(std::move(rejection), &route);
 }

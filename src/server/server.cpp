@@ -140,6 +140,7 @@ bool Server::run() {
     // The first comparison precedes the workers, so that early requests wait in the listen queue and do not get 503.
     async::TaskSet comparison(main_context_.get_executor(), LogTaskFailure{log_, "route registry"});
     if (store_->startup_status()) comparison.spawn(registry_->refresh());
+    if (store_->startup_status()) comparison.spawn(store_->find_previous_owners(*admin_store_));
     while (comparison.size() > 0) main_context_.run_one();
     main_context_.restart();
     try {

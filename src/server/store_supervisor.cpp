@@ -13,6 +13,7 @@
 #include "store/cache/cached_store.hpp"
 #include "store/citus/router.hpp"
 #include "store/encryption/encrypted_store.hpp"
+#include "store/transitions.hpp"
 
 namespace oncegate::server {
 namespace {
@@ -27,6 +28,7 @@ constexpr int startup_wait_timeouts = 15;
 constexpr auto startup_retry_delay = 500ms;
 constexpr auto cache_limit_interval = 100ms;
 constexpr auto record_counts_max_age = 2min;
+constexpr auto owner_search_limit = 250ms;
 constexpr auto disk_warning_interval = 10min;
 /// Above this free space, a disk is not nearly full, whatever its size. The OncegateStoreDiskLow alert has this value.
 constexpr std::int64_t disk_warning_bytes_max = 1 << 30;
@@ -233,6 +235,38 @@ void StoreSupervisor::report_nodes() {
     node_access_ = std::move(current);
 }
 
+Task<void> StoreSupervisor::find_previous_owners(store::Store& store) {
+    if (config_.url.starts_with("sqlite:"))
+        previous_owners_ = co_await report_lost_owners(store, core::State::in_flight);
+}
+
+/// Returns the owners of the newest records in `state` whose attempts wrote no result, and logs the number of new ones.
+Task<std::set<core::OwnerToken>> StoreSupervisor::report_lost_owners(store::Store& store, core::State state) {
+    store::ListRecords query;
+    query.states.push_back(state);
+    std::set<core::OwnerToken> owners;
+    std::size_t added = 0;
+    const auto deadline = Clock::now() + owner_search_limit;
+    do {
+        auto page = co_await store.execute(query);
+        if (!page) break;
+        for (const auto& record : page->records) {
+            if (state == core::State::unknown && record.reason != store::lease_expired_reason) continue;
+            if (owners.insert(record.owner).second && !has_no_owner(record) && !expired_owners_.contains(record.owner))
+                ++added;
+        }
+        query.cursor = std::move(page->next);
+    } while (!query.cursor.empty() && Clock::now() < deadline);
+    if (added > 0) {
+        log_.warning(fmt::format(
+            "store: found {} record{} without an owner; {}", added, added == 1 ? "" : "s",
+            state == core::State::unknown
+                ? "an instance crashed or lost the store; see `oncegate keys list --state unknown`"
+                : "the previous process ended during a request; retries must wait until the lease expires"));
+    }
+    co_return owners;
+}
+
 /// Updates the exported record counts. Returns a delay with which counting takes about 1% of the time. Its
 /// upper limit bounds the number of new records that a count under an old snapshot has to read.
 Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
@@ -240,6 +274,8 @@ Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
     const auto mark = storage_.mark(started);
     const store::CountRecords count;
     const auto counts = co_await store.execute(count);
+    if (counts && *counts && std::exchange(unknown_count_, (*counts)->unknown) != (*counts)->unknown)
+        expired_owners_ = co_await report_lost_owners(store, core::State::unknown);
     const auto finished = Clock::now();
     if (counts) {
         metrics_.set_records(*counts);

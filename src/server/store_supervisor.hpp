@@ -10,6 +10,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <stdexcept>
 #include <string>
 
@@ -61,8 +62,14 @@ class StoreSupervisor {
     const Result<void, Error>& startup_status() const { return startup_status_; }
     /// Returns an error until the first probe has succeeded, and whenever the latest probe has failed.
     Result<void, Error> status() const;
+    /// Finds and logs the records that the previous process left in an SQLite store. The file lock proves that that
+    /// process has ended. The task must finish before the workers start.
+    Task<void> find_previous_owners(store::Store& store);
+    /// Returns true if find_previous_owners() found the record's latest attempt.
+    bool has_no_owner(const core::Record& record) const { return previous_owners_.contains(record.owner); }
 
  private:
+    Task<std::set<core::OwnerToken>> report_lost_owners(store::Store& store, core::State state);
     std::unique_ptr<store::Store> make_store(const Executor& executor, store::BatcherLimits limits);
     Result<void, Error> prepare_schema();
     void set_status(const Result<void, Error>& status);
@@ -95,6 +102,9 @@ class StoreSupervisor {
     bool has_used_schema_ = false;                                     ///< used only by prepare_schema()
     /// The times of the last warnings about a nearly full and a full disk. Only report_disk_space() uses them.
     std::array<std::optional<std::chrono::steady_clock::time_point>, 2> disk_warned_at_;
+    std::set<core::OwnerToken> previous_owners_;  ///< constant after the workers have started
+    std::set<core::OwnerToken> expired_owners_;   ///< as last logged by count_records()
+    std::uint64_t unknown_count_ = 0;             ///< used only by count_records()
     Result<void, Error> startup_status_;
     mutable std::mutex status_mutex_;
     Result<void, Error> status_ = Error{"not connected yet"};

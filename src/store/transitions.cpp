@@ -197,7 +197,7 @@ std::optional<Record> make_record(const RecordId& id, const StoredRecord& row, S
     record.upstream_committed = is_committed(row);
     record.trace = row.trace;
     if (state != State::tombstone) record.summary = row.summary;
-    if (state == State::unknown && row.state == State::in_flight) record.reason = "lease expired";
+    if (state == State::unknown && row.state == State::in_flight) record.reason = lease_expired_reason;
     return record;
 }
 

@@ -1,5 +1,6 @@
 #include "telemetry/recent_requests.hpp"
 
+#include <algorithm>
 #include <functional>
 
 #include "base/clock.hpp"
@@ -10,10 +11,24 @@ void RecentRequests::add(const RequestInfo& info) {
     if (info.key_hash.empty()) return;
     const auto hash = std::hash<std::string_view>()(info.key_hash);
     const auto now = base::SystemClock::now();
+    RecentRequest request{now, info.outcome,   info.status, info.attempt, info.replayed, info.differing_credential,
+                          {},  info.key_digest};
+    info.key_hash.copy(request.key_hash_digits.data(), request.key_hash_digits.size());
+    using enum Outcome;
+    constexpr std::array conflicts{in_flight,   key_reused,      credentials_mismatch,
+                                   key_expired, outcome_unknown, not_replayable};
+    if (info.attempt == 0 && std::ranges::count(conflicts, info.outcome) > 0) {
+        request.rejection = info.rejection;
+        const std::lock_guard lock(rejections_mutex_);
+        const auto earlier = std::find_if(rejections_.begin(), rejections_.end(), [&](const auto& other) {
+            return other.key_hash() == request.key_hash() && other.outcome == request.outcome;
+        });
+        if (earlier != rejections_.end()) rejections_.erase(earlier);
+        rejections_.push_front(request);
+    }
     auto& shard = shards_[hash % shards_.size()];
     const std::lock_guard lock(shard.mutex);
-    shard.ring.push_back(
-        {hash, {now, info.outcome, info.status, info.attempt, info.replayed, info.differing_credential}});
+    shard.ring.push_back({hash, std::move(request)});
 }
 
 std::vector<RecentRequest> RecentRequests::find(std::string_view key_hash) const {
@@ -25,6 +40,23 @@ std::vector<RecentRequest> RecentRequests::find(std::string_view key_hash) const
         if (entry_hash == hash) found.push_back(request);
     }
     return found;
+}
+
+std::set<std::string> RecentRequests::key_hashes(std::string_view key) const {
+    const auto digest = std::hash<std::string_view>()(key);
+    std::set<std::string> found;
+    for (const auto& shard : shards_) {
+        const std::lock_guard lock(shard.mutex);
+        for (const auto& [hash, request] : shard.ring) {
+            if (request.key_digest == digest) found.emplace(request.key_hash());
+        }
+    }
+    return found;
+}
+
+std::vector<RecentRequest> RecentRequests::rejections() const {
+    const std::lock_guard lock(rejections_mutex_);
+    return {rejections_.begin(), rejections_.end()};
 }
 
 }  // namespace oncegate::telemetry

@@ -8,6 +8,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <mutex>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -23,6 +24,11 @@ struct RecentRequest {
     std::uint32_t attempt = 0;
     bool replayed = false;
     std::string differing_credential;
+    std::string rejection;  ///< the problem detail, if the request was rejected because of its key's record
+    std::size_t key_digest = 0;
+    std::array<char, 32> key_hash_digits{};  ///< not a string, which would need an allocation for each request
+
+    std::string_view key_hash() const { return {key_hash_digits.data(), key_hash_digits.size()}; }
 };
 
 /// A fixed-size request history, shared by all workers. Overwrites the oldest entries when it is full. Thread-safe.
@@ -32,6 +38,10 @@ class RecentRequests {
     void add(const RequestInfo& info);
     /// Returns the requests with this RequestInfo::key_hash, oldest first.
     std::vector<RecentRequest> find(std::string_view key_hash) const;
+    /// Returns the `key_hash` of each request with this idempotency key, in any scope.
+    std::set<std::string> key_hashes(std::string_view key) const;
+    /// Returns the latest rejected retries, newest first, with one entry for each record and outcome.
+    std::vector<RecentRequest> rejections() const;
 
  private:
     struct Shard {
@@ -41,6 +51,8 @@ class RecentRequests {
         boost::circular_buffer<std::pair<std::size_t, RecentRequest>> ring{1024};
     };
     std::array<Shard, 16> shards_;
+    mutable std::mutex rejections_mutex_;
+    boost::circular_buffer<RecentRequest> rejections_{10};
 };
 
 }  // namespace oncegate::telemetry

@@ -55,10 +55,11 @@ struct RequestInfo {
     Outcome outcome = Outcome::rejected;
     int status = 0;  ///< The response status, or 0 if no response was started.
     std::optional<unsigned> grpc_status;
-    std::string key_hash;       ///< A keyed hash of the scope and the idempotency key.
-    std::string key;            ///< Set only with `log.keys: plain`.
-    std::string fingerprint;    ///< A short identifier of the request fingerprint.
-    std::uint32_t attempt = 0;  ///< The attempt number, or 0 if there was no attempt.
+    std::string key_hash;        ///< A keyed hash of the scope and the idempotency key.
+    std::string key;             ///< Set only with `log.keys: plain`.
+    std::size_t key_digest = 0;  ///< The std::hash of the key alone. It is never logged.
+    std::string fingerprint;     ///< A short identifier of the request fingerprint.
+    std::uint32_t attempt = 0;   ///< The attempt number, or 0 if there was no attempt.
     bool replayed = false;
     std::optional<Outcome> would_be;  ///< In shadow mode, the outcome if the policy had been enforced.
     std::string_view delivery;        ///< The result of a background delivery. Empty for client requests.

@@ -122,6 +122,10 @@ class Console(SystemCase):
         self.assertCountEqual([row.split()[1] for row in observed["attention"]], [f"/pay/{key}" for key in "abcd"])
         self.assertEqual(observed["phone_overflow"], 0)
 
+        rejection, = observed["rejections"]
+        for text in ("409 outcome unknown", "GMT+9", self.pay("d").json()["detail"][:40]):
+            self.assertIn(text, rejection)
+        self.assertEqual(observed["found"], [1, 1])
         self.assertIn("No record", observed["not_found"])
         for text in ("POST /pay/a", "pay <b>all</b>", r"order=<img src=x onerror=alert(1)>\u{202e}", "account=acme",
                      "The record was created.", "status 409 (outcome unknown)"):
@@ -145,6 +149,7 @@ class Console(SystemCase):
         retries = {key: self.pay(key) for key in "abcde"}
         self.assertEqual([response.status for response in retries.values()], [201, 201, 201, 409, 409])
         self.assertEqual((retries["a"].body, retries["c"].body), (b'{"id":"pay_1"}', b"paid"))
+        self.assertEqual(retries["a"].all("Location") + retries["a"].all("X-Tag"), ["https://shop.test/1", "a", "b"])
         self.assertEqual([self.app.hits(key) for key in "abcde"], [1, 2, 1, 1, 1])
         audit = [json.loads(line)["audit"] for line in self.instance.stderr_text().splitlines() if '"audit"' in line]
         self.assertCountEqual([(entry["outcome"], entry["reason"]) for entry in audit if entry["actor"] == "console"], [

@@ -118,6 +118,7 @@ paths:
           in: query
           description: NAME=VALUE. All labels must match exactly.
           schema: {type: array, items: {type: string}}
+        - {name: search, in: query, description: "A key, label value or request ID.", schema: {type: string}}
         - {name: request_id, in: query, schema: {type: string}}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
         - {name: cursor, in: query, description: The value of next in the previous page., schema: {type: string}}
@@ -463,7 +464,7 @@ components:
         store_errors: {type: integer}
     Overview:
       type: object
-      required: [instance, store, routes, upstreams, window, step_seconds, history]
+      required: [instance, store, routes, upstreams, window, rejections, step_seconds, history]
       properties:
         instance:
           type: object
@@ -517,17 +518,20 @@ components:
               failures: {type: integer}
               latency_ms: {$ref: "#/components/schemas/Latency"}
         window: {$ref: "#/components/schemas/Interval"}
+        rejections: {type: array, items: {$ref: "#/components/schemas/Event"}}
         step_seconds: {type: integer}
         history: {type: array, maxItems: 60, items: {$ref: "#/components/schemas/Interval"}}
     Event:
       type: object
-      required: [time, outcome, status, attempt, replayed]
+      required: [time, key_hash, outcome, status, attempt, replayed]
       properties:
         time: {type: string, format: date-time}
         outcome: {type: string}
         status: {type: integer}
         attempt: {type: integer}
         replayed: {type: boolean}
+        key_hash: {type: string}
+        detail: {type: string}
         credential: {type: string}
     Record:
       type: object

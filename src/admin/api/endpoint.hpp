@@ -29,6 +29,8 @@ class Status {
     virtual std::vector<std::string> reasons_not_ready() const = 0;
     /// Returns the active configuration.
     virtual std::shared_ptr<const config::Config> config() const = 0;
+    /// Returns true if the process that made the record's latest attempt is known to have ended.
+    virtual bool has_no_owner(const core::Record&) const { return false; }
 };
 
 /// The dependencies of the endpoints. They must outlive all requests.

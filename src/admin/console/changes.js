@@ -49,6 +49,12 @@ function read_members(action, record, values) {
   if (action === 'redeliver' && values.maybe_executed) members.maybe_executed = true;
   if (action === 'resolve') {
     const headers = values.type ? [['Content-Type', values.type]] : [];
+    for (const line of values.headers.split('\n').filter((text) => text.trim())) {
+      const [, name, value] = /^([^:\s]+):(.*)$/.exec(line.trim()) ?? [];
+      if (!name) throw new Error('Each header must have the form Name: value.');
+      if (values.type && name.toLowerCase() === 'content-type') throw new Error('Content-Type is set twice.');
+      headers.push([name, value]);
+    }
     Object.assign(members, { status: Number(values.status), headers, body_text: values.body });
   }
   return members;
@@ -75,11 +81,10 @@ export async function confirm_change(action, record) {
     } catch (error) {
       fill($('.error', dialog), error.message);
     }
-    pending = null;
   };
   $('form', dialog).onsubmit = (event) => {
     event.preventDefault();
-    pending ??= apply(Object.fromEntries(new FormData(event.target)));
+    pending ??= apply(Object.fromEntries(new FormData(event.target))).finally(() => { pending = null; });
   };
   const closed = open_dialog(dialog);
   $(action === 'resolve' ? '[name=body]' : '[name=reason]', dialog).focus();

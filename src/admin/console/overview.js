@@ -2,7 +2,7 @@
 import { list_records } from './api.js';
 import { count_group, draw_charts, outcome_groups } from './charts.js';
 import { $, $$, fill, format_count, format_ms, make, make_table, make_time, plural, words } from './dom.js';
-import { attention_states, make_record_table, records_url } from './record_table.js';
+import { attention_states, make_record_table, no_owner, records_url, rejection_reason } from './record_table.js';
 
 const { replayed, conflict, failed } = outcome_groups;
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
@@ -100,6 +100,13 @@ function show_shadow({ routes }) {
   fill($('#shadow'), entries.length > 0 ? entries : make('li.muted', 'No route is in shadow mode.'));
 }
 
+function show_rejections({ rejections }) {
+  const entries = rejections.map((event) => make_entry(
+    make('a', `${event.status} ${words(event.outcome)}`, { href: `#/records/${event.key_hash}` }),
+    make('span.muted', make_time(event.time)), rejection_reason(event)));
+  fill($('#rejections'), entries.length > 0 ? entries : make('li.muted', 'No retry has been rejected.'));
+}
+
 export function show_overview(overview, window) {
   for (const link of $$('#windows a')) link.ariaCurrent = link.hash.endsWith(`=${window}`) ? 'true' : null;
   show_store_tiles(overview);
@@ -108,6 +115,7 @@ export function show_overview(overview, window) {
   show_health(overview);
   show_routes(overview);
   show_shadow(overview);
+  show_rejections(overview);
 }
 
 /** Lists the first few records that need attention. */
@@ -115,9 +123,13 @@ export async function show_attention() {
   const filter = { state: attention_states };
   try {
     const { records, next } = await list_records(filter, { limit: 5 });
+    const abandoned = await list_records(no_owner, { limit: 5 });
+    records.unshift(...abandoned.records);
     fill($('#attention'), [
       records.length > 0 && make_record_table(records, ['Request', 'Labels', 'State', 'Created']),
       next && make('footer', make('a', 'Show all', { href: records_url(filter) })),
+      abandoned.records.length === 5
+        && make('footer', make('a', 'Show all without an owner', { href: records_url(no_owner) })),
       !next && records.length === 0 && make('p.empty', 'No key is waiting for an operator.'),
     ]);
   } catch (error) {

@@ -85,8 +85,8 @@ function show_status(overview) {
   document.title = `${attention ? `(${attention}) ` : ''}${pages[read_url().name].title} · Oncegate`;
 }
 
-async function refresh_page({ store }) {
-  const counts = JSON.stringify([store.up, store.records?.unknown, store.records?.undelivered]);
+async function refresh_page({ instance, store }) {
+  const counts = JSON.stringify([instance.started_at, store.up, store.records?.unknown, store.records?.undelivered]);
   const stale = counts !== listed.counts || Date.now() - listed.at > list_max_age_ms;
   if (stale) listed = { counts, at: Date.now() };
   if (!connected || (page_failed && store.up)) {

@@ -2,7 +2,9 @@
 import { ApiError, call_api } from './api.js';
 import { confirm_change } from './changes.js';
 import { $, $$, fill, make, make_time, words } from './dom.js';
-import { attention_states, make_labels, make_state, records_url, request_line } from './record_table.js';
+import {
+  attention_states, display_state, make_labels, make_state, records_url, rejection_reason, request_line,
+} from './record_table.js';
 
 const displayed_body_bytes = 65536;
 const advice = {
@@ -11,6 +13,8 @@ const advice = {
   undelivered: 'Background delivery has stopped. Fix the cause, then redeliver the request.',
   in_flight: 'The request is running or queued. If its instance has crashed, the outcome becomes unknown when the '
     + 'lease expires.',
+  no_owner: 'The process that handled this request has ended, but the upstream may still be executing it. Retries and '
+    + 'changes must wait until the lease expires.',
   completed: 'Retries receive the recorded response.',
   not_replayable: 'The request was executed, but its response was not stored.',
   tombstone: 'The key has expired. Only a marker of its earlier use remains.',
@@ -41,9 +45,9 @@ function store_events(record) {
 
 /** Merges the store's timestamps with this instance's requests, and combines consecutive entries that are equal. */
 function build_timeline(record, requests) {
-  const describe = ({ outcome, status, credential }) =>
-    `A request ended with ${status ? `status ${status}` : 'no response'} (${words(outcome)}).` +
-    (credential ? ` It differed in ${credential}.` : '');
+  const describe = ({ outcome, status, ...event }) =>
+    `A request ended with ${status ? `status ${status}` : 'no response'} (${words(outcome)}). ` +
+    rejection_reason(event);
   const events = [
     ...store_events(record).map(([time, text]) => ({ time, text, source: 'Store' })),
     ...requests.map((request) => ({ time: request.time, text: describe(request), source: 'This instance' })),
@@ -76,8 +80,8 @@ function format_response(record) {
 function show_record(record, requests) {
   const { request, delivery } = record;
   fill($('#record h1'), request_line(record));
-  fill($('#record-state'), make_state(record.state));
-  fill($('#advice'), advice[record.state]);
+  fill($('#record-state'), make_state(record));
+  fill($('#advice'), advice[display_state(record)]);
   fill($('#request'), make_terms({
     Labels: make_labels(record), Method: request?.method, Host: request?.host, Path: request?.path,
     Route: make('a', record.route, { href: records_url({ route: record.route }) }), Upstream: request?.upstream,

@@ -4,13 +4,25 @@ import { make, make_table, make_time, words } from './dom.js';
 /** The states in which a record waits for an operator, as a value of the `state` filter. */
 export const attention_states = 'unknown,undelivered';
 
-const state_colors = { unknown: 'warn', undelivered: 'bad', completed: 'good', in_flight: 'info' };
+const state_colors = { unknown: 'warn', no_owner: 'warn', undelivered: 'bad', completed: 'good', in_flight: 'info' };
 
 export const records_url = (filter) => `#/records?${new URLSearchParams(filter)}`.replaceAll('%2C', ',');
 export const record_url = (record) => `#/records/${record.id}`;
 
-export const make_state = (state) =>
-  make(`span.pill.${state_colors[state] ?? 'plain'}`, state === 'unknown' ? 'outcome unknown' : words(state));
+/** The filter for the records whose process is known to have ended, although their leases are still valid. */
+export const no_owner = { state: 'in_flight', reason: 'no owner' };
+
+export const display_state = ({ state, reason }) =>
+  (state === no_owner.state && reason?.startsWith(no_owner.reason) ? 'no_owner' : state);
+
+export function make_state(record) {
+  const state = display_state(record);
+  return make(`span.pill.${state_colors[state] ?? 'plain'}`, state === 'unknown' ? 'outcome unknown' : words(state));
+}
+
+/** Returns the sentences that explain why the request of an event was rejected. */
+export const rejection_reason = ({ detail, credential }) =>
+  [detail, credential && `It differed in ${credential}.`].filter(Boolean).join(' ');
 
 /** Returns the method and path. A record without a summary, such as a tombstone, has only a reference. */
 export const request_line = ({ request, key_hash }) => (request ? `${request.method} ${request.path}` : key_hash);
@@ -29,7 +41,7 @@ const record_columns = {
   Request: (record) => make('td.request', make('a', request_line(record), { href: record_url(record) })),
   Labels: (record) => make('td.labels', make_identifiers(record)),
   Route: (record) => make('td.route', record.route),
-  State: (record) => make('td', make_state(record.state)),
+  State: (record) => make('td', make_state(record)),
   Created: (record) => make('td', make_time(record.created_at)),
   Reason: (record) => make('td.reason', record.reason),
 };

@@ -6,7 +6,7 @@ import { make_record_table, records_url } from './record_table.js';
 
 const page_size = 50;
 const search_time_ms = 5000;
-const field_names = ['state', 'route', 'since', 'until', 'reason', 'request_id'];
+const field_names = ['state', 'route', 'since', 'until', 'reason', 'request_id', 'search'];
 const form = $('#filter');
 
 /** The displayed list. It is replaced when the filter changes, so that late responses can be ignored. */
@@ -31,7 +31,8 @@ async function load(current, cursor) {
   if (current !== list) return;
   Object.assign(list, { records: cursor ? [...list.records, ...records] : records, next, extended: Boolean(cursor) });
   const empty = next ? 'No matching records so far.' : 'No matching records.';
-  fill($('#results'), list.records.length > 0 ? make_record_table(list.records) : make('p.empty', empty));
+  const hint = current.filter.has('search') && ' If a key depends on its caller, use the lookup on the Policies page.';
+  fill($('#results'), list.records.length > 0 ? make_record_table(list.records) : make('p.empty', [empty, hint]));
   fill($('#result-count'), `${plural(list.records.length, 'record')}${next ? '; more may match' : ''}`);
   $('#more').hidden = !next;
   for (const button of $$('#records [data-action]')) button.disabled = list.records.length === 0 && !next;

@@ -1,11 +1,12 @@
 // The search box, and the policy page with its lookup by idempotency key.
-import { ApiError, call_api } from './api.js';
+import { call_api } from './api.js';
 import { $, $$, fill, make } from './dom.js';
 import { record_url, records_url } from './record_table.js';
 
 /** Returns the URL of the page that shows what `text` identifies. */
 async function find(text) {
-  if (/^[a-z][a-z0-9_]*=/.test(text)) return records_url({ label: text });
+  // A Base64 key can end with equals signs.
+  if (/^[a-z][a-z0-9_]*=[^=]/.test(text)) return records_url({ label: text });
   // This matches the JSON member, the end of `detail` and the Idempotency-Reference header, even if they are escaped.
   const quoted = /reference\W+([0-9a-f]{32})\b/i.exec(text)?.[1];
   const id = quoted ?? /^\W*((?:[0-9a-f]{32}){1,2})\W*$/i.exec(text)?.[1];
@@ -13,15 +14,14 @@ async function find(text) {
     try {
       return record_url(await call_api(`/v1/records/${id.toLowerCase()}`));
     } catch (error) {
-      // A trace ID looks like a reference, and it is the request ID of a request without X-Request-Id.
+      // A key, a label or a trace ID can look like a reference.
       if (quoted || error.status !== 404) throw error;
-      const { records, next } = await call_api(`/v1/records?${new URLSearchParams({ request_id: id, limit: 1 })}`);
+      const { records, next } = await call_api(`/v1/records?${new URLSearchParams({ search: id, limit: 1 })}`);
       if (records.length === 0 && !next) throw error;
-      return records_url({ request_id: id });
+      return records_url({ search: id });
     }
   }
-  if (/[{\s]/.test(text)) throw new ApiError(400, 'The text contains no reference (32 hexadecimal digits).');
-  return records_url({ request_id: text });
+  return records_url({ search: text });
 }
 
 export async function open_policies() {

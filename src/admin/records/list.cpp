@@ -41,6 +41,8 @@ struct RecordFilter {
     std::string reason;                                                ///< a substring in lower case
     std::string request_id;
     std::vector<core::Label> labels;
+    std::string search;             ///< a key, the value of any label, or a request ID
+    std::vector<IdPrefix> key_ids;  ///< the IDs that a record can have if `search` is its key
 
     /// Adds the condition of a decoded query parameter. A duration is relative to `now_ms`. Returns an error if the
     /// name is unknown or the value is invalid.
@@ -78,6 +80,8 @@ Result<void, Error> RecordFilter::add(std::string_view name, std::string_view va
         reason = base::to_lower(value);
     } else if (name == "request_id") {
         request_id = value;
+    } else if (name == "search") {
+        search = value;
     } else if (name == "label") {
         const auto equals = value.find('=');
         if (equals == 0 || equals == std::string_view::npos) return Error{"The label parameter must be NAME=VALUE."};
@@ -85,7 +89,7 @@ Result<void, Error> RecordFilter::add(std::string_view name, std::string_view va
     } else {
         return Error{
             "The query has an unknown parameter. The valid parameters are state, route, since, until, reason, label, "
-            "request_id, limit and cursor."};
+            "request_id, search, limit and cursor."};
     }
     return {};
 }
@@ -93,9 +97,14 @@ Result<void, Error> RecordFilter::add(std::string_view name, std::string_view va
 bool RecordFilter::matches_request(const core::Record& record) const {
     if (record.created_ms < since_ms || record.created_ms >= until_ms) return false;
     if (!route.empty() && record.route != route) return false;
-    if (labels.empty() && request_id.empty()) return true;
+    const auto has_prefix = [&](const IdPrefix& id) { return std::equal(id.begin(), id.end(), record.id.begin()); };
+    const bool searches_summary = !search.empty() && std::ranges::none_of(key_ids, has_prefix);
+    if (labels.empty() && request_id.empty() && !searches_summary) return true;
     const auto summary = core::decode_summary(record.summary);
     if (!summary || (!request_id.empty() && summary->request_id != request_id)) return false;
+    if (searches_summary && summary->request_id != search &&
+        std::ranges::count(summary->labels, search, &core::Label::value) == 0)
+        return false;
     return std::ranges::all_of(labels,
                                [&](const auto& label) { return std::ranges::count(summary->labels, label) > 0; });
 }
@@ -138,6 +147,7 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
             return problem(400, added.error().message);
         }
     }
+    if (!query.filter.search.empty()) query.filter.key_ids = ids_of_key(request.services, query.filter.search);
     if (query.filter.route.empty()) return query;
     const auto config = request.services.status.config();
     const auto* route = find_keyed_route(*config, query.filter.route);
@@ -148,8 +158,14 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
 
 std::size_t batch_size(const ListQuery& query) {
     const auto& filter = query.filter;
-    const bool is_search = !filter.reason.empty() || !filter.labels.empty() || !filter.request_id.empty();
+    const bool is_search =
+        !filter.reason.empty() || !filter.labels.empty() || !filter.request_id.empty() || !filter.search.empty();
     return is_search ? std::max(query.limit, search_batch) : query.limit;
+}
+
+void note_missing_owner(const Services& services, core::Record& record) {
+    if (record.state == core::State::in_flight && services.status.has_no_owner(record))
+        record.reason = "no owner: the previous process ended during this request";
 }
 
 using PageResult = Result<store::ListRecords::Page, Response>;
@@ -200,11 +216,12 @@ Task<Result<std::vector<std::string>, Response>> read_matches(const Services& se
     const bool only_dead_letters = filter.states.size() == 1 && filter.states.front() == undelivered;
     // GCC 14 crashes if the coroutine stores this function pointer in a local variable.
     auto read = (only_dead_letters ? read_dead_letter_page : read_page)(services.store, query, size);
-    const auto page = co_await std::move(read);
+    auto page = co_await std::move(read);
     if (page.has_error()) co_return page.error();
     std::vector<std::string> matches;
-    for (const auto& record : page->records) {
+    for (auto& record : page->records) {
         if (!filter.matches_request(record)) continue;
+        note_missing_owner(services, record);
         const auto details = co_await load_details(services.store, record, Detail::summary);
         if (details.has_error()) co_return problem(details.error());
         if (filter.matches_outcome(record, *details))
@@ -220,9 +237,10 @@ Task<Response> show(const Request& request, std::span<const core::RecordId> ids,
     auto& store = request.services.store;
     for (const auto& id : ids) {
         const store::Lookup lookup{id};
-        const auto record = co_await store.execute(lookup);
+        auto record = co_await store.execute(lookup);
         if (record.has_error()) co_return problem(record.error());
         if (!*record) continue;
+        note_missing_owner(request.services, **record);
         const auto details = co_await load_details(store, **record, Detail::full);
         if (details.has_error()) co_return problem(details.error());
         co_return json_text_response(record_json(**record, *details, request.services.log_ids, Detail::full));

@@ -144,4 +144,24 @@ Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request)
                       "written with a different secret.");
 }
 
+std::vector<IdPrefix> ids_of_key(const Services& services, std::string_view key) {
+    std::vector<IdPrefix> ids;
+    const auto config = services.status.config();
+    for (const auto& route : config->routes) {
+        if (!route.policy) continue;
+        std::vector<core::ScopeValue> scope;
+        for (const auto& part : route.policy->scope) {
+            const auto value = implied_value(route, part);
+            scope.push_back({core::scope_part_name(part), value.empty() ? std::nullopt : std::optional(value)});
+        }
+        const auto normalized = normalize_key(route.policy->key, key);
+        const auto id = core::make_record_id(scope, normalized);
+        ids.emplace_back(id.begin(), id.end());
+        for (const auto& key_hash : services.recent.key_hashes(normalized)) {
+            if (const auto prefix = services.log_ids.decode(key_hash)) ids.emplace_back(prefix->begin(), prefix->end());
+        }
+    }
+    return ids;
+}
+
 }  // namespace oncegate::admin

@@ -40,4 +40,10 @@ std::optional<std::string> read_key(const core::KeyRule& rule, const boost::json
 /// ID is returned without checking that the record exists.
 Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request);
 
+using IdPrefix = std::vector<std::uint8_t>;
+
+/// Returns the IDs that records with `key` can have in any route. Keys are not stored, so an ID that depends on the
+/// caller is found only if this process has recently handled a request for it.
+std::vector<IdPrefix> ids_of_key(const Services& services, std::string_view key);
+
 }  // namespace oncegate::admin

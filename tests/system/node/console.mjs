@@ -18,7 +18,7 @@ async function step(name) {
   return JSON.parse((await replies.next()).value);
 }
 
-const page = await browser.newPage();
+const page = await browser.newPage({ timezoneId: 'Asia/Tokyo' });
 page.on('pageerror', (error) => errors.push(String(error)));
 page.on('console', (message) => {
   // The browser also logs the error responses and refused connections that the scenario causes.
@@ -56,6 +56,7 @@ async function watchCrash() {
   observed.charted = await page.evaluate(() => Object.fromEntries(
     Chart.getChart(document.querySelector('#outcomes canvas')).data.datasets
       .map(({ label, data }) => [label, data.reduce((sum, count) => sum + count, 0)])));
+  observed.rejections = await page.locator('#rejections li').allInnerTexts();
   await step('crash');
   observed.outage = await filled('#outage');
   await step('restart');
@@ -67,6 +68,14 @@ async function watchCrash() {
 }
 
 async function resolveFromErrorBody() {
+  observed.found = [];
+  for (const [value, path] of [['b', '/pay/b'], ['order-c', '/pay/c']]) {
+    await page.getByRole('searchbox').focus();
+    await search(value);
+    await page.locator('#results').getByText(path).waitFor();
+    observed.found.push((await rows('#results')).length);
+  }
+  await page.getByRole('searchbox').blur();
   await page.keyboard.press('/');
   await search('0'.repeat(32));
   observed.not_found = await filled('#error');
@@ -85,6 +94,10 @@ async function resolveFromErrorBody() {
   await page.keyboard.press('Enter');
   observed.malformed = await filled('#change .error');
   await change.getByLabel('Body').fill('{"id":"pay_1"}');
+  await change.getByLabel('Other headers').fill('no colon');
+  await button('Resolve record').click();
+  await change.getByText('Name: value').waitFor();
+  await change.getByLabel('Other headers').fill('Location: https://shop.test/1\nX-Tag: a\nX-Tag: b\n');
   await button('Resolve record').click();
   await page.locator('#record-state').getByText('completed').waitFor();
 }
