@@ -3,7 +3,7 @@
 foreach(name real_clients exactly_once kill takeover examples byte_exact bad_input limits keys outcomes evidence
         client_disconnect in_flight policy_options store_outage lifetime lifecycle commands observability streaming
         store_format migrate_from background
-        delivery_recovery
+        delivery_recovery label_probe crash_recovery saved_stores
         late_response recording handoff handoff_transports upstream_restart
         request_variants routers route_identity redirected_retries server_addresses
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
@@ -64,6 +64,7 @@ if(NOT build_prefix)
   oncegate_python_test("system: all redirected retries" system system/redirected_retries_test.py --long FULL)
   oncegate_python_test("system: all front proxies" system system/front_proxies_test.py --long FULL)
   oncegate_python_test("system: all storage_budget cases" system system/storage_budget_test.py --long FULL)
+  oncegate_python_test("system: 20 crashes with Django" system system/crash_recovery_test.py --long FULL)
   oncegate_python_test("system: etcd" system system/etcd_test.py FULL)
   oncegate_python_test("system: sdks" system system/sdks_test.py FULL)
   oncegate_python_test("system: patroni" system system/patroni_test.py FULL)
