@@ -50,7 +50,7 @@ export function format_ms(ms) {
   return ms >= 1000 ? `${Number((ms / 1000).toPrecision(2))} s` : `${Number(ms.toPrecision(2))} ms`;
 }
 
-export const format_clock = (time) => new Date(time).toLocaleTimeString('en-GB', { timeZoneName: 'short' });
+export const format_clock = (time) => new Date(time).toLocaleTimeString('en-GB', { timeStyle: 'long' });
 
 /** Creates an element that shows an RFC 3339 time in the browser's time zone, with the original as its tooltip. */
 export function make_time(time) {
