@@ -56,7 +56,7 @@ class DjangoOrders(ProxyCommandCase):
 
     def test_every_order_exists_once(self):
         # One worker handles its connections in order, so no probe precedes a write, however slow the machine is.
-        django = Gunicorn("django_orders:application", "-e", f"ORDERS_DATABASE={self.directory}/orders.db")
+        django = Gunicorn("django_order_api:application", "-e", f"ORDERS_DATABASE={self.directory}/orders.db")
         self.addCleanup(django.stop)
         store = [f"--set=store.{name}={value}" for name, value in self.store_config().items()]
         self.instance = self.start("--to", f"http://127.0.0.1:{django.port}", "--name", "shop", *store, *RECOVER,
