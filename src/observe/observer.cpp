@@ -121,6 +121,7 @@ void Observer::add_caller(const core::Policy& policy, const std::vector<core::Sc
     if (!write_.has_caller) hash_ = hash_text(info_.client);
     for (const auto& part : scope) boost::hash_combine(hash_, part.value ? hash_text(*part.value) : 0);
     for (const auto& [name, values] : credentials) {
+        if (core::varies_between_copies(name)) continue;
         boost::hash_combine(hash_, hash_text(name.second));
         for (const auto& value : values) boost::hash_combine(hash_, hash_text(value));
     }

@@ -47,7 +47,7 @@ class Server final : public admin::Status {
     bool run();
 
     std::vector<std::string> reasons_not_ready() const override;
-    bool has_no_owner(const core::Record& record) const override { return store_->has_no_owner(record); }
+    bool has_no_owner(const core::Record& record) const override { return store_ && store_->has_no_owner(record); }
     std::shared_ptr<const config::Config> config() const override;
 
  private:

@@ -90,10 +90,10 @@ std::string content_key(const CredentialSource& source, const std::vector<ScopeV
     // A client that has read another version of the resource intends another write.
     for (const auto* name : {"If-Match", "If-None-Match", "If-Unmodified-Since"})
         hash.update_prefixed(source.head.fields.combined(name).value_or(""));
-    auto credentials =
+    const auto credentials =
         read_credentials(source, {source.policy, credential_set(source.policy, scope, KeyClass::guessable)});
-    credentials.erase({CredentialKind::cookie, "messages"});  // Django changes it in the response to most forms.
     for (const auto& [name, values] : credentials) {
+        if (varies_between_copies(name)) continue;
         for (const auto& value : values) {
             hash.update_byte(static_cast<char>(name.first));
             hash.update_prefixed(name.second);

@@ -19,6 +19,11 @@ bool identifies_caller(const CredentialSource& source, const std::vector<ScopeVa
 /// The same for a caller that already has the result of read_credentials().
 bool identifies_caller(const Policy& policy, const std::vector<ScopeValue>& scope, const CredentialValues& credentials);
 
+/// Returns true for a value that content_key() omits: Django's `messages` cookie, which most responses to forms change.
+inline bool varies_between_copies(const CredentialName& name) {
+    return name.first == CredentialKind::cookie && name.second == "messages";
+}
+
 /// Returns the key of a request with `fingerprint`. It covers the values that a record with a guessable key is bound
 /// to, so a request with other credentials has another key. `source.key` must be empty.
 std::string content_key(const CredentialSource& source, const std::vector<ScopeValue>& scope,
