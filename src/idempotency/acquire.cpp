@@ -7,10 +7,10 @@
 #include "core/record/decide.hpp"
 #include "core/record/probe.hpp"
 #include "core/record/scope_limit.hpp"
-#include "idempotency/content.hpp"
 #include "idempotency/delivery/message.hpp"
-#include "idempotency/probe.hpp"
-#include "idempotency/redirect.hpp"
+#include "idempotency/retries/content.hpp"
+#include "idempotency/retries/probe.hpp"
+#include "idempotency/retries/redirect.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/forward_auth.hpp"
 

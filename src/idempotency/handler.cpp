@@ -1,9 +1,9 @@
 #include "idempotency/handler.hpp"
 
 #include "idempotency/acquire.hpp"
-#include "idempotency/content.hpp"
 #include "idempotency/exchange.hpp"
-#include "idempotency/redirect.hpp"
+#include "idempotency/retries/content.hpp"
+#include "idempotency/retries/redirect.hpp"
 #include "proxy/passthrough.hpp"
 
 namespace oncegate::idempotency {

@@ -88,7 +88,8 @@ class Results(LabelCase):
     def test_altered_label_or_other_operation_is_not_probed(self):
         self.start(policy())
         values = (None, "", "x" * 129, "x" * 125 + "\U0001F600", "a\nb", "7 ")
-        for key, order in enumerate([*zip(values), ("7", "/pay/refunds"), ("7", "/pay", "PATCH")]):
+        others = ("7", "/pay/refunds"), ("7", "/pay", "PATCH"), ("7", "/pay?tenant=7")
+        for key, order in enumerate([*zip(values), *others]):
             self.lose_response(f"k{key}", *order)
             self.assert_not_probed(f"k{key}", *order)
 

@@ -10,6 +10,7 @@
 #include "base/json/number.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/fold.hpp"
+#include "core/credentials/names.hpp"
 #include "http/content_coding.hpp"
 #include "http/target.hpp"
 
@@ -102,6 +103,20 @@ Result<ProbeRequest, Error> make_probe(const AskRule& rule, std::string_view key
         probe.identifier = value;
     }
     return probe;
+}
+
+bool omits_parameter(const KeyRule& rule, const ProbeRequest& probe, std::string_view target) {
+    const auto query_of = [](std::string_view text) {
+        base::take_until(text, '?');
+        return text;
+    };
+    const auto sent = fmt::format("&{}&", query_of(probe.target));
+    for (auto query = query_of(target); !query.empty();) {
+        const auto pair = base::take_until(query, '&');
+        const bool is_key = is_key_location(rule, KeyLocation::Kind::query, pair.substr(0, pair.find('=')));
+        if (!is_key && !base::contains(sent, fmt::format("&{}&", pair))) return true;
+    }
+    return false;
 }
 
 Result<std::string, Error> select_probe_result(const AskRule& rule, std::string_view identifier,

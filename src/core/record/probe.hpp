@@ -23,6 +23,10 @@ struct ProbeRequest {
 /// the upstream received, or if a value in the path could allow path traversal (§5.2.4).
 Result<ProbeRequest, Error> make_probe(const AskRule& rule, std::string_view key, const RequestSummary& original);
 
+/// Returns true if `target` has a query parameter, other than the key, that `probe` lacks. Such a
+/// parameter may select a tenant, whose results the probe would not see.
+bool omits_parameter(const KeyRule& rule, const ProbeRequest& probe, std::string_view target);
+
 /// Returns the only element of the list that `ask.result` selects in a response, as JSON with unchanged numbers, or an
 /// empty string if the list is empty. Fails if the list may be incomplete or the element does not have `identifier`.
 Result<std::string, Error> select_probe_result(const AskRule& rule, std::string_view identifier,

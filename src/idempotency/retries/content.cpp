@@ -1,4 +1,4 @@
-#include "idempotency/content.hpp"
+#include "idempotency/retries/content.hpp"
 
 #include <fmt/format.h>
 

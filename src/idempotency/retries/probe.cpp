@@ -1,4 +1,4 @@
-#include "idempotency/probe.hpp"
+#include "idempotency/retries/probe.hpp"
 
 #include <fmt/format.h>
 
@@ -28,6 +28,8 @@ Task<ProbeResponse> probe_outcome(store::Store& store, const KeyedRequest& keyed
     }
     const auto probe = core::make_probe(rule, keyed.identity.key, original);
     if (!probe) co_return inconclusive("probe not sent because " + probe.error().message);
+    if (rule.post && core::omits_parameter(request.route.policy->key, *probe, request.head().target))
+        co_return inconclusive("probe not sent because the request has a query parameter that ask.get lacks");
 
     auto head = proxy::make_subrequest(request, probe->target);
     if (!rule.result.empty()) {

@@ -1,4 +1,4 @@
-#include "idempotency/redirect.hpp"
+#include "idempotency/retries/redirect.hpp"
 
 #include <algorithm>
 
