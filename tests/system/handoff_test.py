@@ -14,7 +14,6 @@ from harness.ports import free_port, listen
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 BODY = b'{"amount":100}'
-LISTENING = "0A"  # The state of a socket in /proc/net/tcp.
 
 
 class HandoffCase(SystemCase):
@@ -24,6 +23,7 @@ class HandoffCase(SystemCase):
 
     def start(self, policy=None, **settings):
         self.listener, url = self.listen()
+        self.peer_ports = []
         self.listener.settimeout(DEFAULT_TIMEOUT)
         self.addCleanup(self.listener.close)
         self.clients = self.enterContext(concurrent.futures.ThreadPoolExecutor())
@@ -35,7 +35,9 @@ class HandoffCase(SystemCase):
         return self.clients.submit(self.gate.post, key, body)
 
     def accept(self):
-        connection = self.enterContext(self.listener.accept()[0])
+        connection, peer = self.listener.accept()
+        self.enterContext(connection)
+        self.peer_ports.append(peer[1] if peer else None)
         connection.settimeout(DEFAULT_TIMEOUT)
         return connection
 
@@ -58,11 +60,14 @@ class HandoffCase(SystemCase):
     def assert_closed_without_time_wait(self, connection):
         """Waits for the proxy to close `connection`, and checks that the kernel then forgets both of its ends."""
         self.assertEqual(connection.recv(1), b"")
+        self.assertTrue(self.peer_ports)
         port = ":%04X " % self.listener.getsockname()[1]
 
         def sockets():
             with open("/proc/net/tcp", encoding="ascii") as table:
-                return sum(f"0100007F{port}" in line and line.split()[3] != LISTENING for line in table)
+                # An earlier test may have left its own sockets in TIME_WAIT on the listener's port.
+                return sum(f"0100007F{port}" in line and f":{peer:04X} " in line
+                           for line in table for peer in self.peer_ports)
 
         wait_until(lambda: sockets() == 0, "only the listener uses the port")
 

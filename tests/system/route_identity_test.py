@@ -186,6 +186,11 @@ class Restart(IdentityCase):
         wait_until_ready(refused)
         self.assert_replay_of(first, refused.post("k"))
 
+    def searches(self, proxy):
+        """Counts the listings, except the one with which a proxy on SQLite finds records without an owner."""
+        listings = proxy.metric("oncegate_store_duration_seconds_count", operation="list_records")
+        return listings if isinstance(self, OnPostgres) else listings - 1
+
     def test_route_without_records_can_change(self):
         self.app = self.upstream()
         config = self.config(self.app)
@@ -194,7 +199,7 @@ class Restart(IdentityCase):
         proxy.stop()
         proxy = self.proxy(with_routes(config, ORDERS, NEW_SCOPE))
         self.assert_replay_of(first, proxy.post("k", target="/orders"))
-        self.assertEqual(proxy.metric("oncegate_store_duration_seconds_count", operation="list_records"), 0)
+        self.assertEqual(self.searches(proxy), 0)
 
     def test_search_skips_the_records_after_the_last_use(self):
         proxy, config = self.start()
@@ -212,7 +217,7 @@ class Restart(IdentityCase):
         proxy = self.proxy(config)
         proxy.reload(with_routes(config, NEW_SCOPE), expect="failure")
         self.assertIn("has unexpired keys", proxy.stderr_text())
-        self.assertEqual(proxy.metric("oncegate_store_duration_seconds_count", operation="list_records"), 1)
+        self.assertEqual(self.searches(proxy), 1)
 
     def test_acknowledgment_is_stored(self):
         proxy, config = self.start()

@@ -9,7 +9,7 @@ import uuid
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.http import request_bytes, response_bytes
-from harness.proxy import Oncegate
+from harness.proxy import Oncegate, is_sanitized_build
 from harness.waiting import wait_until
 
 LARGE_BODY = bytes(3 << 20)
@@ -47,6 +47,7 @@ class SystemLimits(SystemCase):
             with Connection(proxy.port, source="127.0.0.2") as other:
                 self.assertEqual(other.request("POST", "/pay", keyed(new_key()), LARGE_BODY).status, 201)
 
+    @unittest.skipIf(is_sanitized_build(), "UBSan needs a pipe to check a vptr, and reports an error without one")
     def test_exhausted_descriptors_release_the_key(self):
         upstream, proxy = self.setup_pair(server={"threads": 1})
         with proxy.connect() as connection:
