@@ -318,6 +318,11 @@ StoreResult<void> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {
     for (const auto& operation : job.batch) {
         job.results.push_back(session_->execute(operation, now_ms));
         if (auto* counts = std::get_if<std::optional<RecordCounts>>(&job.results.back()); counts && *counts) {
+            // A fast client can write many megabytes after the previous measurement. The storage budget would replace
+            // its estimate with that size, and give the client the space of the others.
+            measured_at_ = {};
+            update_disk_space();
+            (*counts)->used_bytes_lag = timeout_;  // A write can wait this long in a queue.
             (*counts)->disk_bytes = space_.capacity;
             (*counts)->free_bytes = space_.free;
             (*counts)->used_bytes = space_.used;

@@ -55,6 +55,19 @@ TEST_CASE("the database, WAL and shared memory files have mode 0600") {
     CHECK(file_mode(directory.path / "a.db-shm") == 0600U);
 }
 
+TEST_CASE("the measured size includes every committed write") {
+    const TempDirectory directory;
+    const auto database = open(directory.path / "a.db");
+    REQUIRE(database->migrate().has_value());
+    Client client(*database);
+    for (std::uint32_t count = 1; count <= 10; ++count) {
+        auto claim = make_claim(make_id(count));
+        claim.summary = std::string(100'000, 'x');
+        require_claimed(client.claim(claim));
+        CHECK(client.execute(store::CountRecords{}).value().used_bytes >= std::int64_t{100'000} * count);
+    }
+}
+
 TEST_CASE("the error for a missing directory includes its path") {
     const TempDirectory directory;
     const auto database = open(directory.path / "none" / "a.db");
