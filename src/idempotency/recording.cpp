@@ -51,12 +51,17 @@ bool repeats_request(const http::RequestHead& request, const http::ResponseHead&
     return new_path != path && with_slash(new_path) == with_slash(path);
 }
 
-bool PendingBody::append(std::string_view data) {
+Task<bool> PendingBody::append(async::WorkQueue& queue, std::string_view data) {
     constexpr auto files = async::Resource::files;
     const auto& budget = account_.budget();
-    if (async::allowance(budget.limit(files), budget.total(files) + data.size()) == 0) return false;
+    if (async::allowance(budget.limit(files), budget.total(files) + data.size()) == 0) co_return false;
     account_.add(files, data.size());
-    return !bytes_.append(data);
+    bool is_written = false;
+    const auto write = [&] { is_written = !bytes_.append(data); };
+    auto job = queue.run(write, proxy::file_queue_timeout, account_.client());
+    const bool has_run = co_await std::move(job);
+    if (!has_run) write();  // Blocking the event loop is better than losing the response.
+    co_return is_written;
 }
 
 std::optional<store::PutChunk> PendingBody::next_chunk(const store::FencingToken& token) const {
@@ -141,8 +146,9 @@ Task<void> Recording::store_chunks(const proxy::RouteContext& request, store::St
             pending_ = std::make_unique<PendingBody>(stored_->chunks, request.new_account());
         }
     }
-    if (pending_) {
-        is_discarded_ = is_discarded_ || !pending_->append(buffer);
+    if (pending_ && !is_discarded()) {
+        const bool is_kept = co_await pending_->append(request.worker_config.file_queue(), buffer);
+        is_discarded_ = !is_kept;
         stored_->chunks = static_cast<std::uint32_t>((size() + chunk_bytes - 1) / chunk_bytes);
     }
     if (is_discarded() || pending_) buffer.clear();

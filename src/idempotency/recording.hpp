@@ -31,7 +31,7 @@ class PendingBody {
 
     /// Returns false if the file cannot be written, or if the temporary files are so far above their limit that no
     /// client has an allowance. Until then, the data is accepted, and new keys are refused instead.
-    bool append(std::string_view data);
+    Task<bool> append(async::WorkQueue& queue, std::string_view data);
     std::uint64_t size() const { return bytes_.size(); }
     bool is_stored() const { return offset_ >= bytes_.size(); }
     /// Returns the write of the first chunk that is not stored, or nullopt if the file cannot be read.

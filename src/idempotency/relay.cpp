@@ -41,7 +41,10 @@ ResponseRelay::ResponseRelay(const Executor& executor, proxy::RequestContext& re
 }
 
 Task<void> ResponseRelay::push(std::string_view data, WhenFull when_full) {
-    while (!data.empty() && !request_.client.disconnected() && !try_push(data)) {
+    while (!data.empty() && !request_.client.disconnected() && !push_in_memory(data)) {
+        const bool is_queued = co_await push_to_file(data);
+        if (is_queued || request_.client.disconnected()) break;
+        data_available_.cancel();
         const bool aborts = when_full == WhenFull::abort;
         if (aborts && wait_budget_.count() <= 0) {
             request_.warn("slow client on route",
@@ -60,21 +63,43 @@ Task<void> ResponseRelay::push(std::string_view data, WhenFull when_full) {
 }
 
 /// Returns false if there is no space. An empty queue accepts any data.
-bool ResponseRelay::try_push(std::string_view data) {
+bool ResponseRelay::push_in_memory(std::string_view data) {
     if (queue_.empty() || queue_.back().data.size() >= relay_segment_bytes) {
         const auto capacity = std::max(request_.route.policy->record.body_limit, min_relay_capacity);
         if (queue_.size() * relay_segment_bytes > capacity) return false;
         queue_.emplace_back(std::max(relay_memory_bytes, data.size()), request_.client.account());
         return !queue_.back().data.append(data);
     }
+    auto& spool = queue_.back().data;
+    return spool.in_memory() && spool.size() + data.size() <= relay_memory_bytes && !spool.append(data);
+}
+
+/// Appends to the last segment outside the event loop. Returns false if there is no space.
+Task<bool> ResponseRelay::push_to_file(std::string_view data) {
     auto& segment = queue_.back();
-    const auto size = segment.data.size() + data.size();
-    if (size > relay_memory_bytes) {
-        const auto charged = std::max({size, segment.file.size(), request_.process.min_file_bytes.load()});
-        if (!may_spool_response(request_.client.account(), charged - segment.file.size())) return false;
-        segment.file.resize(charged);
-    }
-    return !segment.data.append(data);
+    const auto charged =
+        std::max({segment.data.size() + data.size(), segment.file.size(), request_.process.min_file_bytes.load()});
+    if (segment.data.size() >= relay_segment_bytes ||
+        !may_spool_response(request_.client.account(), charged - segment.file.size()))
+        co_return false;
+    segment.file.resize(charged);
+
+    // The sender must not read or remove the segment during the write.
+    std::list<Segment> writing;
+    writing.splice(writing.end(), queue_, std::prev(queue_.end()));
+    bool is_written = false;
+    const auto append = [&] { is_written = !segment.data.append(data); };
+    auto job = request_.worker_config.file_queue().run(append, proxy::file_queue_timeout, request_.client_id());
+    co_await std::move(job);
+    queue_.splice(queue_.end(), writing);
+    if (request_.client.disconnected()) pop_segment();
+    co_return is_written;
+}
+
+void ResponseRelay::pop_segment() {
+    if (auto& spool = queue_.front().data; !spool.in_memory())
+        request_.worker_config.file_queue().dispose(std::make_shared<net::Spool>(std::move(spool)));
+    queue_.pop_front();
 }
 
 void ResponseRelay::set_last_part(std::string_view last_part, http::Fields trailers) {
@@ -114,7 +139,7 @@ Task<void> ResponseRelay::send_queued() {
         if (segment.data.read(segment.sent, part)) break;
         segment.sent += part.size();
         if (segment.sent == segment.data.size()) {
-            queue_.pop_front();
+            pop_segment();
             space_available_.cancel();
         }
         co_await client.write(part);
@@ -124,7 +149,7 @@ Task<void> ResponseRelay::send_queued() {
 
 Task<void> ResponseRelay::discard() {
     request_.client.stream().reset();
-    queue_.clear();
+    while (!queue_.empty()) pop_segment();
     space_available_.cancel();
     co_return;
 }

@@ -46,7 +46,9 @@ class ResponseRelay {
         std::uint64_t sent = 0;
     };
 
-    bool try_push(std::string_view data);
+    bool push_in_memory(std::string_view data);
+    Task<bool> push_to_file(std::string_view data);
+    void pop_segment();
     Task<void> send_queued();
     Task<void> discard();
 

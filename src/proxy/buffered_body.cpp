@@ -15,13 +15,12 @@ bool BufferedBody::append_in_memory(std::string_view data) {
 }
 
 Task<Result<void, Rejection>> BufferedBody::append_to_file(std::string_view data) {
-    constexpr std::chrono::seconds queue_timeout{10};
     if (!file_.try_resize(std::max(spool_.size() + data.size(), request_.process.min_file_bytes.load())))
         co_return request_.refuse(async::Resource::files);
     spool_.leave_memory();
     error_code error;
     const auto append = [&] { error = spool_.append(data); };
-    auto job = request_.client.run_queued(request_.worker_config.file_queue(), append, queue_timeout);
+    auto job = request_.client.run_queued(request_.worker_config.file_queue(), append, file_queue_timeout);
     const bool has_run = co_await std::move(job);
     if (request_.client.was_shed()) co_return rejection(core::ProblemKind::overloaded);
     if (!has_run || error) {

@@ -27,6 +27,9 @@
 
 namespace oncegate::proxy {
 
+/// How long a write to a temporary file may wait in WorkerConfig::file_queue().
+inline constexpr std::chrono::seconds file_queue_timeout{10};
+
 /// Controls whether a route may use records. server/route_registry sets the state. Thread-safe.
 struct RouteGate {
     enum class State : std::uint8_t {

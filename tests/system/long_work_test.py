@@ -11,7 +11,10 @@ import unittest
 import uuid
 
 from harness.cases import SystemCase
+from harness.client import Connection, keyed
+from harness.http import request_bytes, response_bytes
 from harness.proxy import is_sanitized_build
+from harness.waiting import wait_until
 
 GZIP = [("Content-Encoding", "gzip")]
 SECRET = "s" * 32
@@ -35,6 +38,12 @@ class LongWork(SystemCase):
             self.settings["routes"][0]["signature"] = {"scheme": "github", "secret_file": f"{self.directory}/secret"}
         self.gate = self.proxy(self.settings)
 
+    def writers_of(self, size):
+        """Returns the names of the threads that have written at least `size` bytes to files."""
+        return [(thread / "comm").read_text().strip()
+                for thread in pathlib.Path(f"/proc/{self.gate.process.pid}/task").iterdir()
+                if int(re.search(r"wchar: (\d+)", (thread / "io").read_text())[1]) >= size]
+
     def test_body_gives_the_same_fingerprint_on_both_threads(self):
         self.start({"fingerprint": {"body": "json"}})
         key, body = str(uuid.uuid4()), document(10)
@@ -53,10 +62,18 @@ class LongWork(SystemCase):
         body = os.urandom(8 << 20)
         self.assertEqual(self.gate.post("k", body).status, 201)
         self.assertTrue(self.app.requests[0].body == body)
-        writers = [(thread / "comm").read_text().strip()
-                   for thread in pathlib.Path(f"/proc/{self.gate.process.pid}/task").iterdir()
-                   if int(re.search(r"wchar: (\d+)", (thread / "io").read_text())[1]) >= len(body)]
-        self.assertEqual(writers, ["oncegate-work"])
+        self.assertEqual(self.writers_of(len(body)), ["oncegate-work"])
+
+    @unittest.skipUnless(os.path.exists("/proc/self/io"), "the kernel does not count I/O")
+    def test_event_loop_does_not_write_responses_to_disk(self):
+        self.start({"record": {"body_limit": "1MiB"}})
+        body = os.urandom(40 << 20)
+        self.app.respond_with(response_bytes(201, body))
+        with Connection(self.gate.port) as client:
+            client.send(request_bytes("POST", "/pay", keyed("k"), b"{}"))
+            wait_until(lambda: self.writers_of(16 << 20), "the response is queued in files")
+            self.assertEqual(self.writers_of(16 << 20), ["oncegate-work"])
+            self.assertTrue(client.receive().body == body)
 
     def test_large_message_is_signed_for_delivery(self):
         self.start({"preset": "webhook", "key": {"from": "json:/id"}, "delivery": "async"}, is_signed=True)
