@@ -68,13 +68,15 @@ class Results(LabelCase):
             listing(status=404), listing(ORDER, status=500), listing(ORDER, ORDER), listing(None), listing({"id": 7}),
             listing({"id": 7, "order_id": "77"}), listing(ORDER, count=2), listing(meta={"total": 1}),
             listing(has_more=True), listing(ORDER, links={"next": {"href": "/2"}}), listing(errors=["timeout"]),
+            listing(marker="itr9"), listing(IsTruncated=True), listing(done=False), listing(state="timeout"),
             listing(fields=[("Link", '</2>; rel="next"')]), listing(ORDER, fields=[("X-Total-Count", "2")]),
             listing(fields=[("Content-Encoding", "gzip")]), *(response_bytes(200, body) for body in malformed),
         ):
             with self.subTest(response):
                 self.app.respond_once(response)
                 self.assert_problem(self.order(), "outcome-unknown")
-        self.app.respond_once(listing(count=0, next=None, has_more=False, total_pages=1, errors=[]))
+        self.app.respond_once(listing(count=0, next=None, has_more=False, total_pages=1, errors=[], object="list",
+                                      url="/pay", success=True))
         self.assertEqual(self.order().status, 201)
 
     def test_empty_list_does_not_count_before_not_done_after(self):
@@ -87,7 +89,7 @@ class Results(LabelCase):
 
     def test_altered_label_or_other_operation_is_not_probed(self):
         self.start(policy())
-        values = (None, "", "x" * 129, "x" * 125 + "\U0001F600", "a\nb", "7 ")
+        values = (None, "", "x" * 129, "x" * 125 + "\U0001F600", "a\nb", "7 ", 7.0, 1e22)
         others = ("7", "/pay/refunds"), ("7", "/pay", "PATCH"), ("7", "/pay?tenant=7")
         for key, order in enumerate([*zip(values), *others]):
             self.lose_response(f"k{key}", *order)

@@ -54,7 +54,22 @@ bool suggests_more(std::string_view name, std::string_view value, std::size_t si
     return false;
 }
 
-/// Applies suggests_more() to the members of all objects outside `list`.
+/// Returns true if a JSON member is known not to be a page marker or an error. An empty list releases the key, so a
+/// string or Boolean beside it must be understood.
+bool is_harmless_member(std::string_view name, JsonDocument::Kind kind, std::string_view value) {
+    const auto is_one_of = [](std::string_view text, std::initializer_list<std::string_view> words) {
+        return std::ranges::find(words, base::letters_of(text)) != words.end();
+    };
+    const bool affirms =
+        is_one_of(name, {"ok", "success", "status", "done", "complete", "first", "last", "islast", "empty"});
+    if (kind == JsonDocument::Kind::true_value) return affirms;
+    if (kind == JsonDocument::Kind::false_value) return !affirms;
+    return kind != JsonDocument::Kind::string || value.empty() || is_one_of(value, {"ok", "success", "list"}) ||
+           is_one_of(name, {"url", "href", "self", "path", "kind", "label", "first", "last", "etag", "requestid",
+                            "odatacontext"});
+}
+
+/// Applies suggests_more() and is_harmless_member() to the members of all objects outside `list`.
 bool envelope_suggests_more(const JsonDocument& json, JsonDocument::Index list, std::size_t size) {
     for (auto node = JsonDocument::root; node < json.end(JsonDocument::root);
          node = node == list ? json.end(list) : node + 1) {
@@ -63,6 +78,7 @@ bool envelope_suggests_more(const JsonDocument& json, JsonDocument::Index list, 
             const auto value = name + 1;
             const bool is_set = json.kind(value) == JsonDocument::Kind::true_value || json.end(value) > value + 1;
             if (value != list && suggests_more(json.text(name), is_set ? "true" : json.text(value), size)) return true;
+            if (size == 0 && !is_harmless_member(json.text(name), json.kind(value), json.text(value))) return true;
         }
     }
     return false;
@@ -135,7 +151,7 @@ Result<std::string, Error> select_probe_result(const AskRule& rule, std::string_
     if (size > 0 && json->end(element) != json->end(*list)) return Error{"the response has several results"};
     bool is_partial = envelope_suggests_more(*json, *list, size);
     for (const auto field : fields) is_partial = is_partial || suggests_more(field.name, field.value, size);
-    if (is_partial) return Error{"the response indicates an error or another page"};
+    if (is_partial) return Error{"the response has a member or header that may indicate an error or another page"};
     if (size == 0) return {};
 
     pointer.at(wildcard + 1) = '0';

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/json/document.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 #include "core/key/source.hpp"
@@ -53,10 +54,20 @@ bool is_body_label(const LabelRule& label) {
            (kind == KeyLocation::Kind::json || kind == KeyLocation::Kind::form);
 }
 
+/// Unlike a key, a label keeps the spelling of a JSON number, so that exact_label() can detect an ambiguous one.
+std::string read_request_label(const KeyLocation& location, const http::RequestHead& head, std::string_view content) {
+    if (location.kind != KeyLocation::Kind::json) return extract(location, head, content).text;
+    using enum base::JsonDocument::Kind;
+    const auto json = base::JsonDocument::read(content);
+    const auto node = json ? base::json_find(*json, location.name) : std::nullopt;
+    if (!node || (json->kind(*node) != string && json->kind(*node) != number)) return {};
+    return std::string(json->text(*node));
+}
+
 /// Returns an empty string if the request has no value for the label.
 std::string read_label(const LabelRule& label, const SummarySource& source, std::string_view content) {
     switch (label.source) {
-        case LabelRule::Source::request: return extract(label.location, source.head, content).text;
+        case LabelRule::Source::request: return read_request_label(label.location, source.head, content);
         case LabelRule::Source::jwt:
             return source.claims == nullptr ? "" : claim_value(*source.claims, label.location.name).value_or("");
         case LabelRule::Source::key: return std::string(source.key);
@@ -115,6 +126,10 @@ std::string_view exact_label(const RequestSummary& summary, std::string_view nam
     for (std::size_t i = 0; i < value.size(); ++i) {
         if (value[i] == '%' && base::hex_byte(value.substr(i + 1)) >= 0) return {};
     }
+    // The upstream may have stored 7.0 as either "7.0" or "7", and a lookup of the other would find nothing.
+    if (const auto json = base::json_text_at(value, "");
+        json.kind == base::JsonText::Kind::number && json.value != value)
+        return {};
     return may_be_truncated(value, summary_value_bytes_max) || base::trim_ows(value) != value ? "" : value;
 }
 

@@ -63,7 +63,7 @@ std::optional<RequestSummary> decode_summary(std::string_view bytes);
 constexpr bool may_be_truncated(std::string_view value, std::size_t limit) { return value.size() + 4 > limit; }
 
 /// Returns a view of the label's value. It is empty if the label is missing, if encode_summary() may have changed it,
-/// or if it starts or ends with a space, which many applications remove.
+/// or if the application may have: it starts or ends with a space, or is a number with a plainer spelling.
 std::string_view exact_label(const RequestSummary& summary, std::string_view name);
 
 }  // namespace oncegate::core
