@@ -57,6 +57,7 @@ Write::Handling handling_of(const telemetry::RequestInfo& info) {
     for (std::size_t i = 0; i < info.upstream.size(); ++i) {
         if (info.upstream[i].server != nullptr && info.upstream[i].operation.empty()) return Write::Handling::forwarded;
     }
+    if (outcome == forwarded) return Write::Handling::stopped;  // An outcome probe supplied the response.
     const bool is_conflict = outcome == in_flight || outcome == outcome_unknown || outcome == not_replayable;
     return is_conflict ? Write::Handling::stopped : Write::Handling::rejected;
 }
@@ -120,21 +121,14 @@ void Observer::add_caller(const core::Policy& policy, const std::vector<core::Sc
     write_.has_caller = core::identifies_caller(policy, scope, credentials);
     if (!write_.has_caller) hash_ = hash_text(info_.client);
     for (const auto& part : scope) boost::hash_combine(hash_, part.value ? hash_text(*part.value) : 0);
-    for (const auto& [name, values] : credentials) {
-        if (core::varies_between_copies(name)) continue;
-        boost::hash_combine(hash_, hash_text(name.second));
-        for (const auto& value : values) boost::hash_combine(hash_, hash_text(value));
-    }
+    core::for_each_copy_value(head_.fields, credentials,
+                              [this](std::string_view value) { boost::hash_combine(hash_, hash_text(value)); });
 }
 
 void Observer::begin(const base::Digest& digest) {
-    if (write_.key == 0) {  // core::content_key() also distinguishes writes by their preconditions.
-        for (const auto* name : {"If-Match", "If-None-Match", "If-Unmodified-Since"})
-            boost::hash_combine(hash_, hash_text(head_.fields.find(name).value_or("")));
-    }
     write_.content = std::max<std::uint64_t>(1, hash_ ^ boost::endian::load_big_u64(digest.data()));
     write_.start_ms = steady_ms();
-    table_.begin(write_, (route_.policy ? *route_.policy : dedupe_policy()).key.content_window.count());
+    table_.begin(write_, (write_.is_content ? *route_.policy : dedupe_policy()).key.content_window.count());
 }
 
 }  // namespace oncegate::observe

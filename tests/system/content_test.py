@@ -34,6 +34,15 @@ class Copies(SystemCase):
         self.assert_replay_of(first, write(proxy, [("Cookie", "sessionid=alice; messages=a"), ("X-Request-Id", "2")]))
         self.assertEqual([request.key for request in app.requests], [None])
 
+    def test_repeated_delete_executes(self):
+        app = self.upstream()
+        config = self.config(app, content_policy())
+        config["routes"][0]["match"]["methods"].append("DELETE")
+        proxy = self.proxy(config)
+        for method in "DELETE", "POST", "DELETE":
+            proxy.request(method, "/pay", ALICE, b"")
+        self.assertEqual([request.method for request in app.requests], ["DELETE", "POST", "DELETE"])
+
     def test_repeat_after_the_window_executes(self):
         app, proxy = self.setup_pair(policy=content_policy("1s"))
         start = time.monotonic()

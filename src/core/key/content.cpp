@@ -52,7 +52,8 @@ bool is_error_response(const StoredResponse& response) {
 }  // namespace
 
 bool is_content_path(const KeyRule& rule, const http::RequestHead& head) {
-    if (!rule.uses_content) return false;
+    // A DELETE creates nothing, and "clear, add, clear" on a listed collection must end empty.
+    if (!rule.uses_content || head.method == "DELETE") return false;
     const auto path = http::normalise_path(http::split_target(head.target).path);
     const auto other = path.ends_with('/') ? path.substr(0, path.size() - 1) : path + '/';
     return std::ranges::any_of(rule.content_paths,
@@ -83,23 +84,30 @@ bool identifies_caller(const Policy& policy, const std::vector<ScopeValue>& scop
     });
 }
 
+void for_each_copy_value(const http::Fields& fields, const CredentialValues& credentials,
+                         const std::function<void(std::string_view)>& add) {
+    // A client that has read another version of the resource intends another write.
+    for (const auto* name : {"If-Match", "If-None-Match", "If-Unmodified-Since"})
+        add(fields.combined(name).value_or(""));
+    for (const auto& [name, values] : credentials) {
+        // Django changes this cookie in most responses to forms.
+        if (name.first == CredentialKind::cookie && name.second == "messages") continue;
+        const auto kind = static_cast<char>(name.first);
+        for (const auto& value : values) {
+            add({&kind, 1});
+            add(name.second);
+            add(value);
+        }
+    }
+}
+
 std::string content_key(const CredentialSource& source, const std::vector<ScopeValue>& scope,
                         const base::Digest& fingerprint) {
     base::Sha256 hash;
     hash.update(fingerprint);
-    // A client that has read another version of the resource intends another write.
-    for (const auto* name : {"If-Match", "If-None-Match", "If-Unmodified-Since"})
-        hash.update_prefixed(source.head.fields.combined(name).value_or(""));
     const auto credentials =
         read_credentials(source, {source.policy, credential_set(source.policy, scope, KeyClass::guessable)});
-    for (const auto& [name, values] : credentials) {
-        if (varies_between_copies(name)) continue;
-        for (const auto& value : values) {
-            hash.update_byte(static_cast<char>(name.first));
-            hash.update_prefixed(name.second);
-            hash.update_prefixed(value);
-        }
-    }
+    for_each_copy_value(source.head.fields, credentials, [&](std::string_view value) { hash.update_prefixed(value); });
     return std::string("content-").append(base::to_hex(hash.finish()));
 }
 

@@ -2,6 +2,7 @@
 // The key source `content`, which identifies a request without a key by its caller and fingerprint. Equal content does
 // not prove equal intent, so such a record applies to copies only for a short time.
 
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -10,7 +11,8 @@
 
 namespace oncegate::core {
 
-/// Returns true if `key.content_paths` lists the request's path, with or without a trailing slash.
+/// Returns true if `key.content_paths` lists the request's path, with or without a trailing slash, and the method is
+/// not DELETE.
 bool is_content_path(const KeyRule& rule, const http::RequestHead& head);
 
 /// Returns true if the request has a value that distinguishes its caller from all others. A tenant header, an address
@@ -19,10 +21,9 @@ bool identifies_caller(const CredentialSource& source, const std::vector<ScopeVa
 /// The same for a caller that already has the result of read_credentials().
 bool identifies_caller(const Policy& policy, const std::vector<ScopeValue>& scope, const CredentialValues& credentials);
 
-/// Returns true for a value that content_key() omits: Django's `messages` cookie, which most responses to forms change.
-inline bool varies_between_copies(const CredentialName& name) {
-    return name.first == CredentialKind::cookie && name.second == "messages";
-}
+/// Calls `add` with each string, other than the scope and the fingerprint, in which a copy must equal its original.
+void for_each_copy_value(const http::Fields& fields, const CredentialValues& credentials,
+                         const std::function<void(std::string_view)>& add);
 
 /// Returns the key of a request with `fingerprint`. It covers the values that a record with a guessable key is bound
 /// to, so a request with other credentials has another key. `source.key` must be empty.
