@@ -216,7 +216,7 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
         return Error{name_flag.text() + " must consist of 1 to 54 lower-case letters, digits and hyphens"};
     if (config::binds_overlap(options.listen, admin_bind(options.admin)))
         return Error{fmt::format("{} and {} must have different ports", listen_flag.text(), admin_flag.text())};
-    const auto server = config::parse_server(options.to);
+    auto server = config::parse_server(options.to);
     if (!server) return base::Endpoint();  // The loader reports the error.
     // Without Via, the loop would not be detected at run time.
     const auto listener = config::parse_server(
@@ -265,7 +265,8 @@ class ProxyDocument {
     Result<void, Error> create_state_directory() const {
         std::filesystem::path prefix;
         for (const auto& part : state_directory_) {
-            if (::mkdir((prefix /= part).c_str(), 0700) == 0 || errno == EEXIST) continue;
+            prefix /= part;
+            if (::mkdir(prefix.c_str(), 0700) == 0 || errno == EEXIST) continue;
             const auto reason = std::generic_category().message(errno);
             return Error{fmt::format("cannot create the directory {}: {}; set XDG_STATE_HOME or {}", prefix.string(),
                                      reason, store_flag.text())};

@@ -455,7 +455,7 @@ class Import {
             flush(partition);
             if (base::SteadyClock::now() - reported_at < std::chrono::seconds(1)) return;
             reported_at = base::SteadyClock::now();
-            out_ << fmt::format("{}: {} of {}", table.name, done, total) << std::endl;
+            out_ << fmt::format("{}: {} of {}\n", table.name, done, total) << std::flush;
         };
         for (std::size_t partition = 0; partition < (is_partitioned ? source_->partition_count() : 1); ++partition) {
             source_->use_partition(partition);
@@ -465,7 +465,7 @@ class Import {
         for (std::size_t partition = 0; partition < batches.size(); ++partition) flush(partition);
         if (done != total)
             throw std::runtime_error(fmt::format("the source is damaged: read {} of {} {}", done, total, table.name));
-        out_ << fmt::format("{}: {} of {}", table.name, done, total) << std::endl;
+        out_ << fmt::format("{}: {} of {}\n", table.name, done, total) << std::flush;
     }
 
     /// Deletes the expired records of the target that have the keys of `rows`, a JSON array of records. A tombstone

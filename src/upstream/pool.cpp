@@ -227,7 +227,7 @@ Task<Result<void, AcquireError>> Pool::connect(PooledConnection& acquired, Purpo
 /// Like connect(), but shares an HTTP/2 connection that is being opened. A burst of requests would otherwise open one
 /// connection each.
 Task<Result<void, AcquireError>> Pool::connect_or_join(PooledConnection& acquired, Purpose purpose) {
-    State& state = *state_;
+    const State& state = *state_;
     auto& peer = *acquired.peer_;
     if (!state.expects_http2(peer, purpose)) co_return co_await connect(acquired, purpose);
     auto& group = peer.group(purpose);

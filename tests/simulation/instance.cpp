@@ -77,7 +77,8 @@ int Instance::poll() {
     int handlers = 0;
     while (!has_stopped_ && now() >= paused_until_ && handlers < max_handlers && loop.poll_one() > 0) {
         ++handlers;
-        if (handlers_until_interruption_ == 0 || --handlers_until_interruption_ > 0) continue;
+        if (handlers_until_interruption_ == 0) continue;
+        if (--handlers_until_interruption_ > 0) continue;
         chance(25) ? crash() : pause(random_between(1ms, one_of<Time>({100ms, 1s, 4s})));
     }
     if (handlers == max_handlers) next_timer = now();

@@ -30,7 +30,7 @@ bool is_blank(char c) { return static_cast<unsigned char>(c) <= ' '; }
 std::string_view text_before(std::string_view text, std::string_view separator) {
     if (text.empty()) return text;
     const auto* at = static_cast<const char*>(::memmem(text.data(), text.size(), separator.data(), separator.size()));
-    return at == nullptr ? text : std::string_view(text.data(), at);
+    return at == nullptr ? text : text.substr(0, static_cast<std::size_t>(at - text.data()));
 }
 
 ExtractedKey not_found(bool is_misspelled) {

@@ -335,7 +335,7 @@ std::unique_ptr<Store> make_routed_store(Executor executor, Database& database, 
 std::optional<RecordId> routing_id(const Call& call) {
     const auto id = []<class C>([[maybe_unused]] const C& alternative) -> std::optional<RecordId> {
         if constexpr (requires { alternative.partition; })
-            return std::nullopt;
+            return std::nullopt;  // NOLINT(bugprone-branch-clone): a partition takes precedence over an ID.
         else if constexpr (requires { alternative.entity; })
             return alternative.entity;
         else if constexpr (requires { alternative.token; })
