@@ -44,7 +44,7 @@ Task<void> ResponseRelay::push(std::string_view data, WhenFull when_full) {
     while (!data.empty() && !request_.client.disconnected() && !push_in_memory(data)) {
         const bool is_queued = co_await push_to_file(data);
         if (is_queued || request_.client.disconnected()) break;
-        data_available_.cancel();
+        data_available_.cancel();  // The sender may have found the queue empty during the failed write.
         const bool aborts = when_full == WhenFull::abort;
         if (aborts && wait_budget_.count() <= 0) {
             request_.warn("slow client on route",
@@ -62,7 +62,7 @@ Task<void> ResponseRelay::push(std::string_view data, WhenFull when_full) {
     if (data_available_.cancel() > 0) co_await asio::post(data_available_.get_executor(), use_task);
 }
 
-/// Returns false if there is no space. An empty queue accepts any data.
+/// Returns false if the data needs a file or the queue is full. An empty queue accepts any data.
 bool ResponseRelay::push_in_memory(std::string_view data) {
     if (queue_.empty() || queue_.back().data.size() >= relay_segment_bytes) {
         const auto capacity = std::max(request_.route.policy->record.body_limit, min_relay_capacity);
@@ -74,7 +74,7 @@ bool ResponseRelay::push_in_memory(std::string_view data) {
     return spool.in_memory() && spool.size() + data.size() <= relay_memory_bytes && !spool.append(data);
 }
 
-/// Appends to the last segment outside the event loop. Returns false if there is no space.
+/// Appends to the last segment outside the event loop. Returns false if there is no space or the write cannot start.
 Task<bool> ResponseRelay::push_to_file(std::string_view data) {
     auto& segment = queue_.back();
     const auto charged =
@@ -92,7 +92,7 @@ Task<bool> ResponseRelay::push_to_file(std::string_view data) {
     auto job = request_.worker_config.file_queue().run(append, proxy::file_queue_timeout, request_.client_id());
     co_await std::move(job);
     queue_.splice(queue_.end(), writing);
-    if (request_.client.disconnected()) pop_segment();
+    if (request_.client.disconnected()) pop_segment();  // discard() may have missed this segment.
     co_return is_written;
 }
 
