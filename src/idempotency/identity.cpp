@@ -212,7 +212,7 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
         if (!examined) co_return std::move(examined).error();
     }
     if (auto& own = **identity; own.is_content)
-        own.key = core::content_key(own.credentials(request), own.scope, fingerprint.digest);
+        own.key = core::content_key(own.credentials(request), fingerprint.digest);
     request.info.fingerprint = request.process.log_ids.hash_fingerprint(fingerprint.digest);
     // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
     if (!request.gate().enter()) co_return proxy::closed_route_rejection();

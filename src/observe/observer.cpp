@@ -94,7 +94,7 @@ void Observer::on_passthrough(const core::ScopeSource& source) {
         scope = core::read_scope(policy->scope, source);
     }
     if (!scope) return;
-    const core::CredentialFilter filter{*policy, core::credential_set(*policy, *scope, core::KeyClass::guessable)};
+    const core::CredentialFilter filter{*policy, policy->credentials.largest_set};
     add_caller(*policy, *scope, core::read_credentials({*policy, head_, {}, source.client_cert.value_or("")}, filter));
     boost::hash_combine(hash_, hash_head(head_));
     body_ = std::make_unique<BodyHash>(http::multipart_boundary(head_.fields.find("Content-Type").value_or("")));

@@ -59,6 +59,12 @@ class Copies(SystemCase):
         self.assertTrue(write(proxy).replayed)
         self.assertEqual(app.hits(), 4)
 
+    def test_timeout_status_of_a_cdn_blocks_copies(self):
+        app, proxy = self.setup_pair(response_bytes(524), policy=content_policy())
+        self.assertEqual(write(proxy).status, 524)
+        self.assert_problem(write(proxy), "outcome-unknown")
+        self.assertEqual(app.hits(), 1)
+
     def test_concurrent_copy_waits_and_shares_an_error(self):
         gate = Gate()
         app, proxy = self.setup_pair(gate, response_bytes(500), policy=content_policy(), server={"threads": 1})
@@ -131,11 +137,22 @@ class Callers(SystemCase):
 
     def test_request_without_a_caller_is_forwarded_and_counted(self):
         cookies = ("logged_in=no", "authenticated=0", "sessionid=", "user_timezone=America/Los_Angeles",
-                   "next-auth.callback-url=https%3A%2F%2Fthe-long-name-of-a-shop.example")
-        headers = ("X-Forwarded-Host", "shop.example"), ("X-Client-Id", "web"), ("Authorization", "Bearer null")
+                   "next-auth.callback-url=https%3A%2F%2Fthe-long-name-of-a-shop.example", "businessId=42",
+                   "PHPSESSID=deleted", "session=e30=")
+        headers = (("X-Forwarded-Host", "shop.example"), ("X-Client-Id", "web"), ("Authorization", "Bearer null"),
+                   ("Authorization", "Token"), ("X-User-Id", "0"))
         for fields in [], *([header] for header in headers), *([("Cookie", cookie)] for cookie in cookies):
             self.assert_replayed(False, fields)
-        self.assert_metric(self.gate, 18, "oncegate_keyless_requests_total", route="pay")
+        self.assert_metric(self.gate, 28, "oncegate_keyless_requests_total", route="pay")
+
+    def test_users_of_a_verified_tenant_are_separate_callers(self):
+        auth = self.upstream(response_bytes(200, b"", [("X-Tenant", "acme")]))
+        self.use_new_store()
+        config = self.config(self.app, content_policy(scope=["route", "auth:X-Tenant"]))
+        config["routes"][0]["authorize"] = {"url": f"http://127.0.0.1:{auth.port}/"}
+        self.gate = self.proxy(config)
+        for fields in ALICE, [("Cookie", "sessionid=bob")], [*ALICE, ("X-Shop", "2")]:
+            self.assert_replayed(True, fields)
 
     def test_unlisted_path_is_not_deduplicated(self):
         self.assert_replayed(False, target="/pay/lock")

@@ -30,13 +30,16 @@ bool contains_token(std::string_view text) {
 /// classify_name() accepts many names, because comparing too much is safe. Here, a value that several callers share
 /// would give one the response of another, so more evidence is required.
 bool is_caller_value(CredentialKind kind, std::string_view name, std::string_view value) {
-    // Scripts send these values for a user who is not logged in.
+    // Clients send these values for a user who is not logged in. The last two are ":" and "{}" in Base64.
     const auto word = base::to_lower(value.substr(value.rfind(' ') + 1));
-    if (word == "null" || word == "undefined" || word == "none" || word == "bearer") return false;
+    for (const auto* placeholder : {"null", "undefined", "none", "false", "0", "anonymous", "guest", "deleted",
+                                    "bearer", "token", "basic", "og==", "e30="}) {
+        if (word == placeholder) return false;
+    }
     const auto letters = base::letters_of(name);
     if (classify_name(kind, name) <= NameClass::unknown || letters.ends_with("clientid")) return false;
     if (kind != CredentialKind::cookie) return true;
-    if (letters == "session" || letters.ends_with("sessionid") || letters.ends_with("sid"))
+    if (letters == "session" || letters.ends_with("sessionid") || letters == "sid")
         return !http::is_empty_cookie_value(value);
     const bool names_tenant = classify_name(kind, name) == NameClass::identifier && is_tenant_header(name);
     return !names_tenant && contains_token(http::decode_urlencoded(value, value.size()));
@@ -61,7 +64,7 @@ bool is_content_path(const KeyRule& rule, const http::RequestHead& head) {
 }
 
 bool identifies_caller(const CredentialSource& source, const std::vector<ScopeValue>& scope) {
-    const CredentialFilter filter{source.policy, credential_set(source.policy, scope, KeyClass::guessable)};
+    const CredentialFilter filter{source.policy, source.policy.credentials.largest_set};
     return identifies_caller(source.policy, scope, read_credentials(source, filter));
 }
 
@@ -101,12 +104,10 @@ void for_each_copy_value(const http::Fields& fields, const CredentialValues& cre
     }
 }
 
-std::string content_key(const CredentialSource& source, const std::vector<ScopeValue>& scope,
-                        const base::Digest& fingerprint) {
+std::string content_key(const CredentialSource& source, const base::Digest& fingerprint) {
     base::Sha256 hash;
     hash.update(fingerprint);
-    const auto credentials =
-        read_credentials(source, {source.policy, credential_set(source.policy, scope, KeyClass::guessable)});
+    const auto credentials = read_credentials(source, {source.policy, source.policy.credentials.largest_set});
     for_each_copy_value(source.head.fields, credentials, [&](std::string_view value) { hash.update_prefixed(value); });
     return std::string("content-").append(base::to_hex(hash.finish()));
 }

@@ -25,10 +25,9 @@ bool identifies_caller(const Policy& policy, const std::vector<ScopeValue>& scop
 void for_each_copy_value(const http::Fields& fields, const CredentialValues& credentials,
                          const std::function<void(std::string_view)>& add);
 
-/// Returns the key of a request with `fingerprint`. It covers the values that a record with a guessable key is bound
-/// to, so a request with other credentials has another key. `source.key` must be empty.
-std::string content_key(const CredentialSource& source, const std::vector<ScopeValue>& scope,
-                        const base::Digest& fingerprint);
+/// Returns the key of a request with `fingerprint`. A request with other credentials has another key, even in a
+/// verified scope, which may be a tenant with many users. `source.key` must be empty.
+std::string content_key(const CredentialSource& source, const base::Digest& fingerprint);
 
 /// Returns true if a request with the content key of `record` is a copy of its request, and false if it is a new write.
 /// `is_concurrent` is true if the request has seen the key in flight. `record` must not come from a cache, because the

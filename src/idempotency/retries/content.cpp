@@ -41,9 +41,14 @@ Task<bool> keep_unknown_outcome(Engine& engine, const KeyedRequest& keyed, const
 
 std::optional<core::Disposition> content_disposition(const KeyedRequest& keyed, const Attempt& attempt,
                                                      const UpstreamResult& result) {
-    const bool is_unstored = keyed.identity.is_content &&
-                             attempt.classify(keyed.request, result) == core::Disposition::complete_unreplayable;
-    if (is_unstored && result.response->outcome().status >= 400) return core::Disposition::release;
+    if (!keyed.identity.is_content) return std::nullopt;
+    const auto disposition = attempt.classify(keyed.request, result);
+    const bool is_unstored = disposition == core::Disposition::complete_unreplayable;
+    if (!is_unstored && disposition != core::Disposition::complete) return std::nullopt;
+    const auto status = result.response->outcome().status;
+    // Gateways use unregistered statuses, such as 524 and 598, in place of 502 and 504.
+    if (status >= 520) return core::Disposition::unknown;
+    if (is_unstored && status >= 400) return core::Disposition::release;
     return std::nullopt;
 }
 

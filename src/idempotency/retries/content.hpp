@@ -6,7 +6,8 @@
 namespace oncegate::idempotency {
 
 /// Returns Disposition::release for an error response to a content key that cannot be stored, because its record would
-/// not show that it was an error. Returns nullopt if the policy decides.
+/// not show that it was an error. Returns Disposition::unknown for a status from 520, which would otherwise let a copy
+/// execute. Returns nullopt if the policy decides.
 std::optional<core::Disposition> content_disposition(const KeyedRequest& keyed, const Attempt& attempt,
                                                      const UpstreamResult& result);
 
