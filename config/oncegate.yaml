@@ -82,7 +82,7 @@ upstreams:                                     # required; at least one
 
 policies:                                      # named policies that routes can share; these two are examples
   money: { preset: ietf, ttl: 72h }
-  partner-webhooks: { preset: webhook, store_down: pass }
+  partner-webhooks: { preset: webhook }
 
 routes:                                        # required; the first matching route is used
   - name: create-payment                       # required; used in logs and metrics

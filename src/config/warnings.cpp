@@ -317,6 +317,12 @@ std::vector<std::string> warnings(const Config& config) {
         if (route.upgrade) warn_about_upgrade(config, route, messages);
         if (!route.policy || route.policy->mode == core::Mode::off) continue;
         warn_about_scope(route, messages);
+        if (route.policy->store_down == core::StoreDown::pass && route.policy->mode != core::Mode::shadow) {
+            messages.push_back(
+                fmt::format("route '{}': store_down: pass forwards retries during a store outage, so they are executed "
+                            "again; use reject unless the upstream tolerates duplicates",
+                            route.name));
+        }
         if (route.policy->grpc) warn_about_grpc(server, route, messages);
         warn_about_client_ip(config.server, route, messages);
         if (route.policy->unknown_outcome == core::UnknownOutcome::ask)
