@@ -28,8 +28,8 @@ class LabelCase(SystemCase):
     def start(self, settings, **sections):
         self.app, self.instance = self.setup_pair(policy=settings, **sections)
 
-    def order(self, key="k", value="7", target="/pay", method="POST"):
-        return self.instance.request(method, target, keyed(key), json.dumps({"order_id": value}).encode())
+    def order(self, key="k", value="7", target="/pay", method="POST", fields=()):
+        return self.instance.request(method, target, keyed(key, fields), json.dumps({"order_id": value}).encode())
 
     def lose_response(self, *order):
         self.app.respond_once(b"HTTP/1.1 201 Cre", CLOSE)
@@ -69,6 +69,8 @@ class Results(LabelCase):
             listing({"id": 7, "order_id": "77"}), listing(ORDER, count=2), listing(meta={"total": 1}),
             listing(has_more=True), listing(ORDER, links={"next": {"href": "/2"}}), listing(errors=["timeout"]),
             listing(marker="itr9"), listing(IsTruncated=True), listing(done=False), listing(state="timeout"),
+            listing(code=500), listing(ok=0), listing(shards={"failed": 1}), listing(warnings=["timeout"]),
+            listing(page=2),
             listing(fields=[("Link", '</2>; rel="next"')]), listing(ORDER, fields=[("X-Total-Count", "2")]),
             listing(fields=[("Content-Encoding", "gzip")]), *(response_bytes(200, body) for body in malformed),
         ):
@@ -76,7 +78,7 @@ class Results(LabelCase):
                 self.app.respond_once(response)
                 self.assert_problem(self.order(), "outcome-unknown")
         self.app.respond_once(listing(count=0, next=None, has_more=False, total_pages=1, errors=[], object="list",
-                                      url="/pay", success=True))
+                                      url="/pay", success=True, code=200, page=1, per_page=25))
         self.assertEqual(self.order().status, 201)
 
     def test_empty_list_does_not_count_before_not_done_after(self):
@@ -91,6 +93,8 @@ class Results(LabelCase):
         self.start(policy())
         values = (None, "", "x" * 129, "x" * 125 + "\U0001F600", "a\nb", "7 ", 7.0, 1e22)
         others = ("7", "/pay/refunds"), ("7", "/pay", "PATCH"), ("7", "/pay?tenant=7")
+        for field in ("Content-Profile", "shop"), ("X-HTTP-Method-Override", "PATCH"):
+            others += (("7", "/pay", "POST", [field]),)
         for key, order in enumerate([*zip(values), *others]):
             self.lose_response(f"k{key}", *order)
             self.assert_not_probed(f"k{key}", *order)
@@ -120,6 +124,7 @@ class Results(LabelCase):
             (policy({**ASK, "not_done": 404}), 1, "cannot be combined with ask.result"),
             (policy({**ASK, "post": "/**"}), 1, "must name one operation"),
             (policy(record={"labels": {"order": "key"}}), 1, "use {key}"),
+            (policy(store_down="pass"), 0, "store_down: pass forwards"),
             (policy({**ASK, "get": "/orders?id={order}"}), 0, "ask.post (/orders) is outside the route"),
         ):
             server = {"listeners": [{"bind": "127.0.0.1:1"}]}

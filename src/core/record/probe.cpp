@@ -54,19 +54,34 @@ bool suggests_more(std::string_view name, std::string_view value, std::size_t si
     return false;
 }
 
-/// Returns true if a JSON member is known not to be a page marker or an error. An empty list releases the key, so a
-/// string or Boolean beside it must be understood.
-bool is_harmless_member(std::string_view name, JsonDocument::Kind kind, std::string_view value) {
+/// Returns true if the JSON member whose name is at `member` is known not to be a page marker or an error. An empty
+/// list releases the key, so every value beside it must be understood. The caller checks nested objects.
+bool is_harmless_member(const JsonDocument& json, JsonDocument::Index member) {
     const auto is_one_of = [](std::string_view text, std::initializer_list<std::string_view> words) {
         return std::ranges::find(words, base::letters_of(text)) != words.end();
     };
+    const auto name = json.text(member);
+    const auto node = member + 1;
+    const auto value = json.text(node);
     const bool affirms =
         is_one_of(name, {"ok", "success", "status", "done", "complete", "first", "last", "islast", "empty"});
-    if (kind == JsonDocument::Kind::true_value) return affirms;
-    if (kind == JsonDocument::Kind::false_value) return !affirms;
-    return kind != JsonDocument::Kind::string || value.empty() || is_one_of(value, {"ok", "success", "list"}) ||
-           is_one_of(name, {"url", "href", "self", "path", "kind", "label", "first", "last", "etag", "requestid",
-                            "odatacontext"});
+    switch (json.kind(node)) {
+        case JsonDocument::Kind::true_value: return affirms;
+        case JsonDocument::Kind::false_value: return !affirms;
+        case JsonDocument::Kind::array: return json.end(node) == node + 1;
+        case JsonDocument::Kind::number:
+            if (value == "0") return !affirms;
+            return (value == "200" && is_one_of(name, {"code", "status", "statuscode"})) ||
+                   (value == "1" && base::contains(base::to_lower(name), "page")) ||
+                   is_one_of(name, {"limit", "size", "pagesize", "perpage", "itemsperpage", "maxresults"});
+        case JsonDocument::Kind::string:
+            return value.empty() || is_one_of(value, {"ok", "success", "list"}) ||
+                   is_one_of(name, {"url", "href", "self", "path", "kind", "label", "first", "last", "etag",
+                                    "requestid", "odatacontext"});
+        case JsonDocument::Kind::null:
+        case JsonDocument::Kind::object: break;
+    }
+    return true;
 }
 
 /// Applies suggests_more() and is_harmless_member() to the members of all objects outside `list`.
@@ -78,7 +93,8 @@ bool envelope_suggests_more(const JsonDocument& json, JsonDocument::Index list, 
             const auto value = name + 1;
             const bool is_set = json.kind(value) == JsonDocument::Kind::true_value || json.end(value) > value + 1;
             if (value != list && suggests_more(json.text(name), is_set ? "true" : json.text(value), size)) return true;
-            if (size == 0 && !is_harmless_member(json.text(name), json.kind(value), json.text(value))) return true;
+            const bool holds_list = value <= list && list < json.end(value);
+            if (size == 0 && !holds_list && !is_harmless_member(json, name)) return true;
         }
     }
     return false;

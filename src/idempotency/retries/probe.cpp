@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include "base/text/ascii.hpp"
+#include "core/key/canonical.hpp"
 #include "core/record/probe.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/forward_auth.hpp"
@@ -32,6 +34,12 @@ Task<ProbeResponse> probe_outcome(store::Store& store, const KeyedRequest& keyed
         co_return inconclusive("probe not sent because the request has a query parameter that ask.get lacks");
 
     auto head = proxy::make_subrequest(request, probe->target);
+    for (const auto field : request.head().fields) {
+        const bool selects_target =
+            core::is_operation_header(field.name) || base::iequals(field.name, "Content-Profile");
+        if (rule.post && selects_target && !head.fields.find(field.name))
+            co_return inconclusive(fmt::format("probe not sent because a GET cannot have the header {}", field.name));
+    }
     if (!rule.result.empty()) {
         head.fields.set("Accept", "application/json");
         head.fields.set("Accept-Encoding", "identity");
