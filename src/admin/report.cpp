@@ -73,7 +73,7 @@ json::array report_notes(const observe::Counts& total, std::uint64_t listed_writ
     add(total.no_caller, "Repeats without a credential",
         "They were matched by client address, and --dedupe cannot protect them.");
     add(total.new_key, "Repeats with a new key", "--dedupe cannot protect them; a retry must reuse its key.");
-    add(total.keyed, "Writes with a key", "A retry with the same key is not counted, although --observe forwards it.");
+    add(total.keyed, "Writes with a key", "A retry with the same key is not counted as a repeat.");
     notes.emplace_back(
         "Some repeats are intended. Use --dedupe only for operations that create something, and not for toggles, polls "
         "or GraphQL.");

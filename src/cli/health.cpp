@@ -37,8 +37,10 @@ int run_health(const HealthOptions& options) {
         fmt::print(reply.status == 200 ? stdout : stderr, "{}\n", reply.body);
         return reply.status == 200 ? exit_ok : exit_bad_input;
     } catch (const AdminUnreachable& error) {
-        fmt::print(stderr, "oncegate: no response from {}; set the admin address with -c FILE or --admin URL\n",
-                   error.what());
+        fmt::print(
+            stderr,
+            "oncegate: no response from {}; start the proxy, or set the admin address with -c FILE or --admin URL\n",
+            error.what());
         return exit_bad_input;
     }
 }

@@ -46,6 +46,7 @@ std::unique_ptr<Database> open_database(const DatabaseOptions& options) {
         postgres.timeout = options.timeout;
         return open_postgres_database(std::move(postgres));
     }
+    if (url == "none") throw std::invalid_argument("there is no database because store.url is none");
     throw std::invalid_argument("the store URL must start with sqlite: or postgresql://");
 }
 

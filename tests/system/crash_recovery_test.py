@@ -122,6 +122,7 @@ class OwnersOnSqlite(OwnerCase):
             return proxy.admin_request("GET", f"/v1/records?{query}").json()["records"]
 
         record, = find("state=in_flight&reason=no%20owner")
+        self.assertEqual(proxy.keys("list").stdout.count("in_flight (no owner)"), 1)
         self.assert_problem(proxy.post("lost", b"{}", fields=CALLER), "in-flight")
         self.assertEqual(wait_until(lambda: find("search=lost"), "the retry makes the key searchable"), [record])
         release = proxy.admin_request("POST", f"/v1/records/{record['id']}/release", {"reason": "too early"})

@@ -181,6 +181,7 @@ class Swagger(InitCase):
                       "/flag": {"name": "idempotency", "in": "query", "type": "boolean"}}
         paths = {path: {"post": {"parameters": [parameter]}} for path, parameter in parameters.items()}
         paths["/xml"] = {"post": {"consumes": ["application/xml"], "parameters": [in_body]}}
+        paths["/any"] = {"post": {"consumes": ["*/*"], "parameters": [in_body]}}
         self.serve({"swagger": "2.0", "basePath": "/v1/", "consumes": ["application/json"], "paths": paths,
                     "definitions": {"Order": KEY_MEMBER}, "parameters": {"Key": REQUIRED_HEADER["parameters"][0]},
                     "security": [{"login": []}], "securityDefinitions": {
@@ -188,6 +189,7 @@ class Swagger(InitCase):
         for caller in "ab":
             self.assert_protected("/v1/header", [("Idempotency-Key", "k1"), ("X-Api-Key", caller)])
         self.assert_protected("/v1/json", content=b'{"idempotency_key":"k2"}')
+        self.assert_protected("/v1/any", content=b'{"idempotency_key":"k4"}')
         self.assert_protected("/v1/form", content=b"idempotency_key=k3", media_type="application/x-www-form-urlencoded")
         self.assertEqual([self.outcome(f"/v1/{path}") for path in ("header", "json", "xml")],
                          ["key-missing", "key-missing", "forwarded"])
@@ -201,6 +203,7 @@ class InvalidDocuments(InitCase):
             ("", "1:1", "not an OpenAPI document"),
             ('{\n  "swagger": "1.2"}', "2:14", "not supported"),
             ("swagger: '2.0'\n", "1:1", "'paths' field is missing"),
+            ("swagger: '2.0'\npaths: {}\nbasePath: '{{Root}}/v1'\n", "3:11", "is a template"),
             ("openapi: 4.0.0\n", "1:10", "not supported"),
             ('{"openapi": "3.0.3",\n "paths": {]}', "2:12", "invalid JSON"),
             ('{"openapi": "3.0.3", "x": ["\\"]", -1.5e3, null],\n "paths": []}', "2:11", "'paths' must be an object"),

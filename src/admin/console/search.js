@@ -3,10 +3,16 @@ import { call_api } from './api.js';
 import { $, $$, fill, make } from './dom.js';
 import { record_url, records_url } from './record_table.js';
 
+/** Returns a page with at most one record that has `search` as its key or as a label value. */
+const search_once = (search) => call_api(`/v1/records?${new URLSearchParams({ search, limit: 1 })}`);
+
 /** Returns the URL of the page that shows what `text` identifies. */
 async function find(text) {
   // A Base64 key can end with equals signs.
-  if (/^[a-z][a-z0-9_]*=[^=]/.test(text)) return records_url({ label: text });
+  if (/^[a-z][a-z0-9_]*=[^=]/.test(text)) {
+    const { records } = await search_once(text);
+    return records_url(records.length > 0 ? { search: text } : { label: text });
+  }
   // This matches the JSON member, the end of `detail` and the Idempotency-Reference header, even if they are escaped.
   const quoted = /reference\W+([0-9a-f]{32})\b/i.exec(text)?.[1];
   const id = quoted ?? /^\W*((?:[0-9a-f]{32}){1,2})\W*$/i.exec(text)?.[1];
@@ -16,7 +22,8 @@ async function find(text) {
     } catch (error) {
       // A key, a label or a trace ID can look like a reference.
       if (quoted || error.status !== 404) throw error;
-      const { records, next } = await call_api(`/v1/records?${new URLSearchParams({ search: id, limit: 1 })}`);
+      if (text !== id && (await search_once(text)).records.length > 0) return records_url({ search: text });
+      const { records, next } = await search_once(id);
       if (records.length === 0 && !next) throw error;
       return records_url({ search: id });
     }

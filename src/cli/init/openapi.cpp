@@ -72,7 +72,7 @@ std::string server_path(std::string_view url) {
 std::string body_format(const std::string& media_type) {
     const auto type = base::to_lower(media_type.substr(0, media_type.find_first_of("; ")));
     if (type == "application/x-www-form-urlencoded" || type == "multipart/form-data") return "form";
-    return type.ends_with("json") ? "json" : type;
+    return type.ends_with("json") || type == "*/*" ? "json" : type;
 }
 
 class ApiReader {
@@ -96,7 +96,7 @@ class ApiReader {
         } else if (!version.starts_with("3.1") && root_.find("paths") == nullptr) {
             errors_.add(root_, "the 'paths' field is missing");
         } else {
-            if (is_swagger_) base_paths_[&root_] = {server_path(text_of(root_, "basePath"))};
+            if (is_swagger_) read_base_path();
             const auto& schemes = is_swagger_
                                       ? get(root_, "securityDefinitions", Kind::mapping)
                                       : get(get(root_, "components", Kind::mapping), "securitySchemes", Kind::mapping);
@@ -115,6 +115,14 @@ class ApiReader {
     template <class... Texts>
     void note(std::string_view format, const Texts&... texts) {
         api_.not_derived.insert(fmt::format(fmt::runtime(format), printable(texts)...));
+    }
+
+    /// Swagger 2.0 has no variables in `basePath`. The routes of an unrendered template would match no request.
+    void read_base_path() {
+        const auto& path = text_of(root_, "basePath");
+        if (base::contains(path, "{"))
+            errors_.add(*root_.find("basePath"), "'basePath' is a template; download the document from the server");
+        base_paths_[&root_] = {server_path(path)};
     }
 
     /// Accounts for a string that results from combining servers, variables and paths. Returns false above the limit.

@@ -70,7 +70,7 @@ json::object parse_response(const AdminReply& reply) {
     if (detail.empty())
         detail = fmt::format("the server returned status {}; check that the address is that of the admin listener",
                              reply.status);
-    if (reply.status >= 500) throw AdminUnreachable(detail);
+    if (reply.status >= 500) throw AdminFailure(detail);
     throw BadInput(detail);
 }
 

@@ -66,6 +66,11 @@ std::string url_encode(const std::string& text);
 /// Returns a string member, or an empty string if the member is missing or has another type.
 std::string string_at(const boost::json::object& object, std::string_view name);
 
+/// Thrown if the admin listener reports a server error, so its address is not the cause.
+struct AdminFailure : AdminUnreachable {
+    using AdminUnreachable::AdminUnreachable;
+};
+
 /// Returns the body of a successful response. Throws BadInput or AdminUnreachable for any other response.
 boost::json::object parse_response(const AdminReply& reply);
 

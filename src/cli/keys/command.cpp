@@ -207,10 +207,15 @@ using Command = std::function<ExitCode(const AdminClient&, const KeysOptions&)>;
 int run_command(const Command& command, const KeysOptions& options) {
     try {
         return command(make_client(options), options);
+    } catch (const AdminFailure& failure) {
+        std::cerr << "oncegate: admin API request failed: " << failure.what() << '\n';
+        return exit_runtime_error;
     } catch (const AdminUnreachable& failure) {
         const bool uses_default_address = options.admin_url.empty() && options.config_file.empty();
         std::cerr << "oncegate: admin API request failed: " << failure.what()
-                  << (uses_default_address ? "; set the admin address with -c FILE or --admin URL" : "") << '\n';
+                  << (uses_default_address ? "; start the proxy, or set the admin address with -c FILE or --admin URL"
+                                           : "")
+                  << '\n';
         return exit_runtime_error;
     } catch (const std::exception& failure) {
         std::cerr << "oncegate: " << failure.what() << '\n';

@@ -140,7 +140,9 @@ std::string format_table(const json::array& records) {
     std::vector<Row> rows{{"REFERENCE", "STATE", "ATTEMPT", "CREATED (UTC)", "ROUTE", "STATUS", "REQUEST", "LABELS"}};
     for (const auto& value : records) {
         const auto& record = value.as_object();
-        rows.push_back({text_at(record, "key_hash"), text_at(record, "state"), text_at(record, "attempt"),
+        auto state = text_at(record, "state");
+        if (state == "in_flight" && text_at(record, "reason").starts_with("no owner")) state += " (no owner)";
+        rows.push_back({text_at(record, "key_hash"), state, text_at(record, "attempt"),
                         display_time(text_at(record, "created_at")), text_at(record, "route"),
                         text_at(record, "status"), request_line(record, hosts.size() > 1), labels_cell(record)});
         std::ranges::replace(rows.back(), std::string(), std::string("-"));
