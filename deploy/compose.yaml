@@ -18,7 +18,7 @@ x-hardened: &hardened
 x-proxy: &proxy
   <<: *hardened
   build: { context: .., dockerfile: Dockerfile }
-  image: oncegate:0.2.0
+  image: oncegate:0.3.0
   command: [serve, -c, /etc/oncegate/compose.yaml]
   volumes:
     - ./compose/oncegate.yaml:/etc/oncegate/compose.yaml:ro
@@ -47,7 +47,7 @@ services:
   demo:
     <<: *hardened
     build: { context: .., dockerfile: Dockerfile }
-    image: oncegate:0.2.0
+    image: oncegate:0.3.0
     command: [demo-upstream, --bind, "0.0.0.0:9000"]
     healthcheck: { test: [CMD, oncegate, health, --live, --admin, "http://127.0.0.1:9000"], interval: 5s, timeout: 5s, retries: 3 }
 

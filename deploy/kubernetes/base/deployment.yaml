@@ -26,7 +26,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: oncegate
-          image: oncegate:0.2.0
+          image: oncegate:0.3.0
           args: [serve, -c, /etc/oncegate/oncegate.yaml]
           ports:
             - { name: http, containerPort: 8080 }
