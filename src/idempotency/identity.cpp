@@ -12,6 +12,7 @@
 #include "core/record/summary.hpp"
 #include "http/content_coding.hpp"
 #include "http/field_values.hpp"
+#include "http/target.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/jwt_auth.hpp"
 #include "proxy/routing.hpp"
