@@ -37,7 +37,7 @@ constexpr std::array<std::string_view, 11> fault_names{
     "attempt-not-counted",        // A takeover does not increment the attempt number.
     "lease-not-checked",          // The lease is not checked before the request is sent.
     "handoff-skipped",            // The whole request is written before the upstream has read any of it.
-    "scope-ignored",              // The record ID does not include the scope.
+    "scope-ignored",              // Neither the record ID nor the credentials separate tenants.
     "fields-merged",              // Repeated header fields are combined in the record.
     "failure-stays-in-flight",    // A failed attempt leaves its key in flight.
     "store-down-passes",          // Requests are forwarded without a claim during a store outage.
@@ -86,7 +86,10 @@ Action faulty_decide(const Policy& policy, const Record* existing, const Decisio
     const bool lease_expired = existing != nullptr && existing->state == State::unknown &&
                                existing->reason.find("lease expired") != std::string::npos;
     if (lease_expired && active_fault == "expired-lease-runs-again") return TakeOver{};
-    return real_decide(policy, existing, input);
+    auto modified = input;
+    // The tenant header is also compared as a credential, which would prevent the leak.
+    if (active_fault == "scope-ignored") modified.credentials_match = true;
+    return real_decide(policy, existing, modified);
 }
 
 Disposition real_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
