@@ -24,7 +24,8 @@ class SmallDisk:
             self.close()
             raise OSError(reason)
         user = [] if os.geteuid() == 0 else ["--user", "--preserve-credentials"]
-        self.command_prefix = ["nsenter", f"--target={self._holder.pid}", "--mount", *user]
+        # Without --root, entering the namespace would leave a chroot.
+        self.command_prefix = ["nsenter", f"--target={self._holder.pid}", "--mount", "--root", "--wdns=/", *user]
 
     def path(self, *names):
         """Returns a path through which a process outside the namespace can access a file on the disk."""
