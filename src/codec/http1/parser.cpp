@@ -148,7 +148,8 @@ beast::error_code Parser<is_request>::put_fields(std::string_view lines) {
     for (;;) {
         ErrorCode error;
         lines.remove_prefix(this->put(boost::asio::const_buffer(lines.data(), lines.size()), error));
-        if (!error) return error;
+        // Beast consumes two bytes of a line that starts with a bare CR, and the rest must not be read as a field.
+        if (!error || error == ParseError::bad_line_ending) return error;
         const auto line = lines.substr(0, lines.find("\r\n"));
         const auto name = line.substr(0, line.find(':'));
         if (name == line || std::ranges::any_of(line, base::is_invalid_in_field)) return error;

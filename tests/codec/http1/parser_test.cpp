@@ -126,6 +126,7 @@ TEST_CASE("a header field must be a token, a colon and a value on one line", "[R
         {"Transfer-Encoding:\r\n chunked\r\n", 400, "9112-5.2"},
         {"Connection\r\n", 400, "9112-5"},
         {"Connection : close\r\n", 400, "9112-5.1"},
+        {"\rXConnection: a\r\n", 400, "9112-2.2"},
         {"Connection: a\rb\r\n", 400, "9112-2.2"},
         {"Connection: a b\r\nA : b\r\n", 400, "9112-5.1"},
         {"A b\r\n", 400, "9112-5"},
