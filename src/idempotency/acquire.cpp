@@ -64,7 +64,8 @@ class Acquisition {
     Task<Step> act_on(const RecordPtr& record) {
         has_seen_record_ = true;
         is_concurrent_ = is_concurrent_ || record->state == core::State::in_flight;
-        if (is_content_ && !awaits_probe(*record) && !core::is_copy(policy_, *record, is_concurrent_))
+        if (is_content_ && !is_concurrent_ && !awaits_probe(*record) &&
+            !core::is_copy(policy_, *record, base::SteadyClock::now() - request_.info.start))
             return retire(record);
         return comparable_fingerprint().spec == record->fingerprint.spec ? compare_and_decide(record)
                                                                          : recompute_and_decide(record);

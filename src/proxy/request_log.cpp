@@ -61,8 +61,7 @@ void log_request_start(ProcessContext& process, const http::RequestHead& head, c
 }
 
 void log_request_end(ProcessContext& process, const config::Config& config, const http::RequestHead& head,
-                     const Downstream* client, telemetry::RequestInfo& info,
-                     std::chrono::steady_clock::time_point start) {
+                     const Downstream* client, telemetry::RequestInfo& info) {
     info.method = head.method;
     info.path = http::split_target(head.target).path;
     if (client != nullptr) {
@@ -71,7 +70,7 @@ void log_request_end(ProcessContext& process, const config::Config& config, cons
         info.bytes_in = client->bytes_received();
         info.bytes_out = client->stream().bytes_sent();
     }
-    info.total = base::SteadyClock::now() - start;
+    info.total = base::SteadyClock::now() - info.start;
     process.access_log.write(info);
 
     if (process.log.watches(info.route)) process.log.detail(summarize(head, info));
@@ -86,7 +85,7 @@ void log_request_end(ProcessContext& process, const config::Config& config, cons
     thread_local std::string spans;
     spans.clear();
     append_spans(spans, info,
-                 {head, client != nullptr ? client->scheme() : "http", config, start, telemetry::steady_epoch()});
+                 {head, client != nullptr ? client->scheme() : "http", config, info.start, telemetry::steady_epoch()});
     process.spans.put(spans, span_count(info));
 }
 

@@ -13,7 +13,6 @@ void log_request_start(ProcessContext& process, const http::RequestHead& head, c
 /// slow-request warning and a debug summary. The status and the byte counts come from `client`, or from `info` if it is
 /// null.
 void log_request_end(ProcessContext& process, const config::Config& config, const http::RequestHead& head,
-                     const Downstream* client, telemetry::RequestInfo& info,
-                     std::chrono::steady_clock::time_point start);
+                     const Downstream* client, telemetry::RequestInfo& info);
 
 }  // namespace oncegate::proxy

@@ -106,7 +106,7 @@ class ActiveRequest {
         if (client_.was_shed())
             process_.log.warn_throttled(
                 "overload", fmt::format("ended a stalled request of {}, which held more than its share", info_.client));
-        proxy::log_request_end(process_, config_, head_, &client_, info_, start_);
+        proxy::log_request_end(process_, config_, head_, &client_, info_);
         (context_ ? context_->metrics() : process_.metrics.unmatched()).requests[info_.outcome].observe(info_.total);
         process_.recent.add(info_);
     }
@@ -283,7 +283,6 @@ class ActiveRequest {
         return body_ ? forward_buffered() : proxy::passthrough(*context_);
     }
 
-    std::chrono::steady_clock::time_point start_ = base::SteadyClock::now();
     idempotency::Engine& engine_;
     proxy::ProcessContext& process_;
     std::shared_ptr<proxy::WorkerConfig> worker_config_;

@@ -49,6 +49,8 @@ inline constexpr std::array<std::string_view, 19> outcome_names{
 constexpr std::string_view name_of(Outcome outcome) { return outcome_names[static_cast<std::size_t>(outcome)]; }
 
 struct RequestInfo {
+    /// The time at which the request head arrived or the background work began.
+    std::chrono::steady_clock::time_point start = base::SteadyClock::now();
     std::string_view route;   ///< Points into the configuration. Empty if no route matched.
     std::string_view method;  ///< Points into the request head, as does `path`.
     std::string_view path;    ///< Excludes the query, which may contain secrets.

@@ -51,6 +51,22 @@ class Copies(SystemCase):
         self.assertGreater(time.monotonic() - start, 0.99)
         self.assertEqual(app.hits(), 2)
 
+    def test_copy_whose_upload_ends_after_the_window_is_not_executed(self):
+        app, proxy = self.setup_pair(policy=content_policy("1s", lease="2s"))
+        for target, step, status in ("/pay", response_bytes(201), 201), ("/pay/1/refunds", CLOSE, 409):
+            request = request_bytes("POST", target, [*ALICE, ("Expect", "100-continue")], BODY)
+            with self.subTest(status), proxy.connect() as copy:
+                copy.send(request[:-len(BODY)])
+                self.assertEqual(copy.receive_head().status, 100)
+                for body in BODY, b"later":
+                    app.respond_once(step)
+                    proxy.request("POST", target, ALICE, body)
+                hits = app.hits()
+                wait_until(lambda: proxy.request("POST", target, ALICE, b"later") and app.hits() > hits,
+                           "the window of a later write ends", pause_seconds=0.05)
+                copy.send(BODY)
+                self.assertEqual((copy.receive().status, app.hits()), (status, hits + 1))
+
     def test_error_is_not_replayed_to_a_later_copy(self):
         app, proxy = self.setup_pair(policy=content_policy(record={"body_limit": "64KiB"}))
         for status, size in (400, 1), (500, 1), (500, 70_000), (201, 1):

@@ -112,13 +112,13 @@ std::string content_key(const CredentialSource& source, const base::Digest& fing
     return std::string("content-").append(base::to_hex(hash.finish()));
 }
 
-bool is_copy(const Policy& policy, const Record& record, bool is_concurrent) {
-    if (is_concurrent || record.state == State::in_flight || record.now_ms == 0) return true;
+bool is_copy(const Policy& policy, const Record& record, std::chrono::nanoseconds age) {
+    if (record.state == State::in_flight || record.now_ms == 0) return true;
     const auto window = policy.key.content_window;
     if (record.state == State::unknown)
-        return milliseconds(record.now_ms - record.lease_until_ms) < std::max(window, policy.lease);
+        return milliseconds(record.now_ms - record.lease_until_ms) - age < std::max(window, policy.lease);
     if (record.response && is_error_response(*record.response)) return false;
-    return milliseconds(record.now_ms - record.completed_ms.value_or(record.created_ms)) < window;
+    return milliseconds(record.now_ms - record.completed_ms.value_or(record.created_ms)) - age < window;
 }
 
 }  // namespace oncegate::core

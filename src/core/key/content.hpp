@@ -30,8 +30,8 @@ void for_each_copy_value(const http::Fields& fields, const CredentialValues& cre
 std::string content_key(const CredentialSource& source, const base::Digest& fingerprint);
 
 /// Returns true if a request with the content key of `record` is a copy of its request, and false if it is a new write.
-/// `is_concurrent` is true if the request has seen the key in flight. `record` must not come from a cache, because the
-/// result depends on the time at which it was read.
-bool is_copy(const Policy& policy, const Record& record, bool is_concurrent);
+/// The window applies to the request's arrival, which was `age` ago, so a slow upload or a wait does not make it a new
+/// write. `record` must not come from a cache, because the result depends on the time at which it was read.
+bool is_copy(const Policy& policy, const Record& record, std::chrono::nanoseconds age);
 
 }  // namespace oncegate::core

@@ -281,7 +281,7 @@ Task<void> DeliveryJob::drop_superseded() {
 void DeliveryJob::log(DeliveryLabel result) {
     info_.delivery = telemetry::name_of(result);
     ++request_.metrics().deliveries[result];
-    proxy::log_request_end(request_.process, request_.config(), stored_.head, nullptr, info_, start_);
+    proxy::log_request_end(request_.process, request_.config(), stored_.head, nullptr, info_);
 }
 
 Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core::RecordId id) {

@@ -47,7 +47,6 @@ class DeliveryJob {
     Task<void> drop_superseded();
     void log(telemetry::Metrics::Delivery result);
 
-    std::chrono::steady_clock::time_point start_ = base::SteadyClock::now();
     QueuedRequest message_;
     Engine& engine_ = message_.attempt.engine();
     store::FencingToken token_ = message_.attempt.token();
