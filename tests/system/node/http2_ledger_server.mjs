@@ -11,6 +11,7 @@ const server = createServer(async (request, response) => {
   response.writeHead(201).end();
 });
 
-server.on("session", (session) => process.once("SIGTERM", () => session.close()));
+// After session.close(), the Node.js 18 of Debian 12 does not send the end of a running response.
+server.on("session", (session) => process.once("SIGTERM", () => session.destroyed || session.goaway()));
 process.on("SIGTERM", () => server.close());
 server.listen(Number(process.argv[2]), "127.0.0.1");
