@@ -1,7 +1,6 @@
 // The `routes` section. auth.cpp, signature.cpp and config/policy have the remaining blocks of a route.
 
 #include <algorithm>
-#include <array>
 #include <set>
 #include <utility>
 
@@ -9,6 +8,7 @@
 #include "config/addresses.hpp"
 #include "config/load/sections.hpp"
 #include "config/policy/content.hpp"
+#include "core/key/syntax.hpp"
 #include "core/policy/presets.hpp"
 #include "http/known_fields.hpp"
 #include "http/routing/cors.hpp"
@@ -118,47 +118,15 @@ Result<void, Error> check_response_edit(std::string_view name) {
     return Error{"is consumed by the proxy and is never sent to clients"};
 }
 
-/// Returns true if the text has the form of an nginx variable name, such as `remote_addr`.
-bool is_nginx_name(std::string_view text) {
-    return !text.empty() && text.front() >= 'a' && text.front() <= 'z' &&
-           std::all_of(text.begin(), text.end(),
-                       [](char c) { return (c >= 'a' && c <= 'z') || base::is_digit(c) || c == '_'; });
-}
-
-/// Returns true if a configured value appears to contain an nginx variable. A value that consists only of `$name`
-/// always counts. Within longer text only well-known variable names count, because `$` could be a currency sign.
-bool contains_nginx_variable(std::string_view value) {
-    constexpr std::array<std::string_view, 14> prefixes{"host",    "http_",  "remote_", "scheme",    "request",
-                                                        "server_", "proxy_", "ssl_",    "upstream_", "arg_",
-                                                        "cookie_", "uri",    "realip_", "time_"};
-    for (auto position = value.find('$'); position != std::string_view::npos;
-         position = value.find('$', position + 1)) {
-        auto name = value.substr(position + 1);
-        if (name.starts_with('{')) name.remove_prefix(1);
-        if (std::any_of(prefixes.begin(), prefixes.end(), [&](auto prefix) { return name.starts_with(prefix); }))
-            return true;
-    }
-    return value.starts_with('$') && is_nginx_name(value.substr(1));
-}
-
-/// Detects an Envoy variable such as `%PROTOCOL%` or `%REQ(X-A)%`. Does not match percent-encoding such as `%E2%80%`.
-bool contains_envoy_variable(std::string_view value) {
-    for (auto position = value.find('%'); position != std::string_view::npos;
-         position = value.find('%', position + 1)) {
-        std::size_t end = position + 1;
-        while (end < value.size() && ((value[end] >= 'A' && value[end] <= 'Z') || value[end] == '_')) ++end;
-        if (end - position - 1 < 3) continue;
-        if (end < value.size() && value[end] == '(') end = std::min(value.find(')', end), value.size() - 1) + 1;
-        if (end < value.size() && value[end] == '%') return true;
-    }
-    return false;
-}
-
 /// Returns true if `value` appears to contain a variable copied from an nginx, Envoy or HAProxy configuration. Oncegate
 /// does not expand such variables, so it would send their names as literal text.
 bool contains_variable(std::string_view value) {
-    return contains_nginx_variable(value) || contains_envoy_variable(value) ||
-           value.find("%[") != std::string_view::npos;
+    // Within longer text, only well-known nginx variables count, because `$` could be a currency sign.
+    constexpr auto nginx = R"(\$[a-z][a-z0-9_]*|.*\$\{?(host|scheme|request|uri|)"
+                           R"((http|remote|server|proxy|ssl|upstream|arg|cookie|realip|time)_).*)";
+    constexpr auto envoy = R"(.*%[A-Z_]{3,}(\([^)]*\))?%.*)";  // Percent-encoding has only two characters.
+    static const auto pattern = core::KeyPattern::compile(fmt::format("{}|{}", nginx, envoy)).value();
+    return pattern->matches(value) || base::contains(value, "%[");
 }
 
 /// Validates a header value (RFC 9110, section 5.5). Surrounding whitespace is rejected because recipients strip it.
