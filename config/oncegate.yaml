@@ -132,7 +132,7 @@ routes:                                        # required; the first matching ro
       key:
         # Where to read the idempotency key. Other sources are query:NAME, json:/pointer, form:NAME and signed_content.
         # { any: [...] } uses the first source that is present, and { all: [...] } combines several into one key.
-        # `content` identifies a request without a key by its caller and content. It has two settings:
+        # `content` identifies a POST without a key by its caller and content. It has two settings:
         # content_paths: [/orders]
         # content_window: 10s
         from: header:Idempotency-Key
@@ -172,8 +172,10 @@ routes:                                        # required; the first matching ro
       # 409, `ask` queries the upstream, `retry` forwards it again, and `fail` replays an error.
       unknown_outcome: hold
       # With `unknown_outcome: ask`, Oncegate requests the `get` URL to find out whether the request was executed.
+      # A route must accept that GET, as `everything-else` does, and the lookup must check who asks.
       # ask: { get: "/payments/by-key/{key}", done: 200, not_done: 404, not_done_after: 60s }
       # A lookup by label is { get: "/orders?order_id={order}", result: /results/*/order_id, post: /checkout }.
+      # It never releases a key, unless you add release_if_empty: true, so that an empty list means "not executed".
       record:
         free_statuses: [307, 308, 401, 403, 407, 409, 421, 423, 425, 429, "408?", "503?"]  # ?: only with evidence
         unknown_statuses: [502, 504]

@@ -12,6 +12,7 @@
 #include "admin/endpoints.hpp"
 #include "admin/records/json.hpp"
 #include "base/clock.hpp"
+#include "observe/table.hpp"
 
 namespace oncegate::admin {
 
@@ -166,6 +167,8 @@ json::object overview_json(const Services& services, std::size_t stride) {
     });
     out["window"] = interval_json(samples.front(), samples.back());
     out["rejections"] = events_json(services.recent.rejections());
+    const auto writes = services.writes.figures().total;
+    out["keyless_repeats"] = writes.forwarded - writes.new_key;
     out["step_seconds"] = stride * static_cast<std::size_t>(TrafficHistory::interval.count());
     out["history"] = std::move(history);
     return out;

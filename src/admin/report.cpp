@@ -2,14 +2,11 @@
 
 #include <fmt/format.h>
 
-#include <boost/algorithm/string/replace.hpp>
 #include <boost/json/array.hpp>
-#include <set>
 
 #include "admin/endpoints.hpp"
 #include "admin/overview.hpp"
 #include "admin/records/json.hpp"
-#include "base/text/ascii.hpp"
 #include "config/units.hpp"
 #include "observe/observer.hpp"
 
@@ -27,41 +24,22 @@ json::object write_counts_json(const observe::Counts& counts) {
             {"no_caller", counts.no_caller}, {"causes", std::move(causes)}};
 }
 
-std::string shell_argument(std::string text) {
-    const auto is_plain = [](char c) {
-        return base::is_alpha(c) || base::is_digit(c) || base::contains("/:._-", {&c, 1});
-    };
-    if (std::ranges::all_of(text, is_plain)) return text;
-    return fmt::format("'{}'", boost::replace_all_copy(text, "'", "'\\''"));
+/// Describes what --dedupe would do for an endpoint. Returns an empty string if it would change nothing.
+std::string dedupe_evidence(const observe::EndpointCounts& endpoint) {
+    const auto& counts = endpoint.counts;
+    std::string text;
+    if (counts.preventable > 0)
+        text = fmt::format("--dedupe would have stopped {} of {} writes.", counts.preventable, counts.writes);
+    if (endpoint.advice.empty()) return text;
+    return fmt::format("{}{}--dedupe cannot identify the caller of some writes. {}", text, text.empty() ? "" : " ",
+                       endpoint.advice);
 }
 
-std::string service_url(const config::Config& config) {
-    if (config.upstreams.size() != 1 || config.upstreams[0].servers.size() != 1) return "URL";
-    const auto& server = config.upstreams[0].servers[0];
-    if (!server.unix_path.empty()) return fmt::format("unix:{}", server.unix_path);
-    const auto* cleartext = config.upstreams[0].protocol == base::Protocol::http2 ? "h2c" : "http";
-    return fmt::format("{}://{}", server.is_https() ? "https" : cleartext, server.authority);
-}
-
-/// Returns the command that protects the current content paths and further ones, or null if there are no further ones.
-json::value dedupe_command(const std::vector<observe::EndpointCounts>& endpoints, const config::Config& config) {
-    std::set<std::string> paths;
-    for (const auto& endpoint : endpoints) {
-        std::string_view path = endpoint.name;
-        if (base::take_until(path, ' ') != "POST" || endpoint.counts.preventable == 0) continue;
-        // A final placeholder could also match other operations, such as a toggle.
-        if (!path.ends_with('}') && !path.ends_with("}/") && http::PathPattern::parse(path)) paths.emplace(path);
-    }
-    if (paths.empty()) return nullptr;
-    auto window = core::KeyRule().content_window;
-    for (const auto& route : config.routes) {
-        if (!route.policy || !route.policy->key.uses_content) continue;
-        for (const auto& path : route.policy->key.content_paths) paths.emplace(path.text());
-        window = route.policy->key.content_window;
-    }
-    auto command = fmt::format("oncegate proxy --to {}", shell_argument(service_url(config)));
-    for (const auto& path : paths) command.append(" --dedupe ").append(shell_argument(path));
-    return json::string(command.append(" --window ").append(config::duration_text(window)));
+/// Only the operator knows whether equal requests are intended, so the command names no path.
+std::string dedupe_command(const config::Config& config) {
+    const auto route = std::ranges::find_if(config.routes, [](const auto& each) { return each.policy.has_value(); });
+    const auto window = (route != config.routes.end() ? route->policy->key : core::KeyRule()).content_window;
+    return fmt::format("oncegate proxy --to URL --dedupe PATH --window {}", config::duration_text(window));
 }
 
 json::array report_notes(const observe::Counts& total, std::uint64_t listed_writes) {
@@ -70,13 +48,12 @@ json::array report_notes(const observe::Counts& total, std::uint64_t listed_writ
         if (count > 0) notes.emplace_back(fmt::format("{}: {}. {}", subject, count, advice));
     };
     add(total.writes - listed_writes, "Writes that are not listed", "Their paths do not exist or are rarely used.");
-    add(total.no_caller, "Repeats without a credential",
-        "They were matched by client address, and --dedupe cannot protect them.");
+    add(total.no_caller, "Repeats without a qualifying credential", "They may come from different users.");
     add(total.new_key, "Repeats with a new key", "--dedupe cannot protect them; a retry must reuse its key.");
     add(total.keyed, "Writes with a key", "A retry with the same key is not counted as a repeat.");
     notes.emplace_back(
-        "Some repeats are intended. Use --dedupe only for operations that create something, and not for toggles, polls "
-        "or GraphQL.");
+        "Some repeats are intended. List a path only if the request alone describes the operation. "
+        "\"Check out my cart\", toggles, polls and RPC endpoints are not suitable.");
     return notes;
 }
 
@@ -89,10 +66,12 @@ json::object report_json(const Services& services) {
     for (const auto& set : figures.endpoints) sorted.insert(sorted.end(), set.begin(), set.end());
     std::ranges::sort(sorted, std::greater(),
                       [](const auto& each) { return std::pair(each.counts.repeats(), each.counts.writes); });
-    json::array endpoints, history, examples;
+    json::array endpoints, candidates, history, examples, intervals;
     std::uint64_t listed_writes = 0;
     for (const auto& endpoint : sorted) {
         endpoints.emplace_back(write_counts_json(endpoint.counts)).as_object()["endpoint"] = endpoint.name;
+        if (const auto evidence = dedupe_evidence(endpoint); !evidence.empty())
+            candidates.push_back(json::object{{"endpoint", endpoint.name}, {"evidence", evidence}});
         listed_writes += endpoint.counts.writes;
     }
     for (auto minute = std::max<std::int64_t>(0, now_ms / 60'000 - 59); minute <= now_ms / 60'000; ++minute) {
@@ -106,15 +85,21 @@ json::object report_json(const Services& services) {
                                         {"endpoint", write.endpoint},
                                         {"cause", observe::cause_names[static_cast<std::size_t>(*write.cause)]},
                                         {"gap_ms", write.gap_ms ? json::value(*write.gap_ms) : json::value()},
+                                        {"user_agent", write.user_agent},
+                                        {"request_id", write.request_id},
                                         {"stopped", write.handling == observe::Write::Handling::stopped}});
     }
+    for (std::size_t i = 0; const auto count : figures.total.intervals)
+        intervals.push_back(json::object{{"below_seconds", observe::interval_limits[i++]}, {"count", count}});
     return {{"since", format_time(services.history.started_ms())},
             {"observing", config->store.is_none()},
             {"total", write_counts_json(figures.total)},
             {"endpoints", std::move(endpoints)},
             {"history", std::move(history)},
             {"examples", std::move(examples)},
-            {"command", dedupe_command(sorted, *config)},
+            {"intervals", std::move(intervals)},
+            {"candidates", std::move(candidates)},
+            {"command", dedupe_command(*config)},
             {"notes", report_notes(figures.total, listed_writes)}};
 }
 

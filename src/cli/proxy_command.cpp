@@ -180,6 +180,7 @@ routes:
     forwarding_headers: false
     timeouts: { body_idle: 1h }
     limits: { request_body: 1024GiB }
+    idempotency: { mode: "off", scope: [route, "caller?"] }
 )";
 
 /// Replaces the paths of settings in a message of the loader with the options that set them.
@@ -210,8 +211,8 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
         const auto& other = options.store ? store_flag : options.dedupe.empty() ? label_flag : dedupe_flag;
         return Error{"--observe (ONCEGATE_OBSERVE) protects and stores nothing, so it conflicts with " + other.text()};
     }
-    if (options.window && options.dedupe.empty())
-        return Error{fmt::format("{} requires {}", window_flag.text(), dedupe_flag.text())};
+    if (options.window && options.dedupe.empty() && !options.observe)
+        return Error{fmt::format("{} requires {} or --observe", window_flag.text(), dedupe_flag.text())};
     if (options.name && !schema_of_name(*options.name))
         return Error{name_flag.text() + " must consist of 1 to 54 lower-case letters, digits and hyphens"};
     if (config::binds_overlap(options.listen, admin_bind(options.admin)))
@@ -322,6 +323,7 @@ class ProxyDocument {
         if (!config::is_h2c(options.to) && !options.has_setting("upstreams.app.protocol=http2"))
             set_yaml(options.observe ? "routes[0].upgrade" : "routes[1].upgrade", "true");
         if (options.observe && options.outgoing) set_yaml("routes[0].host", "upstream");
+        if (options.observe && options.window) set_text(window_flag.setting, *options.window);
         if (options.observe) return;
         // The settings of a route would override the inherited ones, such as the location of the key.
         if (!options.has_setting("routes[0].idempotency.preset=") &&
@@ -516,11 +518,11 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
         ->delimiter(',')
         ->allow_extra_args(false);
     add(dedupe_flag, options->dedupe, "PATH",
-        "Path on which equal writes without a key execute once (repeatable or comma-separated); list only operations "
-        "that create something")
+        "Path on which equal POST requests without a key execute once (repeatable or comma-separated); list a path "
+        "only if the request alone describes the operation")
         ->delimiter(',')
         ->allow_extra_args(false);
-    add(window_flag, options->window, "DURATION", "Time for which --dedupe replays a completed write; 10s by default");
+    add(window_flag, options->window, "DURATION", "Time in which an equal write is a repeat; 10s by default");
     add(admin_flag, options->admin, "ADDR", "Address of the admin API and the console")->capture_default_str();
     add(token_flag, options->token_file, "FILE",
         "File with the admin token; required unless --admin is a loopback address");

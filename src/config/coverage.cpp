@@ -306,6 +306,12 @@ bool is_exception(const Route& route, const Route& other) {
            !covers_paths(other, route);
 }
 
+bool has_edits_of(const Route& route, const Route& origin, const std::string& target) {
+    return route.host == origin.host && route.forwarding_headers == origin.forwarding_headers &&
+           route.request_headers == origin.request_headers &&
+           route.rewrite.apply(target).value_or(target) == origin.rewrite.apply(target).value_or(target);
+}
+
 bool spells_out_variant(const Route& route, const Route& other) {
     const auto& text = path_pattern(other).text();
     return (is_subtree(route) || !is_subtree(other)) && route.rewrite == other.rewrite &&

@@ -32,6 +32,16 @@ bool is_exception(const Route& route, const Route& other);
 /// The operator has then declared that the paths have separate handlers.
 bool spells_out_variant(const Route& route, const Route& other);
 
+/// Returns true if the proxy may send a GET through `route` for a request on `origin`. Both must have the same
+/// upstream, and `route` must not require a signature that the client has not given.
+inline bool accepts_subrequest(const Route& route, const Route& origin) {
+    return route.upstream == origin.upstream && (!route.signature || &route == &origin);
+}
+
+/// Returns true if both routes change a GET of `target` in the same way. An outcome probe needs the changes of `origin`
+/// to find the operation, and those of `route` so that it reaches no more than a client's GET.
+bool has_edits_of(const Route& route, const Route& origin, const std::string& target);
+
 /// The facts about a request that are not in its head.
 struct RequestDetails {
     bool is_trusted_peer = false;  ///< The upstream receives the peer's X-Forwarded-Host.

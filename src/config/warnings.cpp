@@ -90,12 +90,23 @@ void warn_about_client_ip(const Server& server, const Route& route, std::vector<
 }
 
 /// A premature or misdirected outcome probe gets 404, after which the request is executed again.
-void warn_about_probe(const Upstream& upstream, const Route& route, std::vector<std::string>& messages) {
+void warn_about_probe(const Config& config, const Route& route, std::vector<std::string>& messages) {
     const auto& ask = route.policy->ask;
-    if (route.response_timeout.value_or(upstream.timeouts.response) > ask.not_done_after) {
+    const auto path = std::string_view(ask.get).substr(0, ask.get.find('?'));
+    const auto serves_probe = [&](const Route& other) {
+        return other.match.matches_method("GET") && (!other.match.path || other.match.path->matches(path)) &&
+               accepts_subrequest(other, route) && has_edits_of(other, route, ask.get);
+    };
+    if (std::ranges::none_of(config.routes, serves_probe)) {
         messages.push_back(
-            fmt::format("route '{}': timeouts.response exceeds ask.not_done_after ({}), so a request that is still "
-                        "running can be executed again; raise ask.not_done_after",
+            fmt::format("route '{}': no probe is sent, because no route accepts GET {} with the same "
+                        "upstream, host, rewrite, forwarding_headers and headers.request; add one",
+                        route.name, path));
+    }
+    if (route.response_timeout.value_or(config.upstreams[route.upstream].timeouts.response) > ask.not_done_after) {
+        messages.push_back(
+            fmt::format("route '{}': timeouts.response exceeds ask.not_done_after ({}), so a probe can misreport a "
+                        "request that is still running; raise ask.not_done_after",
                         route.name, duration_text(ask.not_done_after)));
     }
     if (ask.post && route.match.path && ask.post->common_examples(*route.match.path).empty()) {
@@ -325,8 +336,7 @@ std::vector<std::string> warnings(const Config& config) {
         }
         if (route.policy->grpc) warn_about_grpc(server, route, messages);
         warn_about_client_ip(config.server, route, messages);
-        if (route.policy->unknown_outcome == core::UnknownOutcome::ask)
-            warn_about_probe(config.upstreams[route.upstream], route, messages);
+        if (route.policy->unknown_outcome == core::UnknownOutcome::ask) warn_about_probe(config, route, messages);
     }
     for (auto& overlap : find_overlaps(config)) messages.push_back(std::move(overlap));
     return messages;

@@ -24,8 +24,6 @@ using std::chrono::milliseconds;
 /// The bounds of the polling interval for a key that is in flight on another instance.
 constexpr milliseconds min_poll_interval{10};
 constexpr milliseconds max_poll_interval{40};
-/// The minimum Retry-After for `unknown_outcome: hold`. An operator must resolve the record, which takes time.
-constexpr milliseconds held_retry_after{30'000};
 /// The maximum number of steps in a row that a request takes for its key without waiting. This prevents a busy loop
 /// if the record keeps changing. At the limit, the client gets a 409 `in-flight` error.
 constexpr int max_rounds = 200;
@@ -113,7 +111,8 @@ class Acquisition {
                 "Check whether that request took effect before you send it again.";
         if (kind != ProblemKind::in_flight && kind != ProblemKind::outcome_unknown) return error;
         const bool held = kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
-        error.problem.retry_after = std::max(policy_.in_flight.retry_after, held ? held_retry_after : milliseconds(0));
+        error.problem.retry_after =
+            std::max(policy_.in_flight.retry_after, held ? core::held_retry_after : milliseconds(0));
         return error;
     }
 
@@ -181,7 +180,8 @@ class Acquisition {
 
         const auto& grant = std::get<Grant>(*result);
         request_.client.protect_from_shedding(!is_async());  // A stored request does not depend on its client.
-        Attempt attempt(engine_, grant, policy_.lease, keyed_.fingerprint, std::move(*leader_), std::move(permit));
+        Attempt attempt(engine_, grant, policy_.lease, keyed_.fingerprint, std::move(*leader_), std::move(permit),
+                        is_content_ ? core::KeyKind::content : core::KeyKind::client);
         attempt.charge_storage(request_.client.account().client(), policy_.ttl, stored_request_.get());
         if (grant.took_over()) co_return std::move(attempt);
         if (is_open) {
@@ -355,10 +355,8 @@ class Acquisition {
         auto probe = co_await probe_outcome(engine_.store, keyed_, *record);
         if (probe.result == core::ProbeResult::done) {
             auto result = UpstreamResult::buffered(request_, std::move(probe.response));
-            const bool is_replayable = result.response->outcome().storability == core::Storability::replayable;
-            const auto disposition =
-                is_replayable ? core::Disposition::complete : core::Disposition::complete_unreplayable;
-            const auto finished = co_await attempt->finish(request_, result, disposition);
+            result.is_probe_result = true;
+            const auto finished = co_await attempt->finish(request_, result);
             co_return reply_for(request_, result, finished);
         }
         const bool not_done = probe.result == core::ProbeResult::not_done;

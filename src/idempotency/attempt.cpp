@@ -14,7 +14,9 @@ using Write = Finished::Write;
 
 core::UpstreamOutcome outcome_of(const UpstreamResult& result) {
     if (result.failure) return *result.failure;
-    return result.response->outcome();
+    auto outcome = result.response->outcome();
+    if (result.is_probe_result) outcome.evidence = core::Evidence::probe_result;
+    return outcome;
 }
 
 void warn_about_missing_evidence(const proxy::RouteContext& request, const core::UpstreamResponse& response) {
@@ -79,13 +81,14 @@ proxy::Rejection UpstreamResult::error() const {
 }
 
 Attempt::Attempt(Engine& engine, const Grant& grant, std::chrono::milliseconds lease, core::Fingerprint fingerprint,
-                 SingleFlight::Leader leader, async::KeyedLimiter::Permit permit)
+                 SingleFlight::Leader leader, async::KeyedLimiter::Permit permit, core::KeyKind key_kind)
     : engine_(engine),
       token_(grant.token),
       fingerprint_(std::move(fingerprint)),
       leader_(std::move(leader)),
       lease_(engine.leases.keep(token_, lease, grant.requested_at)),
-      permit_(std::move(permit)) {
+      permit_(std::move(permit)),
+      key_kind_(key_kind) {
     leader_.mark_running();
 }
 
@@ -102,16 +105,15 @@ Task<void> Attempt::renew_lease(const proxy::RouteContext& request) {
 }
 
 Disposition Attempt::classify(const proxy::RouteContext& request, const UpstreamResult& result) const {
-    return core::classify(*request.route.policy, outcome_of(result), token_.attempt);
+    return core::classify(*request.route.policy, outcome_of(result), facts());
 }
 
-Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResult& result,
-                               std::optional<Disposition> disposition) {
+Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResult& result) {
     const auto& policy = *request.route.policy;
     Finished finished;
     if (!winner_) {
         const auto outcome = outcome_of(result);
-        finished.disposition = disposition ? *disposition : core::classify(policy, outcome, token_.attempt);
+        finished.disposition = classify(request, result);
         if (finished.disposition != Disposition::complete) finished.reason = core::reason_text(outcome);
         if (const auto* response = std::get_if<core::UpstreamResponse>(&outcome)) {
             finished.retry_after = response->retry_after;

@@ -13,7 +13,8 @@ namespace oncegate::idempotency {
 struct UpstreamResult {
     std::optional<Recording> response = std::nullopt;  ///< Set once the head has arrived.
     std::optional<core::Failure> failure = std::nullopt;
-    bool is_withheld = false;  ///< The request was not sent because the claim could not be confirmed.
+    bool is_withheld = false;      ///< The request was not sent because the claim could not be confirmed.
+    bool is_probe_result = false;  ///< An outcome probe found `response`.
     /// After a timeout, the connection on which the response may still arrive.
     std::optional<upstream::PooledConnection> connection = std::nullopt;
 
@@ -50,10 +51,12 @@ class Attempt {
  public:
     /// `permit` counts the attempt towards `max_in_flight_per_scope`, and may be null.
     Attempt(Engine& engine, const Grant& grant, std::chrono::milliseconds lease, core::Fingerprint fingerprint,
-            SingleFlight::Leader leader, async::KeyedLimiter::Permit permit = nullptr);
+            SingleFlight::Leader leader, async::KeyedLimiter::Permit permit = nullptr,
+            core::KeyKind key_kind = core::KeyKind::client);
 
     Engine& engine() const { return engine_; }
     const store::FencingToken& token() const { return token_; }
+    core::AttemptFacts facts() const { return {token_.attempt, key_kind_}; }
     const core::Fingerprint& fingerprint() const { return fingerprint_; }
 
     /// Counts a new record and its stored request, which may be null, as the storage of `client`. The response then
@@ -71,11 +74,10 @@ class Attempt {
 
     /// Returns what the policy does with the record after `result`.
     core::Disposition classify(const proxy::RouteContext& request, const UpstreamResult& result) const;
-    /// Classifies `result` unless `disposition` is set, writes it to the store, and finds the response that wins. With
+    /// Classifies `result`, writes it to the store, and finds the response that wins. With
     /// `unknown_outcome: fail`, the recorded error becomes the response of `result`. After an unknown outcome, the
     /// caller may call this function again with a late response.
-    Task<Finished> finish(const proxy::RouteContext& request, UpstreamResult& result,
-                          std::optional<core::Disposition> disposition = std::nullopt);
+    Task<Finished> finish(const proxy::RouteContext& request, UpstreamResult& result);
     /// Ends the attempt with `write`, and wakes the requests in this process that wait for the key. If the store fails,
     /// the finalizer retries the write. `pending` holds any chunks that must be stored first.
     Task<Finished::Write> end(const proxy::RouteContext& request, FinalWrite write,
@@ -95,6 +97,7 @@ class Attempt {
     SingleFlight::Leader leader_;
     LeaseRenewer::Guard lease_;
     async::KeyedLimiter::Permit permit_;
+    core::KeyKind key_kind_;
     RecordPtr winner_;
     StorageBudget::Entry record_storage_;
     StorageBudget::Entry request_storage_;

@@ -127,7 +127,7 @@ Task<std::optional<core::Failure>> Exchange::stream_body(Recording& response, bo
         const bool has_winner = co_await attempt_.find_winner(request_);
         if (has_winner) co_return std::nullopt;
     }
-    const auto buffered = response.start_streaming(attempt_.token().attempt);
+    const auto buffered = response.start_streaming(attempt_.facts());
     const auto length = response.declared_length();
     if (client_ != nullptr)
         relay_ = std::make_unique<ResponseRelay>(engine.executor, *client_, response.head(), length, is_last);

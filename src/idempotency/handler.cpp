@@ -2,7 +2,6 @@
 
 #include "idempotency/acquire.hpp"
 #include "idempotency/exchange.hpp"
-#include "idempotency/retries/content.hpp"
 #include "idempotency/retries/redirect.hpp"
 #include "proxy/passthrough.hpp"
 
@@ -50,8 +49,7 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
     auto& request = keyed.request;
     co_await exchange.connect(keyed.upstream_head(), keyed.body.to_forward());
     auto result = co_await exchange.send();
-    const auto disposition = content_disposition(keyed, attempt, result);
-    const auto finished = co_await attempt.finish(request, result, disposition);
+    const auto finished = co_await attempt.finish(request, result);
     if (is_repeatable(finished)) request.client.protect_from_shedding(false);
     start_late_reader(request, std::move(attempt), result, finished);
 

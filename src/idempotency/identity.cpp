@@ -62,21 +62,33 @@ IdentityResult make_identity(const proxy::RequestContext& request, std::string k
     return RequestIdentity{{}, std::move(key), std::move(*scope), std::move(subject), std::move(claims)};
 }
 
+/// Returns every value that a copy of a request without a key must share.
+core::CredentialValues all_credentials(const proxy::RequestContext& request, const RequestIdentity& identity) {
+    return core::read_credentials(identity.credentials(request), {*request.route.policy, core::CredentialSet::all});
+}
+
+core::Sender sender_of(const proxy::RequestContext& request, const RequestIdentity& identity,
+                       const core::CredentialValues& credentials) {
+    return {*request.route.policy, request.head().fields, request.client.peer(), identity.scope, credentials};
+}
+
 /// Returns the identity of a request without a key, or nullopt if the key source `content` does not apply to it.
 std::optional<RequestIdentity> content_identity(const proxy::RequestContext& request,
                                                 std::optional<boost::json::object> claims) {
     // A key in a header that the policy does not read still distinguishes the client's operations.
     if (!core::is_content_path(request.route.policy->key, request.head()) || proxy::has_key_header(request.head()) ||
-        http::is_safe_method(request.head().method))
+        !core::is_plain_post(request.head(), {}))
         return std::nullopt;
     auto identity = make_identity(request, {}, std::move(claims));
-    if (identity && core::identifies_caller((*identity)->credentials(request), (*identity)->scope)) {
+    const auto credentials = identity ? all_credentials(request, **identity) : core::CredentialValues();
+    if (identity && core::identifies_caller(sender_of(request, **identity, credentials))) {
         (*identity)->is_content = true;
         return std::move(*identity);
     }
     request.warn("unprotected write on route",
-                 "forwarded a request that has neither a key nor a credential that identifies its caller; if it has "
-                 "one under an unusual name, add that to credentials.include");
+                 "forwarded a request that has neither a key nor a credential that identifies its caller. " +
+                     (identity ? observe::credential_advice(request.config(), request.route, credentials)
+                               : "It lacks a required component of the scope."));
     return std::nullopt;
 }
 
@@ -145,7 +157,7 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
     const auto set = core::credential_set(policy, identity.scope, key_class);
     auto credentials = core::read_credentials(identity.credentials(request), {policy, set});
     if (auto* observer = request.client.observer())
-        observer->on_identity(identity.is_content ? std::string_view() : identity.key, identity.scope, credentials,
+        observer->on_identity(identity.key, identity.is_content, sender_of(request, identity, credentials),
                               fingerprint);
     co_return core::bind_credentials(identity.key, std::move(credentials), set, places[index].owner);
 }
@@ -199,11 +211,14 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
     }
     const auto& key = (*identity)->key;
     const bool is_searched = body.size() <= http::readable_content_max && core::has_random_part(key);
-    const auto cost =
-        body.fingerprint_cost(policy.fingerprint) + (is_searched ? proxy::BodyCost::searching() : proxy::BodyCost());
+    const bool is_content = (*identity)->is_content;
+    const auto cost = body.fingerprint_cost(policy.fingerprint) + proxy::BodyCost::parsing(is_content ? 2 : 0) +
+                      (is_searched ? proxy::BodyCost::searching() : proxy::BodyCost());
+    bool overrides_method = false;
     core::Fingerprint fingerprint;
     auto key_class = core::KeyClass::guessable;
     const auto examine = [&](std::string_view bytes) {
+        overrides_method = is_content && !core::is_plain_post(request.head(), bytes);
         fingerprint = body.fingerprint(policy.fingerprint, bytes);
         key_class =
             core::classify_key(policy.key, key, request.head(), is_searched ? std::optional(bytes) : std::nullopt);
@@ -212,8 +227,14 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
         auto examined = co_await body.inspect(cost, examine);
         if (!examined) co_return std::move(examined).error();
     }
-    if (auto& own = **identity; own.is_content)
-        own.key = core::content_key(own.credentials(request), fingerprint.digest);
+    if (overrides_method) {
+        ++request.metrics().keyless;
+        co_return Bypass();
+    }
+    if (auto& own = **identity; is_content) {
+        const auto compared = all_credentials(request, own);
+        own.key = core::content_key(sender_of(request, own, compared), fingerprint.digest);
+    }
     request.info.fingerprint = request.process.log_ids.hash_fingerprint(fingerprint.digest);
     // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
     if (!request.gate().enter()) co_return proxy::closed_route_rejection();

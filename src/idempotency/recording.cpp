@@ -123,7 +123,7 @@ void Recording::update_evidence() {
     outcome_.evidence = core::find_evidence(received_, buffered().substr(0, max_examined_bytes), delay_);
 }
 
-std::string Recording::start_streaming(std::uint32_t attempt) {
+std::string Recording::start_streaming(core::AttemptFacts attempt) {
     if (std::exchange(is_streamed_, true)) return {};
     update_evidence();
     if (core::classify(*policy_, outcome(), attempt) != core::Disposition::complete) is_discarded_ = true;

@@ -62,8 +62,8 @@ class Recording {
     /// Marks the end of the body. Only a gRPC call keeps the upstream's `trailers`, which hold its status.
     void end(const http::Fields& trailers);
     /// Stops keeping the whole body in memory, and returns a copy of the data so far. From then on, the caller must
-    /// call store_chunks() after append() and after end(). `attempt` is the attempt number. Later calls do nothing.
-    std::string start_streaming(std::uint32_t attempt);
+    /// call store_chunks() after append() and after end(). Later calls do nothing.
+    std::string start_streaming(core::AttemptFacts attempt);
     /// Moves the data that does not belong in the record itself to the store, or to a PendingBody if the store fails.
     Task<void> store_chunks(const proxy::RouteContext& request, store::Store& store, const store::FencingToken& token);
 

@@ -72,8 +72,6 @@ Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::Re
     const auto target = created_resource(request, *record.response);
     auto get = target ? proxy::route_subrequest(request, *target) : std::nullopt;
     if (!get) co_return std::nullopt;
-    // The client has not signed the request for the other route.
-    if (get->route.signature && &get->route != &request.route) co_return std::nullopt;
     const auto authorized = co_await proxy::authorize(*get, *target);
     if (!authorized) co_return std::nullopt;
 

@@ -53,11 +53,4 @@ std::string endpoint_name(std::string_view method, std::string_view path) {
     return name;
 }
 
-bool is_graphql(std::string_view endpoint, std::string_view body) {
-    const auto name = base::to_lower(endpoint);
-    const auto start = body.substr(0, 256);
-    return base::contains(name, "graphql") || base::contains(name, "/gql") || base::contains(start, "\"query\"") ||
-           base::contains(start, "\"operationName\"");
-}
-
 }  // namespace oncegate::observe

@@ -12,9 +12,6 @@ namespace oncegate::observe {
 /// words becomes `{id}`, so the result is printable ASCII. Returns an empty string for an overlong method or template.
 std::string endpoint_name(std::string_view method, std::string_view path);
 
-/// Returns true if the endpoint's name or the start of the body suggests GraphQL, in which a POST can be a query.
-bool is_graphql(std::string_view endpoint, std::string_view body);
-
 /// What had happened to a write when it was repeated.
 enum class Cause : std::uint8_t { disconnected, timed_out, failed, running, succeeded };
 inline constexpr std::array<std::string_view, 5> cause_names{"disconnected", "timed_out", "failed", "running",
@@ -27,8 +24,7 @@ constexpr Cause cause_of(int status) {
     return status >= 400 ? Cause::failed : Cause::succeeded;
 }
 
-/// Returns true if the key source `content` stops the copy of a write that ended with `status`. It does not replay an
-/// error, but 502 and 504 leave the outcome unknown.
-constexpr bool blocks_copies(int status) { return status < 400 || status == 502 || status == 504; }
+/// The upper limits of the classes of intervals between equal writes, in seconds.
+inline constexpr std::array<std::int64_t, 7> interval_limits{1, 5, 10, 30, 60, 600, 3600};
 
 }  // namespace oncegate::observe

@@ -1,11 +1,13 @@
 #include "observe/observer.hpp"
 
+#include <fmt/ranges.h>
+
 #include <boost/container_hash/hash.hpp>
 #include <boost/endian/conversion.hpp>
 #include <utility>
 
+#include "base/text/ascii.hpp"
 #include "core/key/canonical.hpp"
-#include "core/key/content.hpp"
 #include "core/key/syntax.hpp"
 #include "http/form/multipart.hpp"
 #include "http/target.hpp"
@@ -36,17 +38,23 @@ std::size_t hash_head(const http::RequestHead& head) {
 }
 
 /// Returns the settings with which `oncegate proxy --dedupe` identifies a caller.
-core::Policy make_dedupe_policy() {
-    core::Policy policy;
-    policy.scope = {{core::ScopePart::Kind::route, {}, false}, {core::ScopePart::Kind::caller, {}, true}};
-    for (const auto name : core::key_headers)
-        policy.key.from.push_back({{core::KeyLocation::Kind::header, std::string(name)}});
-    return policy;
+const core::Policy& dedupe_policy() {
+    static const auto result = [] {
+        core::Policy policy;
+        policy.scope = {{core::ScopePart::Kind::route, {}, false}, {core::ScopePart::Kind::caller, {}, true}};
+        for (const auto name : core::key_headers)
+            policy.key.from.push_back({{core::KeyLocation::Kind::header, std::string(name)}});
+        return policy;
+    }();
+    return result;
 }
 
-const core::Policy& dedupe_policy() {
-    static const auto policy = make_dedupe_policy();
-    return policy;
+/// Returns a header as printable ASCII of a limited length.
+std::string example_value(std::string_view value) {
+    std::string text(value.substr(0, 160));
+    std::ranges::replace_if(
+        text, [](char c) { return c < ' ' || c > '~'; }, '?');
+    return text;
 }
 
 Write::Handling handling_of(const telemetry::RequestInfo& info) {
@@ -66,25 +74,38 @@ Write::Handling handling_of(const telemetry::RequestInfo& info) {
 
 std::int64_t steady_ms() { return base::SteadyClock::coarse_now().time_since_epoch() / std::chrono::milliseconds(1); }
 
-Observer::Observer(WriteTable& table, const config::Route& route, const http::RequestHead& head,
-                   const telemetry::RequestInfo& info, telemetry::Metrics::Route& metrics)
-    : table_(table), route_(route), head_(head), info_(info), metrics_(metrics) {
+std::string credential_advice(const config::Config& config, const config::Route& route,
+                              const core::CredentialValues& credentials) {
+    // Only the operator knows which value is shared, so no option is recommended over another.
+    auto options = core::candidate_credentials(credentials);
+    if (options.empty()) return "No header or cookie could identify the caller.";
+    for (auto& option : options) {
+        option = fmt::format("--set 'routes[{}].idempotency.credentials.include[{}]={}'", &route - config.routes.data(),
+                             route.policy ? route.policy->credentials.include.size() : 0, option);
+    }
+    return fmt::format("Add an option only if its value is different for each user: {}", fmt::join(options, " or "));
+}
+
+Observer::Observer(WriteTable& table, const config::Config& config, const config::Route& route,
+                   const http::RequestHead& head, telemetry::RequestInfo& info, telemetry::Metrics::Route& metrics)
+    : table_(table), config_(config), route_(route), head_(head), info_(info), metrics_(metrics) {
     write_.endpoint = endpoint_name(head.method, http::split_target(head.target).path);
 }
 
-void Observer::on_identity(std::string_view key, const std::vector<core::ScopeValue>& scope,
-                           const core::CredentialValues& credentials, const base::Digest& fingerprint) {
-    write_.is_content = key.empty();
-    if (!key.empty()) write_.key = hash_text(key) | 1U;
+void Observer::on_identity(std::string_view key, bool is_content, const core::Sender& sender,
+                           const base::Digest& fingerprint) {
+    write_.is_content = is_content;
+    if (is_content) hash_ = hash_text(key);
+    if (!is_content) write_.key = hash_text(key) | 1U;
     // Requests that share such a fingerprint can have different content.
     if (const auto& rule = route_.policy->fingerprint;
         rule.off || !core::has_kind(rule.include, core::FingerprintPart::Kind::body))
         return;
-    add_caller(*route_.policy, scope, credentials);
+    add_sender(sender);
     begin(fingerprint);
 }
 
-void Observer::on_passthrough(const core::ScopeSource& source) {
+void Observer::on_passthrough(const core::ScopeSource& source, const http::Peer& peer) {
     if (write_.key != 0 || write_.is_content) return;
     write_.key = hash_key_header(head_.fields);
     const auto* policy = route_.policy && write_.key == 0 ? &*route_.policy : &dedupe_policy();
@@ -95,14 +116,17 @@ void Observer::on_passthrough(const core::ScopeSource& source) {
     }
     if (!scope) return;
     const core::CredentialFilter filter{*policy, policy->credentials.largest_set};
-    add_caller(*policy, *scope, core::read_credentials({*policy, head_, {}, source.client_cert.value_or("")}, filter));
+    credentials_ = core::read_credentials({*policy, head_, {}, source.client_cert.value_or("")}, filter);
+    add_sender({*policy, head_.fields, peer, *scope, credentials_});
+    write_.is_plain_post = write_.key == 0 && core::is_plain_post(head_, {});
     boost::hash_combine(hash_, hash_head(head_));
     body_ = std::make_unique<BodyHash>(http::multipart_boundary(head_.fields.find("Content-Type").value_or("")));
 }
 
 void Observer::on_body(std::string_view data, bool is_last) {
     if (!body_ || has_ended_) return;
-    write_.is_graphql = write_.is_graphql || is_graphql(write_.endpoint, data);
+    // The body is not buffered, so each chunk is parsed as if it were the whole body.
+    if (write_.is_plain_post && base::contains(data, "method")) write_.is_plain_post = core::is_plain_post(head_, data);
     body_->update(data);
     if (is_last) begin(std::exchange(body_, nullptr)->finish());
 }
@@ -112,23 +136,32 @@ void Observer::on_end(int status) {
     if (write_.content == 0 && write_.key == 0) write_.key = hash_key_header(head_.fields);
     write_.status = status;
     write_.handling = handling_of(info_);
+    if (!policy().record.free_statuses.mentions(status))
+        write_.copy_period_ms = core::copy_period(policy(), status).count();
+    if (write_.is_plain_post && !write_.has_caller && (write_.cause || core::is_content_path(policy().key, head_)))
+        write_.advice = credential_advice(config_, route_, credentials_);
+    if (write_.cause || write_.is_content) {
+        write_.user_agent = example_value(head_.fields.find("User-Agent").value_or(""));
+        write_.request_id = example_value(head_.fields.find("X-Request-Id").value_or(info_.tracing.span.trace()));
+    }
     table_.end(write_, steady_ms());
-    if (write_.cause) ++metrics_.repeated_writes[write_.handling == Write::Handling::stopped ? 1 : 0];
+    if (!write_.cause) return;
+    info_.repeat = cause_names[static_cast<std::size_t>(*write_.cause)];
+    ++metrics_.repeated_writes[write_.handling == Write::Handling::stopped ? 1 : 0];
 }
 
-void Observer::add_caller(const core::Policy& policy, const std::vector<core::ScopeValue>& scope,
-                          const core::CredentialValues& credentials) {
-    write_.has_caller = core::identifies_caller(policy, scope, credentials);
-    if (!write_.has_caller) hash_ = hash_text(info_.client);
-    for (const auto& part : scope) boost::hash_combine(hash_, part.value ? hash_text(*part.value) : 0);
-    core::for_each_copy_value(head_.fields, credentials,
-                              [this](std::string_view value) { boost::hash_combine(hash_, hash_text(value)); });
+const core::Policy& Observer::policy() const { return route_.policy ? *route_.policy : dedupe_policy(); }
+
+void Observer::add_sender(const core::Sender& sender) {
+    write_.has_caller = core::identifies_caller(sender);
+    for (const auto& part : sender.scope) boost::hash_combine(hash_, part.value ? hash_text(*part.value) : 0);
+    core::for_each_copy_value(sender, [this](std::string_view value) { boost::hash_combine(hash_, hash_text(value)); });
 }
 
 void Observer::begin(const base::Digest& digest) {
     write_.content = std::max<std::uint64_t>(1, hash_ ^ boost::endian::load_big_u64(digest.data()));
     write_.start_ms = steady_ms();
-    table_.begin(write_, (write_.is_content ? *route_.policy : dedupe_policy()).key.content_window.count());
+    table_.begin(write_, policy().key.content_window.count());
 }
 
 }  // namespace oncegate::observe

@@ -2,7 +2,7 @@
 // Collects the facts about one request with an unsafe method, and reports them to the WriteTable.
 
 #include "config/config.hpp"
-#include "core/credentials/selection.hpp"
+#include "core/key/content.hpp"
 #include "observe/body_hash.hpp"
 #include "observe/table.hpp"
 #include "telemetry/metrics.hpp"
@@ -12,17 +12,22 @@ namespace oncegate::observe {
 /// Returns the current time in the unit of WriteTable.
 std::int64_t steady_ms();
 
+/// Returns sentences that name the core::candidate_credentials() of a request on `route`, and the option that declares
+/// one. They contain no values.
+std::string credential_advice(const config::Config& config, const config::Route& route,
+                              const core::CredentialValues& credentials);
+
 /// Observes a request without affecting it. The constructor's arguments must outlive the object. Not thread-safe.
 class Observer {
  public:
-    Observer(WriteTable& table, const config::Route& route, const http::RequestHead& head,
-             const telemetry::RequestInfo& info, telemetry::Metrics::Route& metrics);
+    Observer(WriteTable& table, const config::Config& config, const config::Route& route, const http::RequestHead& head,
+             telemetry::RequestInfo& info, telemetry::Metrics::Route& metrics);
 
-    /// Identifies the write by the values that its policy has computed. `key` is empty with the key source `content`.
-    void on_identity(std::string_view key, const std::vector<core::ScopeValue>& scope,
-                     const core::CredentialValues& credentials, const base::Digest& fingerprint);
+    /// Identifies the write by the values that its policy has computed. `is_content` means that `key` is a content key.
+    void on_identity(std::string_view key, bool is_content, const core::Sender& sender,
+                     const base::Digest& fingerprint);
     /// Unless on_identity() was called, identifies the caller and starts to hash the body.
-    void on_passthrough(const core::ScopeSource& source);
+    void on_passthrough(const core::ScopeSource& source, const http::Peer& peer);
     /// Adds the next part of the body. It has no effect before on_passthrough().
     void on_body(std::string_view data, bool is_last);
     /// Counts the write. `status` is 0 if there is no response. Only the first call has an effect. It must precede the
@@ -30,18 +35,20 @@ class Observer {
     void on_end(int status);
 
  private:
-    void add_caller(const core::Policy& policy, const std::vector<core::ScopeValue>& scope,
-                    const core::CredentialValues& credentials);
+    const core::Policy& policy() const;
+    void add_sender(const core::Sender& sender);
     void begin(const base::Digest& digest);
 
     WriteTable& table_;
+    const config::Config& config_;
     const config::Route& route_;
     const http::RequestHead& head_;
-    const telemetry::RequestInfo& info_;
+    telemetry::RequestInfo& info_;
     telemetry::Metrics::Route& metrics_;
     Write write_;
     std::size_t hash_ = 0;
     std::unique_ptr<BodyHash> body_;
+    core::CredentialValues credentials_;  ///< Set by on_passthrough().
     bool has_ended_ = false;
 };
 

@@ -38,6 +38,11 @@ std::optional<Cause> final_cause(const Write& write) {
 void Counts::add(const Write& write) {
     ++writes;
     if (write.key != 0) ++keyed;
+    const auto covers_gap = [&](std::int64_t seconds) { return write.gap_ms && *write.gap_ms < 1000 * seconds; };
+    const auto limit = std::ranges::find_if(interval_limits, covers_gap);
+    if (limit != interval_limits.end() && write.handling != Handling::rejected &&
+        (write.key == 0 || write.handling == Handling::forwarded))
+        ++intervals[static_cast<std::size_t>(limit - interval_limits.begin())];
     if (!write.cause) return;
     ++causes[static_cast<std::size_t>(*write.cause)];
     ++(write.handling == Handling::stopped ? stopped : forwarded);
@@ -45,7 +50,7 @@ void Counts::add(const Write& write) {
         ++new_key;
     } else if (!write.has_caller) {
         ++no_caller;
-    } else if (!write.is_content && !write.is_graphql && blocks_copies(write.previous_status)) {
+    } else if (write.is_plain_post && write.is_copy) {
         ++preventable;
     }
 }
@@ -57,12 +62,15 @@ void WriteTable::begin(Write& write, std::int64_t window_ms) {
     if (entry == set.end())
         entry = make_entry(set, 8, [](const Recent& each) { return each.running > 0 ? INT64_MAX : each.end_ms; });
     const bool is_running = entry->running > 0;
-    if ((is_running || entry->end_ms > write.start_ms - window_ms) && (write.key == 0 || write.key != entry->key)) {
-        write.cause = is_running ? Cause::running : cause_of(entry->status);
-        write.previous_status = is_running ? 0 : entry->status;
-        write.gap_ms = std::max<std::int64_t>(0, write.start_ms - entry->start_ms);
+    if ((is_running || entry->end_ms != INT64_MIN) && (write.key == 0 || write.key != entry->key)) {
+        write.gap_ms = is_running ? 0 : std::max<std::int64_t>(0, write.start_ms - entry->end_ms);
+        write.is_copy = is_running || *write.gap_ms < entry->copy_period_ms;
+        if (write.is_copy || *write.gap_ms < window_ms)
+            write.cause = is_running ? Cause::running : cause_of(entry->status);
     }
-    *entry = {write.content, write.key, write.start_ms, entry->end_ms, entry->running + 1, entry->status};
+    entry->content = write.content;
+    entry->key = write.key;
+    ++entry->running;
 }
 
 void WriteTable::end(Write& write, std::int64_t now_ms) {
@@ -77,7 +85,8 @@ void WriteTable::end(Write& write, std::int64_t now_ms) {
         entry->running = std::max(0, entry->running - 1);
         // As with the key source `content`, a replay does not extend the window.
         if (write.handling != Handling::stopped)
-            std::tie(entry->end_ms, entry->status) = std::tie(now_ms, write.status);
+            std::tie(entry->end_ms, entry->status, entry->copy_period_ms) =
+                std::tie(now_ms, write.status, write.copy_period_ms);
     }
     figures_.total.add(write);
     const auto number = now_ms / 60'000;
@@ -100,6 +109,7 @@ void WriteTable::count_endpoint(const Write& write, std::int64_t now_ms) {
         entry->name = write.endpoint;
     }
     entry->counts.add(write);
+    if (!write.advice.empty()) entry->advice = write.advice;
     entry->used_ms = now_ms;
     entry->has_succeeded = entry->has_succeeded || cause_of(write.status) == Cause::succeeded;
     if (write.cause) figures_.examples.push_front(write);

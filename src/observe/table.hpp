@@ -17,15 +17,19 @@ struct Write {
     std::string endpoint;       ///< The result of endpoint_name().
     std::uint64_t content = 0;  ///< A hash of the caller, the target and the body, or 0 if the body was not read.
     std::uint64_t key = 0;      ///< A hash of the client's idempotency key, or 0 if there is none.
-    bool has_caller = false;    ///< If false, the client's address stands for the caller.
     bool is_content = false;    ///< The key source `content` applies.
-    bool is_graphql = false;
+    bool is_plain_post = false;
+    bool has_caller = false;
+    std::string advice;  ///< The result of credential_advice() for a POST without a caller that is listed or repeated.
+    std::string user_agent, request_id;  ///< Set for a repeat or a content key.
     Handling handling = Handling::rejected;
     int status = 0;
     std::int64_t start_ms = 0;
-    std::optional<Cause> cause;          ///< Set if the write is a repeat.
-    std::optional<std::int64_t> gap_ms;  ///< The time since the start of the previous equal write.
-    int previous_status = 0;
+    std::int64_t copy_period_ms = 0;  ///< How long after its end the key source `content` would stop an equal write.
+    std::optional<Cause> cause;       ///< Set if the write is a repeat.
+    bool is_copy = false;             ///< The previous equal write is running, or its copy period has not ended.
+    /// The time since the previous equal write ended, even beyond the window. It is 0 if that write is running.
+    std::optional<std::int64_t> gap_ms;
 };
 
 struct Counts {
@@ -34,6 +38,7 @@ struct Counts {
     std::uint64_t forwarded = 0, stopped = 0, new_key = 0, no_caller = 0;
     std::uint64_t preventable = 0;  ///< Those that were forwarded, and that the key source `content` would stop.
     std::array<std::uint64_t, cause_names.size()> causes{};
+    std::array<std::uint64_t, interval_limits.size()> intervals{};  ///< Includes equal writes beyond the window.
 
     std::uint64_t repeats() const { return forwarded + stopped; }
     void add(const Write& write);
@@ -42,6 +47,7 @@ struct Counts {
 struct EndpointCounts {
     std::string name;
     Counts counts;
+    std::string advice;  ///< The latest Write::advice.
     std::int64_t used_ms = 0;
     bool has_succeeded = false;
 };
@@ -58,7 +64,7 @@ struct Figures {
 /// Holds at most 65,536 writes and 1,024 endpoints in about 4 MiB. Thread-safe.
 class WriteTable {
  public:
-    /// Adds a write whose content is known. Sets its cause if an equal write is running or has ended within the window.
+    /// Adds a write whose content is known. Sets its cause if it is a copy, or an equal write ended within the window.
     void begin(Write& write, std::int64_t window_ms);
     /// Counts a write and makes its cause final. If `write.content` is set, begin() must have been called.
     void end(Write& write, std::int64_t now_ms);
@@ -67,8 +73,8 @@ class WriteTable {
  private:
     struct Recent {
         std::uint64_t content = 0, key = 0;
-        std::int64_t start_ms = 0;
         std::int64_t end_ms = INT64_MIN;
+        std::int64_t copy_period_ms = 0;
         int running = 0;
         int status = 0;
     };

@@ -226,7 +226,7 @@ Task<Result<void, core::Failure>> forward_once(RequestContext& request, Upstream
 /// A body that is already in a temporary file is not read again, so its write is counted but not compared.
 void observe_passthrough(const RequestContext& request, observe::Observer& observer, const RequestBody* buffered) {
     std::string subject;
-    observer.on_passthrough(request.scope_source(subject));
+    observer.on_passthrough(request.scope_source(subject), request.client.peer());
     if (buffered != nullptr) return observer.on_body(buffered->first.data, buffered->first.last);
     if (request.client.stream().declared_length() == 0U) observer.on_body("", true);
 }

@@ -103,12 +103,10 @@ http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Origin or
     if (route.policy) restore_key_fields(out.fields, head().fields, route.policy->key);
     if (route.forwarding_headers)
         inject_trace(info.tracing, child_number(telemetry::Dependency::upstream, info.upstream.count()), out.fields);
-    strip_managed_headers(route, out.fields);
     if (origin == Origin::subrequest) {
         for (const auto& other : config().routes) strip_auth_headers(other, out.fields);
     }
-    add_auth_headers(out.fields);
-    http::apply(route.request_headers, out.fields);
+    edit_request(out.fields);
     // Some servers require a length for POST even if the body is empty. The stream sets the actual value.
     const bool declares_body = !client.stream().declared_length() || head().fields.contains("Content-Length");
     if (declares_body) out.fields.add("Content-Length", "0");
@@ -126,14 +124,16 @@ http::Fields RouteContext::upstream_trailers() const {
     return trailers;
 }
 
-void RequestContext::add_auth_headers(http::Fields& fields) const {
-    strip_auth_headers(route, fields);
-    if (!route.authorize || !authorization) return;
-    for (const auto& name : route.authorize->forward) {
-        for (const auto field : *authorization) {
-            if (base::iequals(field.name, name)) fields.add(field.name, field.value);
+void RequestContext::edit_request(http::Fields& fields) const {
+    strip_managed_headers(route, fields);
+    if (route.authorize && authorization) {
+        for (const auto& name : route.authorize->forward) {
+            for (const auto field : *authorization) {
+                if (base::iequals(field.name, name)) fields.add(field.name, field.value);
+            }
         }
     }
+    http::apply(route.request_headers, fields);
 }
 
 void RequestContext::edit_response(http::ResponseHead& response) const {

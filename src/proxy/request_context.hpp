@@ -83,8 +83,9 @@ struct RequestContext : RouteContext {
     http::RequestHead upstream_head(http::Upgrade upgrade = http::Upgrade::drop, Origin origin = Origin::client) const;
     /// Applies the route's `rewrite` setting to an origin-form target. A target outside `rewrite.prefix` is unchanged.
     void rewrite_target(std::string& target) const;
-    /// Replaces the headers listed in `authorize.forward` with the values that the authorization service returned.
-    void add_auth_headers(http::Fields& fields) const;
+    /// Replaces the headers listed in `authorize.forward` with the values that the authorization service returned, and
+    /// applies the route's `request_headers` settings.
+    void edit_request(http::Fields& fields) const;
     /// Applies the route's `response_headers` settings and adds `response_fields`. The changes affect only the response
     /// sent to the client, not the copy that is stored for replays.
     void edit_response(http::ResponseHead& head) const;

@@ -1,6 +1,7 @@
 #include "proxy/subrequest.hpp"
 
 #include "base/clock.hpp"
+#include "config/coverage.hpp"
 #include "proxy/upstream_request.hpp"
 
 namespace oncegate::proxy {
@@ -25,8 +26,10 @@ std::optional<RequestContext> route_subrequest(const RequestContext& request, co
     auto head = request.head();
     head.method = "GET";
     head.target = target;
-    const auto index = request.snapshot().routes().find(head);
-    if (!index || request.config().routes[*index].upstream != request.route.upstream) return std::nullopt;
+    const config::RequestDetails details{request.client.peer().trust >= http::Peer::Trust::host};
+    const auto [index, bypass] = config::select_route(request.config(), request.snapshot().routes(), head, details);
+    if (!index || bypass || !config::accepts_subrequest(request.config().routes[*index], request.route))
+        return std::nullopt;
     return RequestContext{request.process, request.worker_config, request.client, request.info, *index};
 }
 

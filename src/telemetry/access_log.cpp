@@ -85,6 +85,7 @@ void append_json_line(LineBuffer& out, const RequestInfo& info, std::int64_t uni
     if (!info.differing_credential.empty()) append(out, R"(,"credential":)", Quoted{info.differing_credential});
     if (info.would_be) append(out, R"(,"shadow":)", Quoted{name_of(*info.would_be)});
     if (!info.delivery.empty()) append(out, R"(,"delivery":)", Quoted{info.delivery});
+    if (!info.repeat.empty()) append(out, R"(,"repeat":)", Quoted{info.repeat});
     append(out, R"(,"bytes_in":)", info.bytes_in, R"(,"bytes_out":)", info.bytes_out, R"(,"duration_ms":)", info.total,
            R"(,"upstream_ms":)", info.upstream.total, R"(,"store_ms":)", info.store.total, R"(,"trace_id":")",
            info.tracing.span.trace(), R"(","client":)", Quoted{info.client}, "}");
@@ -96,6 +97,7 @@ void append_text_line(LineBuffer& out, const RequestInfo& info, std::int64_t uni
     if (info.grpc_status) append(out, " grpc_status=", std::uint64_t{*info.grpc_status});
     if (!info.differing_credential.empty()) append(out, " credential=", Quoted{info.differing_credential});
     if (!info.delivery.empty()) append(out, " delivery=", info.delivery);
+    if (!info.repeat.empty()) append(out, " repeat=", info.repeat);
     append(out, " route=", or_dash(info.route), " key_hash=", or_dash(info.key_hash));
     if (!info.key.empty()) append(out, " key=", Quoted{info.key});
     append(out, " attempt=", info.attempt, " in=", info.bytes_in, " out=", info.bytes_out, " ms=", info.total,

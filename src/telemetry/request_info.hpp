@@ -65,6 +65,7 @@ struct RequestInfo {
     bool replayed = false;
     std::optional<Outcome> would_be;  ///< In shadow mode, the outcome if the policy had been enforced.
     std::string_view delivery;        ///< The result of a background delivery. Empty for client requests.
+    std::string_view repeat;          ///< What had happened to the equal write that this one repeats, if any.
     std::uint64_t bytes_in = 0;
     std::uint64_t bytes_out = 0;
     std::chrono::nanoseconds total{0};

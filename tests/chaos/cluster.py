@@ -135,6 +135,8 @@ class Cluster:
                    "idempotency": {**policy, **({} if outcome == "inbox" else {"in_flight": in_flight_rules[variant]}),
                                    **overrides.get(outcome, {"unknown_outcome": outcome})}}
                   for outcome in sorted(outcomes) for variant in in_flight_rules]
+        if "ask" in outcomes:
+            routes.append({"name": "probe", "match": {"methods": ["GET"], "path": "/probe/**"}, "upstream": "app"})
         return {"server": {"threads": 2, "timeouts": {"drain": "2s"}},
                 "store": {**self._store_location(stores), "timeout": "1s"},
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"], "timeouts": timeouts,

@@ -92,12 +92,15 @@ Action faulty_decide(const Policy& policy, const Record* existing, const Decisio
     return real_decide(policy, existing, modified);
 }
 
-Disposition real_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
-    "__real__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEEj");
-Disposition faulty_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) __asm__(
-    "__wrap__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEEj");
+// The build reads each symbol from a single line.
+// clang-format off
+Disposition real_classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) __asm__(
+    "__real__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEENS0_12AttemptFactsE");
+Disposition faulty_classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) __asm__(
+    "__wrap__ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEENS0_12AttemptFactsE");
+// clang-format on
 
-Disposition faulty_classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
+Disposition faulty_classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) {
     const auto disposition = real_classify(policy, outcome, attempt);
     if (disposition == Disposition::unknown && active_fault == "unknown-releases-key") return Disposition::release;
     if (active_fault == "descriptors-leak" && ::dup(STDERR_FILENO) < 0) std::abort();

@@ -133,10 +133,23 @@ TEST_CASE("check warns if a rewritten path reaches a protected path of the upstr
 
 TEST_CASE("check warns if an outcome probe can miss an executed request") {
     const std::string ask = ", idempotency: { scope: [route], unknown_outcome: ask, ask: { get: '/pay/v1/{key}' } }";
-    CHECK(warns_once(load_routes({pay + ask + ", timeouts: { response: 61s }"}), "raise ask.not_done_after"));
-    CHECK(warns_once(load_routes({pay + ask + ", rewrite: { prefix: /pay, to: /pay/v1 }"}), "/pay/v1/v1/{key}"));
-    CHECK(warns_once(load_routes({pay + ask}, ", timeouts: { response: 61s }"), "raise ask.not_done_after"));
-    CHECK(config::warnings(load_routes({pay + ask + ", timeouts: { response: 60s }"})).empty());
+    const std::string pay_all = "match: { path: /pay/** }";
+    CHECK(warns_once(load_routes({pay_all + ask + ", timeouts: { response: 61s }"}), "raise ask.not_done_after"));
+    CHECK(warns_once(load_routes({pay_all + ask + ", rewrite: { prefix: /pay, to: /pay/v1 }"}), "/pay/v1/v1/{key}"));
+    CHECK(warns_once(load_routes({pay_all + ask}, ", timeouts: { response: 61s }"), "raise ask.not_done_after"));
+    CHECK(config::warnings(load_routes({pay_all + ask + ", timeouts: { response: 60s }"})).empty());
+}
+
+TEST_CASE("check warns if no route would send the outcome probe as it sends a client's GET") {
+    const auto ask = pay + ", idempotency: { scope: [route], unknown_outcome: ask, ask: { get: '/status/{key}' } }";
+    CHECK(warns_once(load_routes({ask}), "no probe is sent"));
+    const std::string edit =
+        GENERATE(", host: upstream", ", forwarding_headers: false", ", headers: { request: { set: { X-Token: a } } }",
+                 ", headers: { request: { remove: [X-Shop] } }");
+    const std::string lookup = "match: { methods: [GET] }";
+    CHECK(warns_once(load_routes({ask + edit, lookup}), "no probe is sent"));
+    CHECK(warns_once(load_routes({ask, lookup + edit}), "no probe is sent"));
+    CHECK(config::warnings(load_routes({ask + edit, lookup + edit})).empty());
 }
 
 TEST_CASE("a variant of a matched header cannot bypass a policy") {

@@ -42,9 +42,23 @@ bool operator_released_since(const Key& key, Time time) {
     return operator_acted_since(key, time, [](const OperatorCall& call) { return call.action == "release"; });
 }
 
+/// Returns the earliest time at which the manual allows a request without a key to execute again.
+Time end_of_copy_period(const RecordLife& record) {
+    const auto window = world().scenario.content_window;
+    const auto failure_period = std::max(window, longest_lease);
+    if (record.finished && !record.was_unknown)
+        return *record.finished + (record.status >= 500 ? failure_period : window) - rounding;
+    const auto blocked_until =
+        (record.last_sent != nullptr ? *record.last_sent->sent : record.created) + failure_period;
+    // A request that has read the unknown outcome after that time is already a new write.
+    if (!record.finished || *record.finished >= blocked_until - rounding) return blocked_until - rounding;
+    return *record.finished + failure_period - rounding;
+}
+
 /// Returns the earliest time at which the manual allows a new record to replace `record`.
 Time earliest_reuse(const RecordLife& record) {
     const auto& scenario = world().scenario;
+    if (scenario.kind == Kind::content) return end_of_copy_period(record);
     auto ttl_start = record.created;
     if (!record.finished && record.last_sent != nullptr) ttl_start = *record.last_sent->sent;
     if (record.finished && *record.finished - record.created > scenario.ttl / 2 + rounding)
@@ -90,6 +104,8 @@ void check_replay(const ClientRequest& request, const Response& response) {
     expect(record.finished_by == response.attempt && record.last_sent == response.attempt, request.key,
            "invariant 4: response {} was replayed, but it is not the result of the record's last attempt",
            response.index);
+    expect(scenario.kind != Kind::content || response.status < 520, request.key,
+           "response {} was replayed, although its status leaves the outcome unknown", response.index);
     auto valid_until = *record.finished + scenario.ttl;
     if (record.removed) valid_until = std::min(valid_until, *record.removed + scenario.cache_max_age);
     // A request can share the result of a read that another request started earlier.
@@ -110,7 +126,7 @@ std::string Response::body() const {
     return text;
 }
 
-Checker::Checker(int key_count) {
+Checker::Checker(Kind kind, int key_count) {
     for (int index = 0; index < key_count; ++index) {
         auto& key = keys.emplace_back();
         key.index = index;
@@ -119,16 +135,30 @@ Checker::Checker(int key_count) {
         key.entity = chance(20) ? 1 : 0;
         key.sequence = index / 2 + random_between(0, 1);
         key.has_large_request = chance(4);
+        key.awaits_id = kind == Kind::content;
+        if (key.awaits_id) key.sequence = 0;  // Different callers then send equal bodies.
     }
 }
 
 Response& Checker::add_response(int key, Attempt* attempt, int status) {
+    if (attempt != nullptr) attempt->record->status = status;
     return responses_.emplace_back(Response{static_cast<int>(responses_.size()), key, attempt, status});
 }
 
+/// Returns null for the record under which an unknown outcome stays listed after its content key was used again.
+Key* Checker::find_key(const core::RecordId& id) {
+    if (const auto found = std::ranges::find(keys, id, &Key::id); found != keys.end()) return &*found;
+    expect(world().scenario.kind == Kind::content, all_keys, "an instance wrote a record that belongs to no key");
+    const auto record = read_store(id).record;
+    auto* key = record ? &keys.at(std::stoul(std::string(record->trace.trace()), nullptr, 16) - 1) : nullptr;
+    if (key == nullptr || !std::exchange(key->awaits_id, false)) return nullptr;
+    key->id = id;
+    return key;
+}
+
 void Checker::on_write(const core::RecordId& id, Instance& instance, std::string_view call) {
-    const auto found = std::ranges::find(keys, id, &Key::id);
-    expect(found != keys.end(), all_keys, "{} wrote a record that belongs to no key", instance.name);
+    auto* found = find_key(id);
+    if (found == nullptr) return;
     auto& key = *found;
     const auto previous = std::exchange(key.snapshot, read_store(id));
     const auto& snapshot = key.snapshot;
@@ -138,6 +168,7 @@ void Checker::on_write(const core::RecordId& id, Instance& instance, std::string
     if (snapshot.record && !snapshot.has_state(State::tombstone)) {
         owner = find_attempt(key, snapshot.record->owner);
         if (owner == nullptr) owner = &add_attempt(key, *snapshot.record, instance);
+        if (snapshot.has_state(State::unknown) || snapshot.record->attempt > 1) owner->record->was_unknown = true;
     }
     for (auto& attempt : key.attempts) attempt.is_superseded = attempt.is_superseded || (owner && owner != &attempt);
     for (auto& record : key.records) {
@@ -148,7 +179,8 @@ void Checker::on_write(const core::RecordId& id, Instance& instance, std::string
             continue;
         }
         record.removed = now();
-        const bool has_expired = now() >= record.created + world().scenario.ttl - rounding;
+        const bool has_expired =
+            now() >= std::min(record.created + world().scenario.ttl - rounding, earliest_reuse(record));
         expect(has_expired || operator_released_since(key, *record.finished), key.index,
                "invariant 4: a finished record was removed");
     }
@@ -200,7 +232,7 @@ void Checker::check_discard(const Key& key) const {
 }
 
 Attempt& Checker::on_request_head(Instance& instance, const Message& request) {
-    const auto name = request.field("idempotency-key");
+    const auto name = request.field(world().scenario.kind == Kind::content ? "authorization" : "idempotency-key");
     auto& key = keys.at(std::stoul(name.substr(name.find('-') + 1)));
     const auto number = std::max(1UL, std::stoul("0" + request.field("idempotency-attempt")));
     note(key.index, "{} -> upstream: {}, attempt {}", instance.name, request.field("x-request-id"), number);
@@ -217,6 +249,16 @@ Attempt& Checker::on_request_head(Instance& instance, const Message& request) {
     attempt->payload = std::stoi(request.field("x-request-id").substr(attempt->request_id.find('p') + 1));
     attempt->record->last_sent = attempt;
     return *attempt;
+}
+
+/// A probe could find a pending result, which would replace the response that the upstream is about to send.
+void Checker::on_probe(int key) const {
+    const auto& scenario = world().scenario;
+    const auto& records = keys[static_cast<std::size_t>(key)].records;
+    const auto* attempt = records.empty() ? nullptr : records.back().last_sent;
+    if (attempt == nullptr || !attempt->is_open || !attempt->instance->is_undisturbed_since(attempt->claimed)) return;
+    expect(now() >= *attempt->sent + scenario.response_timeout + scenario.not_done_after - rounding, key,
+           "a probe was sent while the response to {} was awaited", attempt->request_id);
 }
 
 /// Invariant 3: a request that may have been executed is sent again only as the policy or an operator allows.

@@ -11,6 +11,7 @@
 
 #include "simulation/database.hpp"
 #include "simulation/network.hpp"
+#include "simulation/scenario.hpp"
 
 namespace oncegate::simulation {
 
@@ -23,6 +24,8 @@ struct RecordLife {
     const Attempt* finished_by = nullptr;
     std::optional<Time> removed{};  ///< When the finished record was deleted or replaced.
     const Attempt* last_sent = nullptr;
+    bool was_unknown = false;
+    int status = 0;  ///< Of the upstream's latest response.
 };
 
 /// A claim that the store has granted.
@@ -80,6 +83,7 @@ struct Key {
     int index = 0;
     std::string name;
     core::RecordId id{};
+    bool awaits_id = false;  ///< The ID of a content key is known only after its first claim.
     int entity = 0;
     int sequence = 0;
     bool has_large_request = false;
@@ -96,12 +100,14 @@ struct Key {
 
 class Checker {
  public:
-    explicit Checker(int key_count);
+    Checker(Kind kind, int key_count);
 
     /// Called after `instance` has run the store call `call` on a record.
     void on_write(const core::RecordId& id, Instance& instance, std::string_view call);
     /// Called at the write that gives the upstream the head of a keyed request. Returns the request's attempt.
     Attempt& on_request_head(Instance& instance, const Message& request);
+    /// Called when the upstream receives an outcome probe.
+    void on_probe(int key) const;
     /// Called when the upstream decides to execute a request.
     void on_execution(Attempt& attempt);
     /// Called when the upstream has sent the last byte of a response.
@@ -121,6 +127,7 @@ class Checker {
     std::deque<Key> keys;
 
  private:
+    Key* find_key(const core::RecordId& id);
     Attempt& add_attempt(Key& key, const core::Record& record, Instance& instance);
     void on_finished(Key& key, const Attempt& attempt);
     void check_order(const Attempt& attempt) const;

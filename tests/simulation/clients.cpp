@@ -64,8 +64,8 @@ void inspect_record(Key& key) {
 
 }  // namespace
 
-Client::Client(int number, const Key& key, Time start)
-    : number_(number), key_(key), payload_(!world().scenario.is_async() && chance(8) ? 1 : 0) {
+Client::Client(int number, const Key& key, Time start) : number_(number), key_(key) {
+    if (!world().scenario.is_async() && world().scenario.kind != Kind::content && chance(8)) payload_ = 1;
     after(start, [this] { send(); });
 }
 
@@ -74,10 +74,15 @@ std::string Client::request_text(const ClientRequest& request) const {
     const std::string padding(key_.has_large_request ? 70'000 : 0, ' ');
     const auto body = fmt::format(R"({{"entity":"e{}","sequence":{},"amount":{}{}}})", key_.entity, key_.sequence,
                                   request.payload, padding);
+    // The checker learns the record ID of a content key from the trace ID.
+    const auto identity = world().scenario.kind == Kind::content
+                              ? fmt::format("Authorization: Bearer {}\r\ntraceparent: 00-{:032x}-{:016x}-00", key_.name,
+                                            key_.index + 1, 1)
+                              : fmt::format("Idempotency-Key: \"{}\"", key_.name);
     return fmt::format(
-        "POST /pay HTTP/1.1\r\nHost: api.test\r\nIdempotency-Key: \"{}\"\r\nX-Request-Id: {}\r\n"
+        "POST /pay HTTP/1.1\r\nHost: api.test\r\n{}\r\nX-Request-Id: {}\r\n"
         "Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{}",
-        key_.name, request.id, body.size(), body);
+        identity, request.id, body.size(), body);
 }
 
 void Client::send() {

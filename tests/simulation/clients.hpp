@@ -25,7 +25,7 @@ class Client {
 
     int number_;
     const Key& key_;
-    int payload_;
+    int payload_ = 0;
     int tries_ = 0;
     bool is_done_ = false;
 };

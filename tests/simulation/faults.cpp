@@ -3,6 +3,8 @@
 
 #include "simulation/faults.hpp"
 
+#include "base/text/encoding.hpp"
+#include "core/key/content.hpp"
 #include "core/policy/presets.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/ordering.hpp"
@@ -33,12 +35,34 @@ WRAP("_ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_13DecisionInput
     if (active_fault == "fingerprint-ignored") changed.fingerprint_matches = true;
     const bool has_expired_lease = existing != nullptr && existing->reason == "lease expired";
     if (active_fault == "expired-lease-runs-again" && has_expired_lease) return TakeOver();
+    const bool asks = existing != nullptr && existing->state == State::unknown && input.fingerprint_matches &&
+                      policy.unknown_outcome == UnknownOutcome::ask;
+    if (active_fault == "probe-precedes-late-response" && asks) return Probe();
     return real_decide(policy, existing, changed);
 }
 
-WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEEj", Disposition,
-     classify, const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
-    const auto result = real_classify(policy, outcome, active_fault == "later-attempt-releases-key" ? 1 : attempt);
+WRAP("_ZN8oncegate4core7is_copyERKNS0_6PolicyERKNS0_6RecordENSt6chrono8durationIlSt5ratioILl1ELl1000000000EEEE", bool,
+     is_copy, const Policy& policy, const Record& record, std::chrono::nanoseconds age) {
+    if (active_fault == "error-lets-copy-execute" && record.response && record.response->status >= 500) return false;
+    if (active_fault != "late-outcome-lets-copy-execute" || record.state != State::completed)
+        return real_is_copy(policy, record, age);
+    auto punctual = record;
+    punctual.attempt = 1;
+    punctual.lease_until_ms = INT64_MAX;
+    return real_is_copy(policy, punctual, age);
+}
+
+WRAP("_ZN8oncegate4core11content_keyB5cxx11ERKNS0_6SenderERKSt5arrayIhLm32EE", std::string, content_key,
+     const Sender& sender, const base::Digest& fingerprint) {
+    return active_fault == "callers-merged" ? "content-" + base::to_hex(fingerprint)
+                                            : real_content_key(sender, fingerprint);
+}
+
+WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEENS0_12AttemptFactsE",
+     Disposition, classify, const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) {
+    if (active_fault == "later-attempt-releases-key") attempt.number = 1;
+    if (active_fault == "content-classified-as-key") attempt.key_kind = KeyKind::client;
+    const auto result = real_classify(policy, outcome, attempt);
     if (active_fault == "unknown-releases-key" && result == Disposition::unknown) return Disposition::release;
     if (active_fault == "unsent-request-holds-key" && result == Disposition::release) return Disposition::unknown;
     return result;

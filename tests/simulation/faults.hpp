@@ -38,6 +38,11 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"due-message-dropped", Kind::async, "message was lost"},
     {"due-request-never-sent", Kind::completer, "liveness"},
     {"sequence-ignored", Kind::ordered, "was executed after"},
+    {"probe-precedes-late-response", Kind::ask, "was awaited"},
+    {"content-classified-as-key", Kind::content, "leaves the outcome unknown"},
+    {"error-lets-copy-execute", Kind::content, "a finished record was removed"},
+    {"late-outcome-lets-copy-execute", Kind::content, "a finished record was removed"},
+    {"callers-merged", Kind::content, "different request"},
 });
 
 /// The name of the enabled bug, or an empty string.

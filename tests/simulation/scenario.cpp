@@ -10,6 +10,7 @@ std::string yaml(Time duration) { return fmt::format("{}ms", duration / 1ms); }
 
 std::string_view choose_unknown_outcome(Kind kind) {
     switch (kind) {
+        case Kind::content:
         case Kind::hold: return "hold";
         case Kind::ask: return "ask";
         case Kind::fail: return "fail";
@@ -29,7 +30,7 @@ std::string policy_settings(const Scenario& scenario) {
     };
     const auto unknown_outcome = scenario.mixes_policies ? one_of({"hold", "ask", "fail"}) : scenario.unknown_outcome;
     set("scope", "[route]");
-    set("lease", yaml(one_of<Time>({1s, longest_lease})));
+    set("lease", yaml(scenario.kind == Kind::content ? longest_lease : one_of<Time>({1s, longest_lease})));
     set("ttl", yaml(scenario.ttl));
     set("tombstone", yaml(scenario.tombstone));
     set("after_ttl", scenario.rejects_expired_keys ? "reject" : "execute");
@@ -46,6 +47,8 @@ std::string policy_settings(const Scenario& scenario) {
     if (scenario.is_async()) set("delivery", "async");
     if (scenario.kind == Kind::ordered) set("order", "{ entity: 'json:/entity', sequence: 'json:/sequence' }");
     if (scenario.kind == Kind::token) set("expose_token", "true");
+    if (scenario.kind == Kind::content)
+        set("key", fmt::format("{{ from: content, content_window: {} }}", yaml(scenario.content_window)));
     return text;
 }
 
@@ -56,6 +59,10 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
     ttl = one_of<Time>({2s, 5s, 1h, 1h});
     tombstone = one_of<Time>({0s, 0s, 4s, 1h});
     rejects_expired_keys = tombstone > 0s && chance(60);
+    if (kind == Kind::content) {
+        content_window = one_of<Time>({1s, 1s, 3s});
+        ttl = 1h;
+    }
     response_timeout = one_of<Time>({300ms, 800ms, 3s});
     not_done_after = one_of<Time>({500ms, 1500ms});
     store_timeout = one_of<Time>({500ms, 2s});
@@ -97,6 +104,7 @@ upstreams:
     handoff: {}
     timeouts: {{ connect: 1500ms }}
 routes:
+  - {{ name: status, match: {{ methods: [GET], path: /status/** }}, upstream: app }}
   - name: pay
     match: {{ methods: [POST], path: /pay }}
     upstream: app

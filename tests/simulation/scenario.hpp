@@ -16,8 +16,8 @@ using std::chrono_literals::operator""s;
 using std::chrono_literals::operator""h;
 
 /// The main feature of the route. Consecutive seeds use each kind in turn.
-enum class Kind : std::uint8_t { hold, ask, retry, fail, completer, async, ordered, token };
-inline constexpr int kind_count = 8;
+enum class Kind : std::uint8_t { hold, ask, retry, fail, completer, async, ordered, token, content };
+inline constexpr int kind_count = 9;
 inline Kind kind_of(std::uint64_t seed) { return static_cast<Kind>(seed % kind_count); }
 
 inline constexpr Time longest_lease = 2s;
@@ -41,6 +41,7 @@ struct Scenario {
     bool mixes_policies = false;  ///< Each configuration has `hold`, `ask` or `fail`.
     Time ttl, tombstone;
     bool rejects_expired_keys = false;
+    Time content_window{};  ///< Set for Kind::content, in which each "key" is a caller who sends no key.
     Time response_timeout;
     Time not_done_after;  ///< The upstream executes a request within this time or never.
     Time store_timeout;

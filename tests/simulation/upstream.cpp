@@ -127,6 +127,7 @@ void Upstream::answer_probe(Link& link, int key) {
     auto status = executed != executed_at_.end() && executed->second <= now() ? 200 : 404;
     if (upstream_fault() && chance(20)) status = 500;
     note(key, "upstream: receives an outcome probe");
+    world().checker.on_probe(key);
     Transmission how;
     how.delay = random_between(1ms, upstream_fault() && chance(20) ? 1s : 10ms);
     transmit(link, world().checker.add_response(key, nullptr, status), how);
@@ -143,6 +144,8 @@ void Upstream::handle(Link& link, Attempt& attempt, const std::string& token) {
     auto& response = world().checker.add_response(attempt.key, &attempt, upstream_fault() && chance(20) ? 500 : 201);
     response.is_result = response.status == 201 || !is_async;
     const auto how = choose_transmission(response);
+    // The outcome of a request without a key stays unknown after an error that cannot be stored.
+    if (world().scenario.kind == Kind::content && response.status == 500) response.is_result = response.is_replayable;
     execute(attempt, std::min(how.delay, world().scenario.not_done_after - 60ms));
     transmit(link, response, how);
 }
@@ -161,7 +164,8 @@ void Upstream::fail(Link& link, Attempt& attempt) {
     // The handler can continue after its connection has failed.
     const Time longest_delay = scenario.not_done_after - 60ms;
     if (chance(50)) execute(attempt, chance(50) ? longest_delay : random_between(0ms, longest_delay));
-    if (chance(20)) return transmit(link, world().checker.add_response(attempt.key, &attempt, 502), how);
+    const int gateway_status = scenario.kind == Kind::content ? one_of({502, 524}) : 502;
+    if (chance(20)) return transmit(link, world().checker.add_response(attempt.key, &attempt, gateway_status), how);
     if (chance(20)) how.delay = scenario.response_timeout + random_between(0s, 2s);
     after(how.delay, [&link, &attempt] {
         note(attempt.key, "upstream: closes the connection of {}", attempt.request_id);

@@ -17,7 +17,7 @@ World* current_world = nullptr;
 
 World& world() { return *current_world; }
 
-World::World(Kind kind) : scenario(kind), checker(scenario.keys) { current_world = this; }
+World::World(Kind kind) : scenario(kind), checker(kind, scenario.keys) { current_world = this; }
 
 void World::run() {
     for (std::size_t slot = 0; std::cmp_less(slot, scenario.instances); ++slot) slots_.push_back(&start_instance(slot));

@@ -75,7 +75,7 @@ class Console(SystemCase):
             self.app.respond_once(Gate())
             connection = self.enterContext(Connection(self.instance.port))
             connection.send(request_bytes("POST", *self.payment(key)))
-        self.app.wait_for(4)
+        self.app.wait_for(5)
         self.instance.kill()
 
     def restart(self):
@@ -108,17 +108,18 @@ class Console(SystemCase):
     def test_an_operator_handles_an_incident(self):
         self.app.respond_once(*TRUNCATED)
         self.assertEqual([self.pay("a").status for _ in range(3)], [502, 409, 409])
-        self.wait_for_requests(3)
+        self.assertEqual([self.pay("paid").replayed for _ in range(2)], [False, True])
+        self.wait_for_requests(5)
         observed = self.run_browser({
             "crash": self.crash, "restart": self.restart, "retry": lambda: self.pay("a").body.decode(),
             "change after the preview": self.change_after_the_preview, "dead letter": self.create_dead_letter})
 
         self.assertEqual(observed["wrong_token"], "The token is invalid.")
         self.assertEqual({name: count for name, count in observed["charted"].items() if count},
-                         {"Failed": 1, "Conflict": 2})
+                         {"Forwarded": 1, "Replayed": 1, "Failed": 1, "Conflict": 2})
         self.assertIn("did not respond", observed["outage"])
         self.assertIn("restarted", observed["restart"])
-        self.assertEqual((observed["duplicates"], observed["duplicates_after_restart"]), ("2", "0"))
+        self.assertEqual((observed["duplicates"], observed["duplicates_after_restart"]), ("1", "0"))
         self.assertCountEqual([row.split()[1] for row in observed["attention"]], [f"/pay/{key}" for key in "abcd"])
         self.assertEqual(observed["phone_overflow"], 0)
 

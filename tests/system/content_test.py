@@ -5,14 +5,33 @@ import time
 import unittest
 
 from harness.cases import SystemCase, on_both_stores
+from harness.certificates import CertificateAuthority
+from harness.client import Connection
 from harness.http import request_bytes, response_bytes
 from harness.offset_clock import OffsetClock
+from harness.ports import free_port
+from harness.programs import Nginx, NodeServer
 from harness.proxy_command import ProxyCommandCase
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
 BODY = b'{"order_id":"A-1"}'
 ALICE = [("Cookie", "sessionid=alice")]
+TOKEN = "Zk3Qv8LmT1xBn7RcYw2Hd5Js"
+
+# The two locations that present the certificate differ in whether they reveal that nginx is a gateway.
+BALANCER = """
+server {
+  listen 127.0.0.1:{port};
+  proxy_ssl_certificate %(certificate)s;
+  proxy_ssl_certificate_key %(key)s;
+  location /certificate/ { proxy_pass https://127.0.0.1:%(tls)d/; }
+  location /forwarded/ { proxy_pass https://127.0.0.1:%(tls)d/; proxy_set_header X-Forwarded-For $remote_addr; }
+  location /mesh/ { proxy_pass http://127.0.0.1:%(plain)d/; proxy_set_header X-Forwarded-Client-Cert Hash=%(token)s; }
+  location /cdn/ { proxy_pass http://127.0.0.1:%(plain)d/; proxy_set_header X-Origin-Secret %(token)s; }
+  location / { proxy_pass http://127.0.0.1:%(plain)d; }
+}
+"""
 
 
 def content_policy(window="20m", **settings):
@@ -67,13 +86,18 @@ class Copies(SystemCase):
                 copy.send(BODY)
                 self.assertEqual((copy.receive().status, app.hits()), (status, hits + 1))
 
-    def test_error_is_not_replayed_to_a_later_copy(self):
+    def test_client_error_is_not_replayed_to_a_later_copy(self):
         app, proxy = self.setup_pair(policy=content_policy(record={"body_limit": "64KiB"}))
-        for status, size in (400, 1), (500, 1), (500, 70_000), (201, 1):
+        for status, size in (400, 1), (422, 70_000), (201, 1):
             app.respond_once(response_bytes(status, bytes(size)))
             self.assertEqual(write(proxy).status, status)
         self.assertTrue(write(proxy).replayed)
-        self.assertEqual(app.hits(), 4)
+        self.assertEqual(app.hits(), 3)
+
+    def test_server_error_that_is_too_large_to_record_blocks_copies(self):
+        app, proxy = self.setup_pair(response_bytes(500, bytes(70_000)),
+                                     policy=content_policy(record={"body_limit": "64KiB"}))
+        self.assertEqual(([write(proxy).status for _ in range(2)], app.hits()), ([500, 409], 1))
 
     def test_timeout_status_of_a_cdn_blocks_copies(self):
         app, proxy = self.setup_pair(response_bytes(524), policy=content_policy())
@@ -107,10 +131,46 @@ class Copies(SystemCase):
 class Times(SystemCase):
     """SQLite uses the clock of the proxy."""
 
-    def start(self, policy):
+    def start(self, policy, **sections):
         self.use_new_store()
         self.clock, self.app = OffsetClock(self.directory, "clock"), self.upstream()
-        return self.proxy(self.config(self.app, policy), environment=self.clock.environment)
+        return self.proxy(self.config(self.app, policy, **sections), environment=self.clock.environment)
+
+    def time_out(self, late_response):
+        """Sends a write that gets 504. Returns the proxy, and the gate that starts `late_response`."""
+        proxy, gate = self.start(content_policy("10s"), upstreams={"app": {"timeouts": {"response": "300ms"}}}), Gate()
+        self.app.respond_once(gate, late_response)
+        self.assert_problem(write(proxy), "upstream-timeout")
+        return proxy, gate
+
+    def test_client_that_obeys_retry_after_receives_a_late_outcome(self):
+        for source in "upstream", "operator":
+            with self.subTest(source):
+                proxy, gate = self.time_out(response_bytes(201))
+                blocked = write(proxy)
+                self.assertEqual((blocked.status, blocked.get("Retry-After")), (409, "30"))
+                self.clock.set_offset(9)
+                if source == "upstream":
+                    gate.set()
+                else:
+                    proxy.keys("resolve", blocked.json()["reference"], "--status", "201", "--body", "paid",
+                               "--reason", "found")
+                wait_until(lambda: proxy.admin_request("GET", "/v1/records?state=completed").json()["records"],
+                           "the outcome is known")
+                self.clock.set_offset(30)
+                retry = write(proxy)
+                self.assertEqual((retry.status, retry.replayed, self.app.hits()), (201, True, 1))
+                self.clock.set_offset(300)
+                write(proxy)
+                self.app.wait_for(2)
+
+    def test_late_timeout_status_of_a_cdn_blocks_copies(self):
+        proxy, gate = self.time_out(response_bytes(524, b"", [("Connection", "close")]))
+        gate.set()
+        wait_until(lambda: proxy.metric("oncegate_connections", side="upstream") == 0, "the response is read")
+        self.assertIsNone(proxy.stop())  # The drain waits for the write to the store.
+        self.assert_problem(write(proxy.restart()), "outcome-unknown")
+        self.assertEqual(self.app.hits(), 1)
 
     def test_window_starts_at_the_completion_and_replays_do_not_extend_it(self):
         proxy = self.start(content_policy("10m", lease="30m"))
@@ -143,9 +203,11 @@ class Callers(SystemCase):
                          (arguments, options))
 
     def test_other_credentials_or_content_are_a_separate_write(self):
-        for fields in (ALICE, [("Cookie", "sessionid=bob")], [("Authorization", "Bearer a")], [("X-Api-Key", "a")],
+        for fields in (ALICE, [("Cookie", "sessionid=bob")], [("Authorization", "Bearer a")],
                        [*ALICE, ("X-Tenant", "a")], [*ALICE, ("X-Tenant", "b")], [*ALICE, ("X-Unknown", "a")],
-                       [*ALICE, ("If-Match", '"2"')], [("Cookie", "csrftoken=Zk3Qv8LmT1xBn7RcYw2Hd5Js")]):
+                       [*ALICE, ("If-Match", '"2"')], [*ALICE, ("X-Api-Key", "a")], [*ALICE, ("User-Agent", "a")],
+                       [("Cookie", "sessionid=alice; shop=2")], [("Cookie", f"connect.sid={TOKEN}")],
+                       [("Cookie", f"PHPSESSID={TOKEN}")], [("Cookie", f"_shop_session={TOKEN}")]):
             self.assert_replayed(True, fields)
         for target in "/pay?a=1", "/pay/1/refunds", "/pay/2/refunds/":
             self.assert_replayed(True, target=target)
@@ -154,12 +216,31 @@ class Callers(SystemCase):
     def test_request_without_a_caller_is_forwarded_and_counted(self):
         cookies = ("logged_in=no", "authenticated=0", "sessionid=", "user_timezone=America/Los_Angeles",
                    "next-auth.callback-url=https%3A%2F%2Fthe-long-name-of-a-shop.example", "businessId=42",
-                   "PHPSESSID=deleted", "session=e30=")
+                   "PHPSESSID=deleted", "session=e30=", f"csrftoken={TOKEN}")
         headers = (("X-Forwarded-Host", "shop.example"), ("X-Client-Id", "web"), ("Authorization", "Bearer null"),
-                   ("Authorization", "Token"), ("X-User-Id", "0"))
+                   ("Authorization", "Token"), ("X-User-Id", "0"), ("Authorization", "Bearer undefined"),
+                   ("X-Api-Key", TOKEN), ("Authorization", "Bearer [object Object]"))
         for fields in [], *([header] for header in headers), *([("Cookie", cookie)] for cookie in cookies):
             self.assert_replayed(False, fields)
-        self.assert_metric(self.gate, 28, "oncegate_keyless_requests_total", route="pay")
+        self.assert_metric(self.gate, 36, "oncegate_keyless_requests_total", route="pay")
+
+    def test_original_address_separates_writes(self):
+        request = ("POST", "/pay", ALICE, BODY)
+        for source, is_replayed in ("127.0.0.2", False), ("127.0.0.3", False), ("127.0.0.2", True):
+            with Connection(self.gate.port, source=source) as client:
+                self.assertEqual(client.request(*request).replayed, is_replayed, source)
+        chains = "192.0.2.1, 10.0.0.1", "192.0.2.2, 10.0.0.1", "192.0.2.1, 10.0.0.2"
+        self.assertEqual([write(self.gate, [*ALICE, ("X-Forwarded-For", chain)]).replayed for chain in chains],
+                         [False, False, True])
+        self.assert_replayed(False, [("X-Forwarded-For", "192.0.2.1"), ("User-Agent", "a")])
+
+    def test_operator_declares_which_values_identify_a_caller(self):
+        credentials = {"include": ["header:X-Api-Key"], "ignore": ["header:Authorization"]}
+        self.app, self.gate = self.setup_pair(policy=content_policy(credentials=credentials))
+        public = ("Authorization", f"Bearer {TOKEN}")
+        self.assert_replayed(False, [public])
+        for fields in [("X-Api-Key", "a")], [public, *ALICE], [("Authorization", "Bearer of-a-user"), *ALICE]:
+            self.assert_replayed(True, fields)
 
     def test_users_of_a_verified_tenant_are_separate_callers(self):
         auth = self.upstream(response_bytes(200, b"", [("X-Tenant", "acme")]))
@@ -167,8 +248,17 @@ class Callers(SystemCase):
         config = self.config(self.app, content_policy(scope=["route", "auth:X-Tenant"]))
         config["routes"][0]["authorize"] = {"url": f"http://127.0.0.1:{auth.port}/"}
         self.gate = self.proxy(config)
-        for fields in ALICE, [("Cookie", "sessionid=bob")], [*ALICE, ("X-Shop", "2")]:
+        for fields in ALICE, [("Cookie", "sessionid=bob")], [*ALICE, ("X-Shop", "2")], []:
             self.assert_replayed(True, fields)
+        self.assertTrue(write(self.gate, [("User-Agent", "other"), ("X-Forwarded-For", "192.0.2.1")]).replayed)
+
+    def test_anonymous_identity_of_an_authorization_service_is_not_a_caller(self):
+        auth = self.upstream(response_bytes(200, b"", [("X-User", "anonymous")]))
+        self.use_new_store()
+        config = self.config(self.app, content_policy(scope=["route", "auth:X-User"]))
+        config["routes"][0]["authorize"] = {"url": f"http://127.0.0.1:{auth.port}/"}
+        self.gate = self.proxy(config)
+        self.assert_replayed(False, [])
 
     def test_unlisted_path_is_not_deduplicated(self):
         self.assert_replayed(False, target="/pay/lock")
@@ -179,6 +269,74 @@ class Callers(SystemCase):
             self.assert_replayed(True, [*ALICE, ("Idempotency-Key", key)])
         self.assert_replayed(False, [*ALICE, ("X-Idempotency-Key", "not-in-the-policy")])
         self.assert_problem(write(self.gate, [*ALICE, ("Idempotency-Key", '"')]), "key-invalid")
+
+
+class Express(ProxyCommandCase):
+    """Runs node/express_tracker.mjs with the default window and lease."""
+
+    def setUp(self):
+        super().setUp()
+        self.app = NodeServer("express_tracker.mjs")
+        self.addCleanup(self.app.stop)
+
+    def dedupe(self, paths, *options, **environment):
+        self.gate = self.start("--to", f"http://127.0.0.1:{self.app.port}", "--dedupe", paths, *options, **environment)
+
+    def state(self, name):
+        return self.gate.request("GET", "/state").json()[name]
+
+    def test_anonymous_visitors_with_a_shared_value_get_separate_carts(self):
+        """The visitors also share their address and user agent, as they can in one office."""
+        authority, port = CertificateAuthority(self.directory), free_port()
+        certificate, key = authority.issue("gateway", "IP:127.0.0.1")
+        tls = {"certificate": certificate, "private_key": key, "client_auth": "required",
+               "client_ca": authority.certificate}
+        listener = "server.listeners[1]=" + json.dumps({"bind": f"127.0.0.1:{port}", "tls": tls})
+        for name, scope, cases in (
+            ("default", "caller?", [("/certificate", []), ("/forwarded", []), ("/mesh", []), ("/cdn", []),
+                                    ("", [("Cookie", f"AWSALB={TOKEN}")]), ("", [("Cookie", f"SERVERID={TOKEN}")]),
+                                    ("", [("X-Publishable-Api-Key", f"pk_{TOKEN}")])]),
+            ("scoped", "client_cert", [("/certificate", []), ("/forwarded", [])]),
+        ):
+            self.dedupe("/carts", "--name", name, "--set", listener,
+                        "--set", f'routes[0].idempotency.scope=[route, "{scope}"]')
+            nginx = Nginx(self.directory, BALANCER % {"certificate": certificate, "key": key, "tls": port,
+                                                      "plain": self.gate.port, "token": TOKEN})
+            self.addCleanup(nginx.stop)
+            for prefix, fields in cases:
+                with self.subTest(scope=scope, prefix=prefix, fields=fields), Connection(nginx.port) as client:
+                    first, second = (client.request("POST", f"{prefix}/carts", fields, b"") for _ in range(2))
+                    self.assertEqual((first.status, second.json()), (201, first.json() + 1))
+                    self.assertNotEqual(first.get("Set-Cookie"), second.get("Set-Cookie"))
+            self.assertIsNone(self.gate.stop())
+
+    def test_retries_after_a_500_create_one_comment(self):
+        """The first four times are those of Octokit, which waits 1, 4 and 9 seconds."""
+        clock = OffsetClock(self.directory, "clock")
+        self.dedupe("/comments", **clock.environment)
+        for second, comments in (0, 1), (1, 1), (5, 1), (14, 1), (300, 2):
+            clock.set_offset(second)
+            self.assertEqual((write(self.gate, target="/comments").status, self.state("comments")), (500, comments))
+
+    def test_last_write_that_sets_a_state_executes(self):
+        self.dedupe("/volume,/items", "--window", "10m")
+        form, as_json = ("Content-Type", "application/x-www-form-urlencoded"), ("Content-Type", "application/json")
+        for method in "PUT", "PATCH":
+            with self.subTest(method):
+                for volume in 1, 2, 1:
+                    self.gate.request(method, "/volume", [*ALICE, as_json], b'{"volume":%d}' % volume)
+                self.assertEqual(self.state("volume"), 1)
+        for number, (target, field, body) in enumerate((
+            ("/items", form, b"_method=DELETE"), ("/items", form, b"note=%s&%%5Fmethod=delete" % (b"a" * 5000)),
+            ("/items", as_json, b'{"_method":"DELETE"}'), ("/items?_method=DELETE", form, b""),
+            ("/items", ("X-HTTP-Method-Override", "DELETE"), b""),
+        )):
+            with self.subTest(target=target, field=field, body=body[:20]):
+                self.gate.request("POST", target, [*ALICE, field], body)
+                write(self.gate, target="/items", body=b'{"name":%d}' % number)
+                self.assertEqual(self.state("items"), [number])
+                self.gate.request("POST", target, [*ALICE, field], body)
+                self.assertEqual(self.state("items"), [])
 
 
 class Options(ProxyCommandCase):

@@ -23,7 +23,7 @@ CLIENTS = 8
 CALLER = [("Authorization", "Bearer alice")]
 POLICY = "routes[0].idempotency"
 RECOVER = ("--dedupe", "/orders", "--label", "order=json:/order_id", "--set", f"{POLICY}.unknown_outcome=ask",
-           "--set", POLICY + '.ask={get: "/orders?order_id={order}", result: /*/order_id}')
+           "--set", POLICY + '.ask={get: "/orders?order_id={order}", result: /*/order_id, release_if_empty: true}')
 
 
 @on_both_stores

@@ -1,14 +1,15 @@
-"""Tests --observe and --dedupe with Chromium, nginx and Django. With --long, it sends 1,000 distinct orders."""
+"""Tests --observe and --dedupe with Chromium, nginx, Django and Express. --long sends 1,000 distinct orders."""
 
 import contextlib
 import fcntl
+import re
 import sqlite3
 import sys
 import time
 import unittest
 
 from harness.browser import Browser
-from harness.programs import Gunicorn, Nginx
+from harness.programs import Gunicorn, Nginx, NodeServer
 from harness.proxy_command import ProxyCommandCase
 from harness.waiting import wait_until
 
@@ -25,29 +26,15 @@ server {
 """
 
 
-class OrdersCase(ProxyCommandCase):
-    """Runs apps/django_form.py and a browser."""
-
+class BrowserCase(ProxyCommandCase):
     browser = None
 
-    def open_shop(self, *options):
-        if OrdersCase.browser is None:
-            OrdersCase.browser = Browser()
-            unittest.addModuleCleanup(OrdersCase.browser.stop)
-        self.database = sqlite3.connect(f"{self.directory}/orders")
-        self.addCleanup(self.database.close)
-        self.database.execute("CREATE TABLE orders (customer, product)")
-        django = Gunicorn("django_form:application", "--threads", "4", "--graceful-timeout", "0", "--keep-alive", "99",
-                          "-e", f"ORDERS_DATABASE={self.directory}/orders", "-e", f"ORDERS_LOCK={self.directory}/lock")
-        self.addCleanup(django.stop)
-        self.url = f"http://127.0.0.1:{django.port}"
-        self.oncegate = self.start("--to", self.url, *options)
+    def setUp(self):
+        super().setUp()
+        if BrowserCase.browser is None:
+            BrowserCase.browser = Browser()
+            unittest.addModuleCleanup(BrowserCase.browser.stop)
         self.browser.reset()
-        self.browser.visit(f"http://shop.test:{self.oncegate.port}/")
-        self.browser.fetch("/login?user=alice")
-
-    def customers(self):
-        return [row[0] for row in self.database.execute("SELECT customer FROM orders")]
 
     def total(self, writes):
         def read():
@@ -57,6 +44,30 @@ class OrdersCase(ProxyCommandCase):
 
     def click(self):
         self.browser.evaluate("document.querySelector('button').click()")
+
+    def console_text(self, selector, fragment=""):
+        """Opens the console, waits for the element `selector`, and returns the text of the page."""
+        self.browser.visit(f"http://127.0.0.1:{self.oncegate.admin_port}/console{fragment}")
+        return wait_until(lambda: self.browser.evaluate(
+            f"document.querySelector('{selector}') && document.body.innerText"), f"{selector} appears")
+
+
+class OrdersCase(BrowserCase):
+    """Runs apps/django_form.py."""
+
+    def open_shop(self, *options):
+        self.database = sqlite3.connect(f"{self.directory}/orders")
+        self.addCleanup(self.database.close)
+        self.database.execute("CREATE TABLE orders (customer, product)")
+        django = Gunicorn("django_form:application", "--threads", "4", "--graceful-timeout", "0", "--keep-alive", "99",
+                          "-e", f"ORDERS_DATABASE={self.directory}/orders", "-e", f"ORDERS_LOCK={self.directory}/lock")
+        self.addCleanup(django.stop)
+        self.oncegate = self.start("--to", f"http://127.0.0.1:{django.port}", *options)
+        self.browser.visit(f"http://shop.test:{self.oncegate.port}/")
+        self.browser.fetch("/login?user=alice")
+
+    def customers(self):
+        return [row[0] for row in self.database.execute("SELECT customer FROM orders")]
 
     @contextlib.contextmanager
     def slow_order(self):
@@ -89,12 +100,12 @@ class Observe(OrdersCase):
         self.open_shop("--observe")
         self.submit_twice()
         self.assertEqual(self.total(2)["forwarded"], 1)
-        self.browser.visit(f"http://127.0.0.1:{self.oncegate.admin_port}/console")
-        text = wait_until(lambda: self.browser.evaluate(
-            "document.querySelector('#protect pre') && document.body.innerText"), "the report appears")
+        text = self.console_text("#protect pre")
         # The second click aborts the first request, which the proxy notices only if that has run for 500 ms.
         self.assertRegex(text, r"POST /orders\s+2\s+0%\s+1\s+0\s+(first still running|client disconnected): 1\n")
-        self.assertIn(f"oncegate proxy --to {self.url} --dedupe /orders --window 10s", text.replace("\\\n  ", ""))
+        for part in ("POST /orders: --dedupe would have stopped 1 of 2 writes", "--dedupe PATH", "Chrome/",
+                     "1 below 1 s", "the request alone describes the operation"):
+            self.assertIn(part, text)
 
     def test_nginx_retry_is_reported(self):
         self.open_shop("--observe")
@@ -142,6 +153,38 @@ class Dedupe(OrdersCase):
         wait_until(lambda: time.monotonic() > deadline, "the window ends")
         self.click()
         self.assertEqual((self.total(2)["repeats"], self.customers()), (0, ["alice"] * 2))
+
+
+class UnknownSessionCookie(BrowserCase):
+    """Runs node/express_tracker.mjs, whose session cookie has the same name as that of Redmine."""
+
+    def submit_twice(self, *options):
+        """Submits the form again before the first response arrives. Returns the number of issues."""
+        app = NodeServer("express_tracker.mjs")
+        self.addCleanup(app.stop)
+        self.oncegate = self.start("--to", f"http://127.0.0.1:{app.port}", *options)
+        self.browser.visit(f"http://tracker.test:{self.oncegate.port}/")
+
+        def issues():
+            return self.oncegate.request("GET", "/state").json()["issues"]
+
+        self.click()
+        wait_until(issues, "the first request executes")
+        self.click()
+        wait_until(lambda: issues() == 2 or self.oncegate.metric("oncegate_requests_in_flight", route="api") == 2,
+                   "the second request arrives")
+        self.oncegate.request("GET", "/release")
+        self.total(2)
+        return issues()
+
+    def test_printed_option_stops_the_second_submission(self):
+        self.assertEqual(self.submit_twice("--dedupe", "/issues"), 2)
+        option = re.search(r"--set '([^']*cookie:Redmine)'", self.oncegate.stderr_text())
+        self.assertTrue(option, "the log has no option for the cookie")
+        self.assertIn(option[0], self.oncegate.run("report").stdout)
+        self.assertRegex(self.console_text("#instance-tiles .tile", "#/"), r"(?i)Repeats executed\s+1\s")
+        self.assertEqual(self.submit_twice("--dedupe", "/issues", "--set", option[1]), 1)
+        self.assertEqual(self.oncegate.admin_request("GET", "/v1/overview").json()["keyless_repeats"], 0)
 
 
 if __name__ == "__main__":

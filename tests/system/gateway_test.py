@@ -106,7 +106,7 @@ class Rewriting(GatewayCase):
     def test_outcome_probe(self):
         upstream = self.upstream(response_bytes(200, b"found"))
         upstream.respond_once(CLOSE)
-        proxy = self.start(upstream, pay=self.REWRITE,
+        proxy = self.start(upstream, pay=self.REWRITE, rest={"match": {"path": "/pay/**"}, **self.REWRITE},
                            policy={"unknown_outcome": "ask", "ask": {"get": "/pay/by-key/{key}"}})
         proxy.post("k")
         self.assertEqual(proxy.post("k").body, b"found")

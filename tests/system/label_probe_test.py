@@ -9,10 +9,13 @@ import unittest
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import response_bytes
+from harness.programs import NodeServer
 from harness.proxy import run_command
 from harness.upstream import CLOSE
+from harness.waiting import wait_until
 
 ASK = {"get": "/pay?order_id={order}", "result": "/results/*/order_id", "not_done_after": "0s"}
+RELEASING = {**ASK, "release_if_empty": True}
 ORDER = {"id": 1, "order_id": "7"}
 
 
@@ -59,30 +62,69 @@ class Results(LabelCase):
         self.assert_replay_of(response, self.order(*order))
         self.assertEqual([request.method for request in self.app.requests], ["POST", "GET", "GET"])
 
-    def test_only_a_complete_empty_list_releases_the_key(self):
-        self.start(policy())
+    def test_only_an_empty_list_releases_the_key(self):
+        self.start(policy(RELEASING))
         self.lose_response()
         malformed = (b"", b"<html>", b"[]", b"{}", b'{"results":null}', b'{"results":{}}', b'{"results":[]',
                      b'{"results":[1],"results":[]}')
         for response in (
             listing(status=404), listing(ORDER, status=500), listing(ORDER, ORDER), listing(None), listing({"id": 7}),
-            listing({"id": 7, "order_id": "77"}), listing(ORDER, count=2), listing(meta={"total": 1}),
-            listing(has_more=True), listing(ORDER, links={"next": {"href": "/2"}}), listing(errors=["timeout"]),
-            listing(marker="itr9"), listing(IsTruncated=True), listing(done=False), listing(state="timeout"),
-            listing(code=500), listing(ok=0), listing(shards={"failed": 1}), listing(warnings=["timeout"]),
-            listing(page=2),
-            listing(fields=[("Link", '</2>; rel="next"')]), listing(ORDER, fields=[("X-Total-Count", "2")]),
+            listing({"id": 7, "order_id": "77"}),
             listing(fields=[("Content-Encoding", "gzip")]), *(response_bytes(200, body) for body in malformed),
         ):
             with self.subTest(response):
                 self.app.respond_once(response)
                 self.assert_problem(self.order(), "outcome-unknown")
-        self.app.respond_once(listing(count=0, next=None, has_more=False, total_pages=1, errors=[], object="list",
-                                      url="/pay", success=True, code=200, page=1, per_page=25))
+        self.app.respond_once(listing())
         self.assertEqual(self.order().status, 201)
 
+    def test_lookup_by_label_only_confirms_by_default(self):
+        for ask, response in (ASK, listing()), ({"get": "/pay/{order}", "not_done_after": "0s"}, response_bytes(404)):
+            with self.subTest(ask["get"]):
+                self.start(policy(ask))
+                self.lose_response()
+                self.app.respond_once(response)
+                self.assert_problem(self.order(), "outcome-unknown")
+                self.assertEqual([request.method for request in self.app.requests], ["POST", "GET"])
+
+    def test_declared_absence_releases_the_key(self):
+        url = "http://shop.example/pay?page=1"
+        laravel = {"current_page": 1, "data": [], "first_page_url": url, "from": None, "last_page": 1,
+                   "last_page_url": url, "links": [{"url": url, "label": "1", "active": True}], "per_page": 15,
+                   "total": 0}
+        order = {"empty": True, "sorted": False, "unsorted": True}
+        spring = {"content": [], "pageable": {"pageNumber": 0, "pageSize": 20, "sort": order, "paged": True},
+                  "totalElements": 0, "last": True, "size": 20, "sort": order, "empty": True}
+        for ask, status, page in (({**RELEASING, "result": "/data/*/order_id"}, 200, laravel),
+                                  ({**RELEASING, "result": "/content/*/order_id"}, 200, spring),
+                                  ({"get": "/pay/{order}", "not_done": 404, "not_done_after": "0s"}, 404, {})):
+            with self.subTest(ask):
+                self.start(policy(ask))
+                self.lose_response()
+                self.app.respond_once(response_bytes(status, json.dumps(page).encode()))
+                self.assertEqual(self.order().status, 201)
+                self.assertEqual([request.method for request in self.app.requests], ["POST", "GET", "POST"])
+
+    def test_lookup_without_a_route_is_not_sent(self):
+        self.app = self.upstream(listing(ORDER))
+        config = self.config(self.app, policy())
+        del config["routes"][1]
+        self.instance = self.proxy(config)
+        self.lose_response()
+        self.assert_not_probed()
+        self.assertIn("no route accepts GET /pay", run_command("check", "-c", self.instance.config_path).stderr)
+
+    def test_lookup_does_not_get_a_credential_that_its_route_lacks(self):
+        self.app = self.upstream(listing(ORDER))
+        config = self.config(self.app, policy())
+        config["routes"][0]["headers"] = {"request": {"set": {"X-Service-Token": "secret"}}}
+        self.instance = self.proxy(config)
+        self.lose_response()
+        self.assert_not_probed()
+        self.assertIn("no route accepts GET /pay", run_command("check", "-c", self.instance.config_path).stderr)
+
     def test_empty_list_does_not_count_before_not_done_after(self):
-        self.start(policy({**ASK, "not_done_after": "1h", "post": "/pay/checkout"}))
+        self.start(policy({**RELEASING, "not_done_after": "1h", "post": "/pay/checkout"}))
         order = ("k", "a&b=/+# é{key}", "/pay/checkout")
         self.lose_response(*order)
         self.app.respond_once(listing())
@@ -122,6 +164,7 @@ class Results(LabelCase):
             (policy({"get": ASK["get"]}), 1, "requires ask.result"),
             (policy({**ASK, "result": "/results"}), 1, "must have one *"),
             (policy({**ASK, "not_done": 404}), 1, "cannot be combined with ask.result"),
+            (policy({"get": "/pay/{order}", "release_if_empty": True}), 1, "release_if_empty requires ask.result"),
             (policy({**ASK, "post": "/**"}), 1, "must name one operation"),
             (policy(record={"labels": {"order": "key"}}), 1, "use {key}"),
             (policy(store_down="pass"), 0, "store_down: pass forwards"),
@@ -132,6 +175,38 @@ class Results(LabelCase):
             result = run_command("check", "-c", path)
             self.assertIn(message, result.stderr)
             self.assertEqual(result.returncode, code, message)
+
+
+class Express(SystemCase):
+    """Runs node/express_tracker.mjs. The export of its orders requires authorization, which is always denied."""
+
+    def start(self, **sections):
+        app, auth = NodeServer("express_tracker.mjs"), self.upstream(response_bytes(403))
+        self.addCleanup(app.stop)
+        config = self.config(app, policy({"get": "/orders/{order}"}), **sections)
+        config["routes"][0]["match"]["path"] = "/orders"
+        config["routes"].insert(1, {"name": "export", "match": {"methods": ["GET"], "path": "/orders/export"},
+                                    "upstream": "app", "authorize": {"url": f"http://127.0.0.1:{auth.port}"}})
+        self.instance = self.proxy(config)
+
+    def order(self, order_id, **members):
+        return self.instance.post(order_id, json.dumps({"order_id": order_id, **members}).encode(), "/orders")
+
+    def test_label_cannot_select_a_protected_url(self):
+        """Express ignores the case of a path. The note makes the response head too large for the proxy."""
+        self.start()
+        for label, status in ("7", 200), ("export", 409), ("EXPORT", 409):
+            with self.subTest(label):
+                self.assertEqual([self.order(label, note="a" * 300_000).status for _ in range(2)], [502, status])
+
+    def test_pending_order_does_not_replace_the_late_response(self):
+        self.start(upstreams={"app": {"timeouts": {"response": "500ms"}}})
+        self.assert_problem(self.order("7", hold=True), "upstream-timeout")
+        wait_until(lambda: self.instance.request("GET", "/orders/7").status == 200, "the order is pending")
+        self.assert_problem(self.order("7", hold=True), "outcome-unknown")
+        self.instance.request("GET", "/release")
+        retry = wait_until(lambda: (response := self.order("7", hold=True)).status != 409 and response, "the outcome")
+        self.assertEqual((retry.status, retry.replayed), (402, True))
 
 
 @on_both_stores

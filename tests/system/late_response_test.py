@@ -95,9 +95,11 @@ class LateOutcomes(TimeoutCase):
 
     def test_late_response_is_recorded_after_inconclusive_probe(self):
         """[R68]"""
-        upstream, proxy, gate = self.time_out(LATE, policy={"unknown_outcome": "ask", "ask": {"get": "/by-key/{key}"}})
+        ask = {"get": "/by-key/{key}", "not_done_after": "0s"}
+        upstream, proxy, gate = self.time_out(LATE, policy={"unknown_outcome": "ask", "ask": ask})
         upstream.respond_with(response_bytes(500))
         self.assert_problem(proxy.post('"k"'), "outcome-unknown")
+        self.assertEqual(upstream.wait_for(2).method, "GET")
         gate.set()
         wait_until(lambda: records(proxy, "completed"), "the late response is recorded")
         self.assert_replayed(proxy, b"late")

@@ -4,8 +4,9 @@ import concurrent.futures
 import itertools
 import json
 import os
-import shlex
+import re
 import sys
+import time
 import unittest
 
 import yaml
@@ -115,33 +116,88 @@ class Report(ReportCase):
             self.assertFalse(self.write(fields=ALICE + keys[5] + [("X-Request-Id", "2")]).replayed)
             self.assert_total(forwarded=1, new_key=1)
             self.assert_metric(self.oncegate, 1, "oncegate_repeated_writes_total", route="api", result="forwarded")
-            self.assertIsNone(self.report()["command"])
+            self.assertEqual(self.report()["candidates"], [])
 
-    def test_suggested_command_stops_the_repeats_that_it_can(self):
-        def send():
-            self.write("/orders/secret7/refunds?secret", times=2)
-            self.write("/a';$(id),b/items", times=2)
-            self.write("/graphql", times=2)
-            self.write("/api", body=b'{"query":"{a}"}', times=2)
-            self.write("/lock", method="PUT", times=2)
-            self.write("/orders/1", times=2)
-            self.write("/signup", [], times=2)
-
+    def test_report_lists_candidates_and_prescribes_no_path(self):
         self.begin("--observe")
-        send()
-        self.assert_total(forwarded=7, stopped=0, no_caller=1)
+        self.write("/orders/secret7/refunds?secret", times=3)
+        self.write("/a';$(id),b/items", times=2)
+        self.write("/lock", method="PUT", times=2)
+        for agent in "first client", "second client":
+            self.write("/mcp", [*ALICE, ("User-Agent", agent)])
+        self.write("/carts", [("X-Api-Key", "secret-of-all-visitors")], times=2)
+        self.assert_total(forwarded=5, stopped=0, no_caller=1)
         text = self.oncegate.run("report", "--json").stdout
         self.assertNotIn("secret", text)
-        command = f"oncegate proxy --to {self.url} --dedupe '/orders/{{id}}/refunds' --dedupe '/{{id}}/items' --window 10s"
-        self.assertEqual(json.loads(text)["command"], command)
+        evidence = {each["endpoint"]: each["evidence"] for each in json.loads(text)["candidates"]}
+        self.assertCountEqual(evidence, ["POST /orders/{id}/refunds", "POST /{id}/items", "POST /carts"])
+        self.assertIn("would have stopped 2 of 3 writes", evidence["POST /orders/{id}/refunds"])
+        self.assertIn("credentials.include[0]=header:x-api-key", evidence["POST /carts"])
+        self.assertNotIn("would have stopped", evidence["POST /carts"])
         table = self.oncegate.run("report").stdout
-        for part in command, "--dedupe cannot protect them", "Some repeats are intended":
+        for part in *evidence.values(), "--dedupe PATH --window 10s", "the request alone describes the operation":
             self.assertIn(part, table)
-        self.oncegate = self.start(*shlex.split(command)[2:])
-        send()
-        self.assert_total(forwarded=5, stopped=2)
-        self.assertEqual(sum(minute["stopped"] for minute in self.report()["history"]), 2)
-        self.assertIsNone(self.report()["command"])
+        self.assertNotIn("--dedupe /", table)
+
+    def test_report_predicts_what_dedupe_stops(self):
+        form = [*ALICE, ("Content-Type", "application/x-www-form-urlencoded")]
+        cases = {  # The values are the expected number of stopped copies, the first status, and both requests.
+            "/bearer": (1, 201, {}, {}),
+            "/session": (1, 201, *[{"fields": [("Cookie", "sessionid=a")]}] * 2),
+            "/failed": (1, 500, {}, {}),
+            "/unknown": (1, 524, {}, {}),
+            "/invalid": (0, 422, {}, {}),
+            "/limited": (0, 429, {}, {}),
+            "/users": (0, 201, {}, {"fields": BOB}),
+            "/agents": (0, 201, {}, {"fields": [*ALICE, ("User-Agent", "other")]}),
+            "/addresses": (0, 201, {}, {"fields": [*ALICE, ("X-Forwarded-For", "192.0.2.1")]}),
+            "/shared": (0, 201, *[{"fields": [("X-Api-Key", "public")]}] * 2),
+            "/put": (0, 201, *[{"method": "PUT"}] * 2),
+            "/override": (0, 201, *[{"fields": form, "body": b"_method=DELETE"}] * 2),
+            "/escaped": (0, 201, *[{"fields": form, "body": b"%5Fmethod=DELETE"}] * 2),
+            "/long": (0, 201, *[{"fields": form, "body": b"note=%s&_method=DELETE" % (b"a" * 2000)}] * 2)}
+        expected = {f"POST {path}": 1 for path, case in cases.items() if case[0]}
+
+        def run(*options):
+            self.begin(*options, "--window", "10m")
+            for path, (_, status, first, second) in cases.items():
+                self.app.respond_once(response_bytes(status))
+                self.write(path, **first)
+                self.write(path, **second)
+            wait_until(lambda: self.report()["total"]["writes"] == 2 * len(cases), "all writes are counted")
+            return self.report()
+
+        report = run("--dedupe", ",".join(cases))
+        self.assertEqual({each["endpoint"]: each["stopped"] for each in report["endpoints"] if each["stopped"]},
+                         expected)
+        self.assertEqual(sum(minute["stopped"] for minute in report["history"]), len(expected))
+        self.assertEqual({each["endpoint"]: int(found[1]) for each in run("--observe")["candidates"]
+                          if (found := re.search(r"would have stopped (\d+)", each["evidence"]))}, expected)
+
+    def test_resend_after_the_window_appears_in_the_intervals(self):
+        app = self.upstream()
+        proxies = [self.start("--to", f"http://127.0.0.1:{app.port}", "--observe", "--window", window)
+                   for window in ("1s", "10m")]
+        for self.oncegate in proxies:
+            self.write()
+        deadline = time.monotonic() + 1.3
+        wait_until(lambda: time.monotonic() > deadline, "the shorter window ends")
+        for repeats, self.oncegate in enumerate(proxies):
+            self.write()
+            self.assert_total(writes=2, repeats=repeats)
+            interval, = (each for each in self.report()["intervals"] if each["count"])
+            self.assertEqual((interval["count"], interval["below_seconds"] > 1), (1, True))
+            self.assertRegex(self.oncegate.run("report").stdout, rf"below +{interval['below_seconds']} s +1\n")
+
+    def test_repeat_can_be_traced_to_its_client(self):
+        self.begin("--observe")
+        for number in 1, 2:
+            self.write(fields=[*ALICE, ("User-Agent", "shop/2.1"), ("X-Request-Id", f"request-{number}")])
+            self.oncegate.access_log(number)
+        self.assertEqual([entry.get("repeat") for entry in self.oncegate.access_log(2)], [None, "succeeded"])
+        example, = self.report()["examples"]
+        self.assertEqual((example["user_agent"], example["request_id"]), ("shop/2.1", "request-2"))
+        self.assertRegex(self.oncegate.run("report").stdout, r"POST /orders .*request-2.*shop/2\.1")
 
 
 class ManyPaths(ReportCase):

@@ -81,12 +81,14 @@ class SavedStores:
                 path = pathlib.Path(self.directory, dump.stem)
                 path.write_bytes(gzip.decompress(dump.read_bytes()))
                 self.restore(path)
-                self.check_store()
+                self.check_store(tuple(map(int, re.findall(r"\d+", dump.name)[:3])))
 
-    def check_store(self):
+    def check_store(self, version):
         app = self.upstream()
         proxy = self.start(app)
         for key, response in RESPONSES.items():
+            if key is None and version <= (0, 3, 0):
+                continue  # Content keys have changed since that release, so the record is only listed.
             head, separator, body = response.partition(b"\r\n\r\n")
             original = Response(head + separator)
             original.body = body

@@ -483,11 +483,11 @@ components:
         forwarded: {type: integer, description: Repeats that reached the upstream.}
         stopped: {type: integer, description: Repeats that the key source content stopped.}
         new_key: {type: integer, description: Repeats with a new key.}
-        no_caller: {type: integer, description: Repeats with neither a key nor a credential.}
+        no_caller: {type: integer, description: Repeats with neither a key nor a qualifying credential.}
         causes: {type: object, additionalProperties: {type: integer}}
     Report:
       type: object
-      required: [since, observing, total, endpoints, history, examples, command, notes]
+      required: [since, observing, total, endpoints, history, examples, intervals, candidates, command, notes]
       properties:
         since: {type: string, format: date-time}
         observing: {type: boolean}
@@ -508,13 +508,31 @@ components:
               time: {type: string, format: date-time}
               endpoint: {type: string}
               cause: {enum: [disconnected, timed_out, failed, running, succeeded]}
-              gap_ms: {type: [integer, "null"], description: The time since the previous equal write.}
+              gap_ms: {type: [integer, "null"], description: The time since the end of the previous equal write.}
+              user_agent: {type: string}
+              request_id: {type: string, description: The X-Request-Id header or else the trace ID.}
               stopped: {type: boolean}
-        command: {type: [string, "null"], description: The command that would protect further endpoints.}
+        intervals:
+          type: array
+          description: The distribution of the intervals between equal writes, including those beyond the window.
+          items:
+            type: object
+            required: [below_seconds, count]
+            properties:
+              below_seconds: {type: integer, description: The lower limit is that of the previous item.}
+              count: {type: integer}
+        candidates:
+          type: array
+          description: The endpoints to review for --dedupe.
+          items:
+            type: object
+            required: [endpoint, evidence]
+            properties: {endpoint: {type: string}, evidence: {type: string}}
+        command: {type: string, description: The command that protects a path. URL and PATH are placeholders.}
         notes: {$ref: "#/components/schemas/Strings"}
     Overview:
       type: object
-      required: [instance, store, routes, upstreams, window, rejections, step_seconds, history]
+      required: [instance, store, routes, upstreams, window, rejections, keyless_repeats, step_seconds, history]
       properties:
         instance:
           type: object
@@ -569,6 +587,7 @@ components:
               latency_ms: {$ref: "#/components/schemas/Latency"}
         window: {$ref: "#/components/schemas/Interval"}
         rejections: {type: array, items: {$ref: "#/components/schemas/Event"}}
+        keyless_repeats: {type: integer, description: Repeats without a key that were forwarded since startup.}
         step_seconds: {type: integer}
         history: {type: array, maxItems: 60, items: {$ref: "#/components/schemas/Interval"}}
     Event:

@@ -4,10 +4,11 @@ import { count_group, draw_charts, outcome_groups } from './charts.js';
 import { $, $$, fill, format_count, format_ms, make, make_table, make_time, plural, words } from './dom.js';
 import { attention_states, make_record_table, no_owner, records_url, rejection_reason } from './record_table.js';
 
-const { replayed, conflict, failed } = outcome_groups;
+const { replayed, failed } = outcome_groups;
 export const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 const count_all = (counts) => sum(Object.values(counts));
-const count_duplicates = (counts) => count_group(counts, replayed) + count_group(counts, conflict);
+// A client that receives 409 polls its key, so only the replay at the end counts.
+const count_duplicates = (counts) => count_group(counts, replayed);
 
 /** Returns the number of keys that need attention in the whole store, or undefined if it is not known. */
 export const count_attention = ({ store: { records } }) =>
@@ -33,7 +34,7 @@ function show_store_tiles(overview) {
   ]);
 }
 
-function show_instance_tiles({ instance, window, routes }) {
+function show_instance_tiles({ instance, window, routes, keyless_repeats }) {
   fill($('#instance-note'), ['Started ', make_time(instance.started_at)]);
   $('#instance-title').title = `${instance.host}, version ${instance.version}`;
   const requests = count_all(window.outcomes);
@@ -44,6 +45,7 @@ function show_instance_tiles({ instance, window, routes }) {
     make_tile('Duplicates prevented', count_duplicates(window.outcomes), `${format_count(duplicates)} since startup`),
     make_tile('Unprotected requests', sum(routes.map((route) => route.unprotected)), 'with a key, since startup',
       { warn: true }),
+    make_tile('Repeats executed', keyless_repeats, 'without a key, since startup', { href: '#/report', warn: true }),
   ]);
 }
 

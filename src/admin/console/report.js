@@ -38,11 +38,13 @@ const example_columns = {
   Time: (row) => make('td', make_time(row.time)),
   Result: (row) => make('td', row.stopped ? make('span.pill.good', 'stopped') : make('span.pill.warn', 'forwarded')),
   'Likely cause': (row) =>
-    make('td.reason', [causes[row.cause], row.gap_ms !== null && `, repeated after ${format_ms(row.gap_ms)}`]),
+    make('td.reason', [causes[row.cause], row.gap_ms > 0 && `, repeated after ${format_ms(row.gap_ms)}`]),
+  Client: (row) => make('td.reason', [make('div', row.user_agent || 'No user agent'), make('div', row.request_id)]),
 };
 
 export async function show_report() {
-  const { since, observing, total, endpoints, history, examples, command, notes } = await call_api('/v1/report');
+  const { since, observing, total, endpoints, history, examples, intervals, candidates, command, notes } =
+    await call_api('/v1/report');
   fill($('#report-note'), [observing && 'Observing only. ', 'This instance, since ', make_time(since)]);
   fill($('#report-tiles'), [
     make_tile('Writes', total.writes, `${key_share(total)} with a key`),
@@ -59,9 +61,12 @@ export async function show_report() {
   ]);
   fill($('#examples'), table(example_columns, examples, 'No write has been repeated.'));
   fill($('#protect'), [
-    command ? [make('p', 'To protect these endpoints, run this command with your other options:'),
-      make('pre', command.replaceAll(' --', ' \\\n  --'))]
-      : make('p', 'There is no endpoint to suggest for --dedupe.'),
+    candidates.map(({ endpoint, evidence }) => make('p', [make('b', endpoint), `: ${evidence}`])),
+    candidates.length > 0
+      ? [make('p', 'To protect a path, list it and omit --observe:'), make('pre', command.replaceAll(' --', ' \\\n  --'))]
+      : make('p', 'There is no candidate for --dedupe.'),
+    make('p', ['Intervals between equal writes, including those beyond the window: ',
+      intervals.map(({ below_seconds, count }) => `${format_count(count)} below ${below_seconds} s`).join(', ')]),
     notes.map((note) => make('p.muted', note)),
   ]);
 }

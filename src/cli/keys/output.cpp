@@ -169,8 +169,28 @@ std::string format_report(const json::object& report) {
     add_row("Total", report.at("total").as_object());
     auto out = fmt::format("Writes on this instance since {} UTC\n\n{}\n", display_time(text_at(report, "since")),
                            align_columns(rows));
-    if (const auto command = text_at(report, "command"); !command.empty())
-        out += fmt::format("To protect these endpoints, run this command with your other options:\n  {}\n\n", command);
+    // An instance of version 0.3.0 does not report these lists.
+    const auto add_list = [&](const char* name, std::string_view title, const auto& format) {
+        const auto* list = report.if_contains(name);
+        if (list == nullptr || list->as_array().empty()) return false;
+        out.append(title).append(":\n");
+        for (const auto& item : list->as_array()) out += fmt::format("  {}\n", format(item.as_object()));
+        out += '\n';
+        return true;
+    };
+    add_list("intervals", "Intervals between equal writes, including those beyond the window", [](const auto& item) {
+        return fmt::format("below {:>4} s  {}", text_at(item, "below_seconds"), text_at(item, "count"));
+    });
+    add_list("examples", "Latest repeats", [](const auto& item) {
+        return fmt::format("{}  {}  first={} request_id={:?} user_agent={:?}", display_time(text_at(item, "time")),
+                           text_at(item, "endpoint"), text_at(item, "cause"), text_at(item, "request_id"),
+                           text_at(item, "user_agent"));
+    });
+    const auto candidate = [](const auto& item) {
+        return text_at(item, "endpoint") + ": " + text_at(item, "evidence");
+    };
+    if (add_list("candidates", "Candidates for --dedupe", candidate))
+        out += fmt::format("To protect a path, list it and omit --observe:\n  {}\n\n", text_at(report, "command"));
     for (const auto& note : report.at("notes").as_array()) out += display_text(note) + '\n';
     return out;
 }

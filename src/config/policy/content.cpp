@@ -23,6 +23,8 @@ bool separates_hosts(const Route& route, const core::Policy& policy) {
 }
 
 bool ignores_sessions(const core::CredentialPart& entry) {
+    // A content key always includes this header, so the entry only declares that callers may share its value.
+    if (entry.kind == core::CredentialKind::header && base::iequals(entry.name, "Authorization")) return false;
     return entry.name == "*" || core::classify_name(entry.kind, entry.name) == core::NameClass::secret;
 }
 
@@ -64,10 +66,8 @@ void apply_content_defaults(const Route& route, ResolvedPolicy& resolved) {
 void check_content_source(const Route& route, const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& policy = resolved.policy;
     if (!policy.key.uses_content) {
-        for (const auto* path : {"key.content_paths", "key.content_window"}) {
-            if (resolved.is_explicit(path))
-                errors.add(resolved.node_for(path), "has no effect unless key.from has the source content");
-        }
+        if (resolved.is_explicit("key.content_paths"))
+            errors.add(resolved.node_for("key.content_paths"), "has no effect unless key.from has the source content");
         return;
     }
     if (const auto conflict = content_conflict(route, policy); !conflict.empty())
@@ -75,10 +75,10 @@ void check_content_source(const Route& route, const ResolvedPolicy& resolved, Di
     const auto& paths = resolved.node_for("key.content_paths", "key.from");
     for (const auto& path : policy.key.content_paths) {
         if (is_too_general(path)) {
-            errors.add(paths,
-                       "content cannot apply to {}, because some equal requests are intended; list each operation that "
-                       "creates something, such as /orders",
-                       path.text());
+            errors.add(
+                paths,
+                "content cannot apply to {}, because some equal requests are intended; list paths such as /orders",
+                path.text());
         } else if (route.match.path && path.common_examples(*route.match.path).empty()) {
             errors.add(paths, "{} is outside the path of route '{}'", path.text(), route.name);
         }

@@ -111,7 +111,7 @@ std::string show_content_paths(const KeyRule& key) {
 }
 
 std::string show_content_window(const KeyRule& key) {
-    return key.uses_content ? duration_text(key.content_window) : "";
+    return key.uses_content || key.content_window != KeyRule().content_window ? duration_text(key.content_window) : "";
 }
 
 void read_pattern(const Node& node, Diagnostics& errors, KeyRule& key) {

@@ -147,6 +147,8 @@ constexpr Setting<AskRule> ask_settings[] = {
      "The upstream URL that Oncegate requests with `GET` to find out whether an earlier request executed."},
     {"result", member<&AskRule::result, nullptr, show_ask_result>(), text_value("JSON pointer", result_pointer), none,
      "The place of the requested value in a response that is a list, such as `/results/*/order_id`."},
+    {"release_if_empty", member<&AskRule::release_if_empty>(), boolean,
+     "Declares that an empty list at `ask.result` means that the original request was not executed."},
     {"post", member<&AskRule::post, read_path, show_ask_post>(), text_value("path pattern"),
      described("derived from `ask.get`"), "The path of the `POST` requests whose results `ask.get` finds."},
     {"done", member<&AskRule::done, read_statuses>(), probe_statuses,
@@ -154,21 +156,23 @@ constexpr Setting<AskRule> ask_settings[] = {
     {"not_done", member<&AskRule::not_done, read_statuses>(), probe_statuses,
      "The statuses from the `ask.get` URL that mean the original request was not executed."},
     {"not_done_after", member<&AskRule::not_done_after>(), duration(0s, 24h),
-     "How long after an attempt has ended Oncegate starts to accept an `ask.not_done` status as proof that the request "
-     "did not execute."},
+     "How long after an attempt has ended the upstream may still be processing the request."},
 };
 
 void read_ask(const Node& node, Diagnostics& errors, AskRule& rule) {
     rule = {};
     Section section(node, errors);
     if (section.read(ask_settings, rule).has_errors()) return;
-    if (!rule.result.empty()) rule.not_done = {};  // A 404 response from a list means that the URL is wrong.
+    const auto is_label = [](std::string_view name) { return name != "key"; };
+    const bool has_label = std::ranges::any_of(core::probe_placeholders(rule.get), is_label);
+    // A 404 response from a list means that the URL is wrong. A lookup by label only confirms by default.
+    if (!rule.result.empty() || (has_label && section.find("not_done") == nullptr)) rule.not_done = {};
+    if (rule.release_if_empty && rule.result.empty()) errors.add(node, "ask.release_if_empty requires ask.result");
     if (rule.done.overlaps(rule.not_done))
         errors.add(node, "a status code cannot be in both ask.done and ask.not_done");
     if (!rule.result.empty() && section.find("not_done") != nullptr)
         errors.add(node, "ask.not_done cannot be combined with ask.result, because only an empty list is evidence");
 
-    const auto is_label = [](std::string_view name) { return name != "key"; };
     std::string_view query = rule.get;
     auto path = base::take_until(query, '?');
     const auto filters = core::probe_placeholders(query);
@@ -176,7 +180,7 @@ void read_ask(const Node& node, Diagnostics& errors, AskRule& rule) {
         errors.add(node, "a label in the query requires ask.result, because an empty list also has status 200");
     if (!rule.result.empty() && filters.size() > 1)
         errors.add(node, "ask.result verifies one value, so the query of ask.get can have only one placeholder");
-    if (!rule.post && std::ranges::any_of(core::probe_placeholders(rule.get), is_label)) {
+    if (!rule.post && has_label) {
         Node derived = *section.find("get");
         if (filters.empty() && (path.ends_with('}') || path.ends_with("}/")))
             path = path.substr(0, std::max<std::size_t>(path.rfind('/', path.rfind('{')), 1));

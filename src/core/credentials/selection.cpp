@@ -20,12 +20,6 @@ namespace {
 /// further ones are compared as one value, because any of them may be a credential.
 constexpr std::size_t classified_names_max = 1'000;
 
-bool is_verified_part(const ScopePart& part) {
-    // All users of an application share the issuer and the audience.
-    if (part.kind == ScopePart::Kind::jwt) return part.name != "iss" && part.name != "aud";
-    return part.kind == ScopePart::Kind::auth || part.kind == ScopePart::Kind::client_cert;
-}
-
 bool is_caller_part(const ScopePart& part) { return part.kind == ScopePart::Kind::caller; }
 
 bool has_verified_identity(const Policy& policy, const std::vector<ScopeValue>& scope) {
@@ -140,6 +134,12 @@ void add_query_values(CredentialValues& out, const CredentialFilter& filter, std
 
 }  // namespace
 
+bool is_verified_part(const ScopePart& part) {
+    // All users of an application share the issuer and the audience.
+    if (part.kind == ScopePart::Kind::jwt) return part.name != "iss" && part.name != "aud";
+    return part.kind == ScopePart::Kind::auth || part.kind == ScopePart::Kind::client_cert;
+}
+
 CredentialSet credential_set(const Policy& policy, const std::vector<ScopeValue>& scope, KeyClass key_class) {
     if (has_verified_identity(policy, scope)) return CredentialSet::tenant;
     return std::min(policy.credentials.largest_set,
@@ -200,6 +200,10 @@ CredentialValues read_credentials(const CredentialSource& source, const Credenti
 
 std::optional<std::string_view> why_ignore_has_no_effect(const Policy& policy, std::size_t index) {
     const auto& entry = policy.credentials.ignore[index];
+    // This entry also stops the header from identifying the caller of a request without a key.
+    if ((policy.key.uses_content || policy.mode == Mode::off) &&
+        entry_matches(entry, CredentialKind::header, "Authorization"))
+        return std::nullopt;
     const bool always_verified = std::ranges::any_of(
         policy.scope, [](const ScopePart& part) { return !part.optional && is_verified_part(part); });
     const auto set = always_verified ? CredentialSet::tenant : policy.credentials.largest_set;

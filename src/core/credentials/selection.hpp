@@ -21,6 +21,9 @@
 
 namespace oncegate::core {
 
+/// Returns true if the value of `part` identifies a caller, and the client cannot choose it.
+bool is_verified_part(const ScopePart& part);
+
 /// Returns the values that a retry must share with a request. `scope` must be the result of read_scope() for `policy`.
 CredentialSet credential_set(const Policy& policy, const std::vector<ScopeValue>& scope, KeyClass key_class);
 

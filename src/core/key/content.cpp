@@ -5,8 +5,12 @@
 #include "base/text/ascii.hpp"
 #include "base/text/fold.hpp"
 #include "core/credentials/names.hpp"
-#include "http/cookie.hpp"
+#include "core/key/source.hpp"
+#include "core/policy/enum_names.hpp"
+#include "core/policy/grpc.hpp"
+#include "http/content_coding.hpp"
 #include "http/form/form.hpp"
+#include "http/routing/variants.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::core {
@@ -27,72 +31,128 @@ bool contains_token(std::string_view text) {
     return false;
 }
 
-/// classify_name() accepts many names, because comparing too much is safe. Here, a value that several callers share
-/// would give one the response of another, so more evidence is required.
-bool is_caller_value(CredentialKind kind, std::string_view name, std::string_view value) {
-    // Clients send these values for a user who is not logged in. The last two are ":" and "{}" in Base64.
-    const auto word = base::to_lower(value.substr(value.rfind(' ') + 1));
-    for (const auto* placeholder : {"null", "undefined", "none", "false", "0", "anonymous", "guest", "deleted",
-                                    "bearer", "token", "basic", "og==", "e30="}) {
-        if (word == placeholder) return false;
+/// Clients send these values for a user who is not logged in. The last two are ":" and "{}" in Base64.
+bool is_placeholder(std::string_view value) {
+    // Only the last word counts, so that a scheme, a parameter name and quotes make no difference.
+    constexpr std::string_view delimiters = " \t\"'(){}=:";
+    auto word = base::to_lower(http::decode_urlencoded(value, value.size()));
+    word.erase(word.find_last_not_of(delimiters) + 1);
+    word.erase(0, word.find_last_of(delimiters) + 1);
+    for (const auto* placeholder : {"", "null", "undefined", "none", "false", "0", "anonymous", "guest", "deleted",
+                                    "bearer", "token", "basic", "og", "e30"}) {
+        if (word == placeholder) return true;
     }
-    const auto letters = base::letters_of(name);
-    if (classify_name(kind, name) <= NameClass::unknown || letters.ends_with("clientid")) return false;
-    if (kind != CredentialKind::cookie) return true;
-    if (letters == "session" || letters.ends_with("sessionid") || letters == "sid")
-        return !http::is_empty_cookie_value(value);
-    const bool names_tenant = classify_name(kind, name) == NameClass::identifier && is_tenant_header(name);
-    return !names_tenant && contains_token(http::decode_urlencoded(value, value.size()));
+    return false;
 }
 
-bool is_error_response(const StoredResponse& response) {
-    const auto has_grpc_error = [](const http::Fields& fields) {
-        return fields.find("grpc-status").value_or("0") != "0";
-    };
-    return response.status >= 400 || has_grpc_error(response.fields) || has_grpc_error(response.trailers);
+/// classify_name() accepts many more names, because comparing too much is safe.
+bool is_session_cookie(std::string_view name, std::string_view value) {
+    const auto letters = base::letters_of(name);
+    if (letters == "session" || letters == "sessionid" || letters == "sid") return true;
+    const bool names_session = letters.ends_with("session") || letters.ends_with("sessionid") ||
+                               letters.ends_with("sessid") || name.ends_with(".sid");
+    return names_session && contains_token(http::decode_urlencoded(value, value.size()));
 }
+
+/// A client certificate does not count, because nothing shows whether it belongs to a user or to a gateway.
+bool is_verified(const Sender& sender) {
+    for (std::size_t i = 0; i < sender.scope.size(); ++i) {
+        const auto& part = sender.policy.scope[i];
+        const auto& value = sender.scope[i].value;
+        if (value && is_verified_part(part) && part.kind != ScopePart::Kind::client_cert && !is_placeholder(*value))
+            return true;
+    }
+    return false;
+}
+
+bool is_caller_value(const Sender& sender, CredentialKind kind, std::string_view name, std::string_view value) {
+    if (kind == CredentialKind::client_cert && sender.peer.trust == http::Peer::Trust::trusted) return false;
+    // A token cannot contain brackets (RFC 9110, section 11.2), but "[object Object]" and an unexpanded "${token}" do.
+    if (name == "authorization" && value.find_first_of("[{<") != std::string_view::npos) return false;
+    const auto& rule = sender.policy.credentials;
+    // An entry that matches every name does not state which of them identifies a caller.
+    const auto names_it = [&](const auto& entry) { return entry.name != "*" && entry_matches(entry, kind, name); };
+    const bool is_recognized = kind == CredentialKind::cookie
+                                   ? is_session_cookie(name, value)
+                                   : kind == CredentialKind::header && name == "authorization";
+    return (std::ranges::any_of(rule.include, names_it) ||
+            (is_recognized && std::ranges::none_of(rule.ignore, names_it))) &&
+           !is_placeholder(value);
+}
+
+/// Returns the status of `response`, or the equivalent of its gRPC status.
+int effective_status(const Policy& policy, const StoredResponse& response) {
+    const auto& fields = response.trailers.empty() ? response.fields : response.trailers;
+    return fields.contains("grpc-status") ? grpc_result(policy.record, response.status, fields).http_status
+                                          : response.status;
+}
+
+milliseconds failure_period(const Policy& policy) { return std::max(policy.key.content_window, policy.lease); }
 
 }  // namespace
 
 bool is_content_path(const KeyRule& rule, const http::RequestHead& head) {
-    // A DELETE creates nothing, and "clear, add, clear" on a listed collection must end empty.
-    if (!rule.uses_content || head.method == "DELETE") return false;
+    if (!rule.uses_content) return false;
     const auto path = http::normalise_path(http::split_target(head.target).path);
     const auto other = path.ends_with('/') ? path.substr(0, path.size() - 1) : path + '/';
     return std::ranges::any_of(rule.content_paths,
                                [&](const auto& pattern) { return pattern.matches(path) || pattern.matches(other); });
 }
 
-bool identifies_caller(const CredentialSource& source, const std::vector<ScopeValue>& scope) {
-    const CredentialFilter filter{source.policy, source.policy.credentials.largest_set};
-    return identifies_caller(source.policy, scope, read_credentials(source, filter));
-}
-
-bool identifies_caller(const Policy& policy, const std::vector<ScopeValue>& scope,
-                       const CredentialValues& credentials) {
-    if (!verified_identity(policy.scope, scope).empty()) return true;
-    for (std::size_t i = 0; i < scope.size(); ++i) {
-        const auto kind = policy.scope[i].kind;
-        const bool is_from_client = kind == ScopePart::Kind::header || kind == ScopePart::Kind::cookie;
-        if (scope[i].value && is_from_client && !is_tenant_header(policy.scope[i].name)) return true;
+bool is_plain_post(const http::RequestHead& head, std::string_view body) {
+    const auto is_post = [](std::string_view method) { return method.empty() || base::iequals(method, "POST"); };
+    const std::vector<std::string> known{"POST"};
+    if (head.method != "POST" || !std::ranges::all_of(http::method_overrides(head, known), is_post)) return false;
+    if (body.empty()) return true;
+    const auto methods = form_methods(head, body);
+    if (!methods) return false;
+    for (std::string_view rest = *methods; !rest.empty();) {
+        if (!is_post(base::take_until(rest, ','))) return false;
     }
-    return std::ranges::any_of(credentials, [&](const auto& item) {
-        const auto kind = item.first.first;
-        const auto& name = item.first.second;
-        const auto& value = item.second.front();
-        if (value.empty()) return false;
-        const auto is_included = [&](const CredentialPart& entry) { return entry_matches(entry, kind, name); };
-        if (std::ranges::any_of(policy.credentials.include, is_included)) return true;
-        return is_caller_value(kind, name, value);
-    });
+    if (!methods->empty()) return true;
+    // Laravel and Express also read the override from JSON, including text that a strict parser rejects.
+    std::string decoded;
+    const auto content = http::readable_content(head.fields, body, decoded);
+    return content && !base::contains(*content, "\"_method\"");
 }
 
-void for_each_copy_value(const http::Fields& fields, const CredentialValues& credentials,
-                         const std::function<void(std::string_view)>& add) {
-    // A client that has read another version of the resource intends another write.
-    for (const auto* name : {"If-Match", "If-None-Match", "If-Unmodified-Since"})
+bool identifies_caller(const Sender& sender) {
+    return is_verified(sender) || std::ranges::any_of(sender.credentials, [&](const auto& item) {
+               return is_caller_value(sender, item.first.first, item.first.second, item.second.front());
+           });
+}
+
+std::vector<std::string> candidate_credentials(const CredentialValues& credentials) {
+    const auto is_plain = [](char c) {
+        return base::is_alpha(c) || base::is_digit(c) || base::contains("._-", {&c, 1});
+    };
+    std::multimap<std::pair<bool, std::size_t>, std::string, std::greater<>> ranked;
+    for (const auto& [credential, values] : credentials) {
+        const auto& [kind, name] = credential;
+        const bool is_certificate = kind == CredentialKind::client_cert;
+        if (name.empty() != is_certificate || name.size() > 64 || !std::ranges::all_of(name, is_plain)) continue;
+        if (name == "authorization" || is_placeholder(values[0])) continue;
+        ranked.emplace(std::pair(kind == CredentialKind::cookie, values[0].size()),
+                       std::string(to_string(kind)).append(is_certificate ? "" : ":").append(name));
+    }
+    std::vector<std::string> names;
+    for (auto item = ranked.begin(); item != ranked.end() && names.size() < 5; ++item) names.push_back(item->second);
+    return names;
+}
+
+void for_each_copy_value(const Sender& sender, const std::function<void(std::string_view)>& add) {
+    const auto& fields = sender.fields;
+    // A client that has read another version of the resource intends another write. `credentials.ignore` may omit
+    // Authorization, but a value that is usually shared can still be a user's token.
+    for (const auto* name : {"If-Match", "If-None-Match", "If-Unmodified-Since", "Authorization"})
         add(fields.combined(name).value_or(""));
-    for (const auto& [name, values] : credentials) {
+    // A client can forge these two values, so they only separate writes.
+    if (!is_verified(sender)) {
+        add(fields.find("User-Agent").value_or(""));
+        auto addresses = fields.find("X-Forwarded-For").value_or(sender.peer.address);
+        add(base::trim_ows(base::take_until(addresses, ',')));
+    }
+    for (const auto& [name, values] : sender.credentials) {
         // Django changes this cookie in most responses to forms.
         if (name.first == CredentialKind::cookie && name.second == "messages") continue;
         const auto kind = static_cast<char>(name.first);
@@ -104,21 +164,28 @@ void for_each_copy_value(const http::Fields& fields, const CredentialValues& cre
     }
 }
 
-std::string content_key(const CredentialSource& source, const base::Digest& fingerprint) {
+std::string content_key(const Sender& sender, const base::Digest& fingerprint) {
     base::Sha256 hash;
     hash.update(fingerprint);
-    const auto credentials = read_credentials(source, {source.policy, source.policy.credentials.largest_set});
-    for_each_copy_value(source.head.fields, credentials, [&](std::string_view value) { hash.update_prefixed(value); });
+    for_each_copy_value(sender, [&](std::string_view value) { hash.update_prefixed(value); });
     return std::string("content-").append(base::to_hex(hash.finish()));
+}
+
+milliseconds copy_period(const Policy& policy, int status) {
+    if (status >= 500) return failure_period(policy);
+    return status >= 400 ? milliseconds(0) : policy.key.content_window;
 }
 
 bool is_copy(const Policy& policy, const Record& record, std::chrono::nanoseconds age) {
     if (record.state == State::in_flight || record.now_ms == 0) return true;
-    const auto window = policy.key.content_window;
     if (record.state == State::unknown)
-        return milliseconds(record.now_ms - record.lease_until_ms) - age < std::max(window, policy.lease);
-    if (record.response && is_error_response(*record.response)) return false;
-    return milliseconds(record.now_ms - record.completed_ms.value_or(record.created_ms)) - age < window;
+        return milliseconds(record.now_ms - record.lease_until_ms) - age < failure_period(policy);
+    const auto completed_ms = record.completed_ms.value_or(record.created_ms);
+    auto period = copy_period(policy, record.response ? effective_status(policy, *record.response) : 200);
+    // The outcome was unknown at first, so the client may be waiting for the Retry-After of a 409.
+    if (record.attempt > 1 || completed_ms >= record.lease_until_ms)
+        period = std::max(failure_period(policy), 2 * std::max(held_retry_after, policy.in_flight.retry_after));
+    return period.count() > 0 && milliseconds(record.now_ms - completed_ms) - age < period;
 }
 
 }  // namespace oncegate::core

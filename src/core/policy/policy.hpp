@@ -188,6 +188,8 @@ struct InFlightRule {
 };
 
 enum class UnknownOutcome : std::uint8_t { hold, ask, retry, fail };
+/// The minimum Retry-After for `unknown_outcome: hold`. An operator must resolve the record, which takes time.
+inline constexpr milliseconds held_retry_after{30'000};
 
 /// Settings for `unknown_outcome: ask`. The proxy sends a GET request, called the outcome probe, to find out whether
 /// the upstream executed an earlier attempt.
@@ -197,10 +199,10 @@ struct AskRule {
     std::optional<http::PathPattern> post;
     /// A JSON pointer in which the token `*` is the element of a list. If it is not empty, `not_done` is empty.
     std::string result;
+    bool release_if_empty = false;  ///< An empty list at `result` means that the request was not executed.
     StatusSet done{200};
-    StatusSet not_done{404};
-    /// How long after the end of an attempt a status in `not_done` is accepted as proof that the request was not
-    /// executed. Before then, the upstream may still be processing the request.
+    StatusSet not_done{404};  ///< empty by default if `get` has a label
+    /// How long after the end of an attempt the upstream may still be processing the request.
     milliseconds not_done_after{60'000};
 };
 

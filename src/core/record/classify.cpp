@@ -81,6 +81,7 @@ Disposition classify_failure(const Policy& policy, const Failure& failure, std::
 enum class Meaning : std::uint8_t { unlisted, executed, not_executed, unknown, lacks_evidence };
 
 Meaning interpret(const RecordRule& rule, const UpstreamResponse& response) {
+    if (response.evidence == Evidence::probe_result) return Meaning::executed;
     if (rule.upstream_decides) {
         const auto directive = base::trim_ows(response.outcome_field);
         if (directive == "record") return Meaning::executed;
@@ -94,11 +95,23 @@ Meaning interpret(const RecordRule& rule, const UpstreamResponse& response) {
     return response.evidence == Evidence::refusal ? Meaning::not_executed : Meaning::lacks_evidence;
 }
 
-Disposition classify_response(const Policy& policy, const UpstreamResponse& response, std::uint32_t attempt) {
+/// The record of a content key applies only for a period that depends on the status. See is_copy().
+Disposition classify_content(const UpstreamResponse& response, std::uint32_t attempt) {
+    // Gateways use unregistered statuses, such as 524 and 598, in place of 502 and 504.
+    if (response.status >= 520) return Disposition::unknown;
+    // A record without the response would not show that it was an error.
+    if (response.status < 400 || response.storability == Storability::replayable)
+        return classify_executed(response.storability);
+    return response.status < 500 ? classify_not_executed(attempt) : Disposition::unknown;
+}
+
+Disposition classify_response(const Policy& policy, const UpstreamResponse& response, AttemptFacts attempt) {
     switch (interpret(policy.record, response)) {
         case Meaning::unlisted:
-        case Meaning::executed: return classify_executed(response.storability);
-        case Meaning::not_executed: return classify_not_executed(attempt);
+        case Meaning::executed:
+            return attempt.key_kind == KeyKind::content ? classify_content(response, attempt.number)
+                                                        : classify_executed(response.storability);
+        case Meaning::not_executed: return classify_not_executed(attempt.number);
         case Meaning::unknown:
         case Meaning::lacks_evidence: return classify_unknown(policy, response.storability);
     }
@@ -139,9 +152,9 @@ Evidence find_evidence(const http::ResponseHead& head, std::string_view body,
     return is_prompt || invites_retry || is_haproxy_without_server(body) ? Evidence::refusal : Evidence::none;
 }
 
-Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
+Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) {
     if (policy.delivery == Delivery::async) return classify_async(policy, outcome);
-    if (const auto* failure = std::get_if<Failure>(&outcome)) return classify_failure(policy, *failure, attempt);
+    if (const auto* failure = std::get_if<Failure>(&outcome)) return classify_failure(policy, *failure, attempt.number);
     return classify_response(policy, std::get<UpstreamResponse>(outcome), attempt);
 }
 
@@ -178,6 +191,11 @@ std::string reason_text(const UpstreamOutcome& outcome) {
         case Failure::Cause::timeout: return "the upstream timed out";
     }
     std::abort();
+}
+
+bool is_timeout_reason(std::string_view reason) {
+    return reason == reason_text(Failure{Failure::Cause::timeout}) || reason.ends_with("status 504") ||
+           reason.ends_with("status 524");
 }
 
 }  // namespace oncegate::core

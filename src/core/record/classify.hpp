@@ -22,6 +22,7 @@ enum class Evidence : std::uint8_t {
     gateway_error,  ///< A gateway generated the response, possibly after it had forwarded the request.
     refusal,        ///< The response looks like a refusal to start the work.
     not_forwarded,  ///< A gateway states that no attempt reached a server.
+    probe_result,   ///< The response is the result that an outcome probe found.
 };
 
 /// A response that begins within this time counts as a refusal, because timeouts are rarely that short.
@@ -72,12 +73,19 @@ enum class Disposition : std::uint8_t {
     permanent_failure,      ///< with Delivery::async: the upstream rejected the request and a retry will not help
 };
 
-/// Returns the action to take on the record after an attempt. `attempt` starts at 1. Later attempts yield `unknown`
-/// instead of `release`, because an earlier attempt may have been executed.
+enum class KeyKind : std::uint8_t { client, content };
+
+struct AttemptFacts {
+    std::uint32_t number = 1;
+    KeyKind key_kind = KeyKind::client;
+};
+
+/// Returns the action to take on the record after an attempt. Attempts after the first yield `unknown` instead of
+/// `release`, because an earlier attempt may have been executed.
 ///
 /// With Delivery::async the request has already been acknowledged, so its key is never released. Among the statuses
 /// that the policy does not list, 2xx completes the record, 5xx is an unknown outcome, and the rest fail permanently.
-Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt);
+Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt);
 
 /// Returns true if the outcome is unknown only because a conditional member of `record.free_statuses` lacks evidence.
 bool lacks_evidence(const Policy& policy, const UpstreamResponse& response);
@@ -105,5 +113,8 @@ ProbeResult classify_absence(const AskRule& rule, milliseconds age);
 
 /// Returns the human-readable reason to store in a record with an unknown outcome.
 std::string reason_text(const UpstreamOutcome& outcome);
+
+/// Returns true if `reason` is the reason_text() of a timeout, or of a gateway's 504 or 524.
+bool is_timeout_reason(std::string_view reason);
 
 }  // namespace oncegate::core

@@ -1,5 +1,7 @@
 #include "core/record/decide.hpp"
 
+#include "core/record/classify.hpp"
+
 namespace oncegate::core {
 
 namespace {
@@ -9,10 +11,18 @@ Action decide_in_flight(const InFlightRule& rule, const DecisionInput& input) {
     return Reject{ProblemKind::in_flight};
 }
 
-Action decide_unknown(UnknownOutcome rule) {
-    switch (rule) {
+/// After a timeout here or in a gateway, the request may still be running, so a probe could find a pending result.
+bool may_be_running(const AskRule& rule, const Record& record) {
+    const milliseconds age(std::max<std::int64_t>(record.now_ms - record.lease_until_ms, 0));
+    return age < rule.not_done_after && is_timeout_reason(record.reason);
+}
+
+Action decide_unknown(const Policy& policy, const Record& record) {
+    switch (policy.unknown_outcome) {
         case UnknownOutcome::hold: return Reject{ProblemKind::outcome_unknown};
-        case UnknownOutcome::ask: return Probe{};
+        case UnknownOutcome::ask:
+            if (may_be_running(policy.ask, record)) return Reject{ProblemKind::outcome_unknown};
+            return Probe{};
         case UnknownOutcome::retry: return TakeOver{};
         case UnknownOutcome::fail: return RecordFailure{};
     }
@@ -35,7 +45,7 @@ Action decide(const Policy& policy, const Record* existing, const DecisionInput&
     if (policy.delivery == Delivery::async) return Accept{};
     switch (existing->state) {
         case State::in_flight: return decide_in_flight(policy.in_flight, input);
-        case State::unknown: return decide_unknown(policy.unknown_outcome);
+        case State::unknown: return decide_unknown(policy, *existing);
         case State::completed: return Replay{};
         case State::not_replayable: return Reject{ProblemKind::not_replayable};
         case State::tombstone: break;

@@ -9,7 +9,6 @@
 #include "base/json/document.hpp"
 #include "base/json/number.hpp"
 #include "base/text/ascii.hpp"
-#include "base/text/fold.hpp"
 #include "core/credentials/names.hpp"
 #include "http/content_coding.hpp"
 #include "http/target.hpp"
@@ -34,68 +33,6 @@ bool has_dot_segment(std::string_view target) {
         const auto segment = target.substr(0, end);
         if (segment == "." || segment == "..") return true;
         target.remove_prefix(std::min(end + 1, target.size()));
-    }
-    return false;
-}
-
-/// Returns true if a header or JSON member suggests an error, or more results than the `size` of the list. Pagination
-/// has no standard, so this function recognizes the common names.
-bool suggests_more(std::string_view name, std::string_view value, std::size_t size) {
-    if (value.empty() || value == "0") return false;
-    auto word = base::letters_of(name);
-    if (word.starts_with('x')) word.erase(0, 1);
-    if (word == "link") return base::contains(base::to_lower(value), "next");
-    if (word == "count" || (base::contains(word, "total") && !base::contains(word, "page")))
-        return base::parse_integer<std::size_t>(value).value_or(0) > size;
-    for (const auto* start :
-         {"next", "odatanext", "hasnext", "hasmore", "cursor", "continu", "lastevaluated", "incomplete", "error"}) {
-        if (word.starts_with(start)) return true;
-    }
-    return false;
-}
-
-/// Returns true if the JSON member whose name is at `member` is known not to be a page marker or an error. An empty
-/// list releases the key, so every value beside it must be understood. The caller checks nested objects.
-bool is_harmless_member(const JsonDocument& json, JsonDocument::Index member) {
-    const auto is_one_of = [](std::string_view text, std::initializer_list<std::string_view> words) {
-        return std::ranges::find(words, base::letters_of(text)) != words.end();
-    };
-    const auto name = json.text(member);
-    const auto node = member + 1;
-    const auto value = json.text(node);
-    const bool affirms =
-        is_one_of(name, {"ok", "success", "status", "done", "complete", "first", "last", "islast", "empty"});
-    switch (json.kind(node)) {
-        case JsonDocument::Kind::true_value: return affirms;
-        case JsonDocument::Kind::false_value: return !affirms;
-        case JsonDocument::Kind::array: return json.end(node) == node + 1;
-        case JsonDocument::Kind::number:
-            if (value == "0") return !affirms;
-            return (value == "200" && is_one_of(name, {"code", "status", "statuscode"})) ||
-                   (value == "1" && base::contains(base::to_lower(name), "page")) ||
-                   is_one_of(name, {"limit", "size", "pagesize", "perpage", "itemsperpage", "maxresults"});
-        case JsonDocument::Kind::string:
-            return value.empty() || is_one_of(value, {"ok", "success", "list"}) ||
-                   is_one_of(name, {"url", "href", "self", "path", "kind", "label", "first", "last", "etag",
-                                    "requestid", "odatacontext"});
-        case JsonDocument::Kind::null:
-        case JsonDocument::Kind::object: break;
-    }
-    return true;
-}
-
-/// Applies suggests_more() and is_harmless_member() to the members of all objects outside `list`.
-bool envelope_suggests_more(const JsonDocument& json, JsonDocument::Index list, std::size_t size) {
-    for (auto node = JsonDocument::root; node < json.end(JsonDocument::root);
-         node = node == list ? json.end(list) : node + 1) {
-        if (json.kind(node) != JsonDocument::Kind::object) continue;
-        for (const auto name : json.names(node)) {
-            const auto value = name + 1;
-            const bool is_set = json.kind(value) == JsonDocument::Kind::true_value || json.end(value) > value + 1;
-            if (value != list && suggests_more(json.text(name), is_set ? "true" : json.text(value), size)) return true;
-            const bool holds_list = value <= list && list < json.end(value);
-            if (size == 0 && !holds_list && !is_harmless_member(json, name)) return true;
-        }
     }
     return false;
 }
@@ -163,12 +100,11 @@ Result<std::string, Error> select_probe_result(const AskRule& rule, std::string_
         return Error{"the response has no JSON array at ask.result"};
 
     const auto element = *list + 1;
-    const std::size_t size = element < json->end(*list) ? 1 : 0;
-    if (size > 0 && json->end(element) != json->end(*list)) return Error{"the response has several results"};
-    bool is_partial = envelope_suggests_more(*json, *list, size);
-    for (const auto field : fields) is_partial = is_partial || suggests_more(field.name, field.value, size);
-    if (is_partial) return Error{"the response has a member or header that may indicate an error or another page"};
-    if (size == 0) return {};
+    if (element == json->end(*list)) {
+        if (rule.release_if_empty) return {};
+        return Error{"the list is empty, and ask.release_if_empty is not set"};
+    }
+    if (json->end(element) != json->end(*list)) return Error{"the response has several results"};
 
     pointer.at(wildcard + 1) = '0';
     const auto member = base::json_find(*json, pointer);

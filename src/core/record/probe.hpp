@@ -28,7 +28,8 @@ Result<ProbeRequest, Error> make_probe(const AskRule& rule, std::string_view key
 bool omits_parameter(const KeyRule& rule, const ProbeRequest& probe, std::string_view target);
 
 /// Returns the only element of the list that `ask.result` selects in a response, as JSON with unchanged numbers, or an
-/// empty string if the list is empty. Fails if the list may be incomplete or the element does not have `identifier`.
+/// empty string if the list is empty and `ask.release_if_empty` is set. Fails if the element does not have
+/// `identifier`.
 Result<std::string, Error> select_probe_result(const AskRule& rule, std::string_view identifier,
                                                const http::Fields& fields, std::string_view body);
 

@@ -16,6 +16,7 @@ struct HeaderEdits {
     std::vector<std::string> remove;
 
     bool empty() const { return set.empty() && remove.empty(); }
+    friend bool operator==(const HeaderEdits&, const HeaderEdits&) = default;
 };
 
 /// Removes the headers in `edits.remove` from `fields`, then adds or overwrites the headers in `edits.set` in order.

@@ -39,19 +39,6 @@ Task<bool> keep_unknown_outcome(Engine& engine, const KeyedRequest& keyed, const
 
 }  // namespace
 
-std::optional<core::Disposition> content_disposition(const KeyedRequest& keyed, const Attempt& attempt,
-                                                     const UpstreamResult& result) {
-    if (!keyed.identity.is_content) return std::nullopt;
-    const auto disposition = attempt.classify(keyed.request, result);
-    const bool is_unstored = disposition == core::Disposition::complete_unreplayable;
-    if (!is_unstored && disposition != core::Disposition::complete) return std::nullopt;
-    const auto status = result.response->outcome().status;
-    // Gateways use unregistered statuses, such as 524 and 598, in place of 502 and 504.
-    if (status >= 520) return core::Disposition::unknown;
-    if (is_unstored && status >= 400) return core::Disposition::release;
-    return std::nullopt;
-}
-
 Task<bool> retire_record(Engine& engine, const KeyedRequest& keyed, const core::Record& record) {
     if (record.state == core::State::unknown) {
         const bool has_succeeded = co_await keep_unknown_outcome(engine, keyed, record);

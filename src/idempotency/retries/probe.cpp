@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "base/text/ascii.hpp"
+#include "config/coverage.hpp"
 #include "core/key/canonical.hpp"
 #include "core/record/probe.hpp"
 #include "idempotency/store_call.hpp"
@@ -33,6 +34,10 @@ Task<ProbeResponse> probe_outcome(store::Store& store, const KeyedRequest& keyed
     if (rule.post && core::omits_parameter(request.route.policy->key, *probe, request.head().target))
         co_return inconclusive("probe not sent because the request has a query parameter that ask.get lacks");
 
+    // The client may receive the probe's response, so it must be allowed to request the same URL itself.
+    auto get = proxy::route_subrequest(request, probe->target);
+    if (!get || !config::has_edits_of(get->route, request.route, probe->target))
+        co_return inconclusive("probe not sent because no suitable route accepts its GET; run oncegate check");
     auto head = proxy::make_subrequest(request, probe->target);
     for (const auto field : request.head().fields) {
         const bool selects_target =
@@ -45,13 +50,10 @@ Task<ProbeResponse> probe_outcome(store::Store& store, const KeyedRequest& keyed
         head.fields.set("Accept-Encoding", "identity");
     }
     head.fields.set("Cache-Control", "no-cache");
-    // The probe's response may be sent to the client, so the client must be authorized for the probe URL.
-    if (auto get = proxy::route_subrequest(request, probe->target)) {
-        const auto authorized = co_await proxy::authorize(*get, probe->target);
-        if (!authorized)
-            co_return inconclusive("probe not sent because authorization failed for the URL configured in ask.get");
-        get->add_auth_headers(head.fields);
-    }
+    const auto authorized = co_await proxy::authorize(*get, probe->target);
+    if (!authorized)
+        co_return inconclusive("probe not sent because authorization failed for the URL configured in ask.get");
+    get->edit_request(head.fields);
     auto response = co_await proxy::subrequest(request, std::move(head));
     if (!response) co_return inconclusive(response.error().message);
     // The request may have waited for the upstream, so it can have been sent as late as the end of its lease.
@@ -66,6 +68,7 @@ Task<ProbeResponse> probe_outcome(store::Store& store, const KeyedRequest& keyed
         response->body = std::move(*selected);
         core::describe_probe_result(response->head.fields);
     }
+    if (&get->route != &request.route) get->edit_response(response->head);
     co_return ProbeResponse{result, std::move(*response)};
 }
 

@@ -18,7 +18,7 @@ namespace {
 Disposition disposition(const Fields& trailers, int http_status = 200, const Policy& policy = *preset("grpc")) {
     UpstreamResponse response;
     response.status = grpc_result(policy.record, http_status, trailers).http_status;
-    return classify(policy, response, 1);
+    return classify(policy, response, {1});
 }
 
 Fields with_status(std::string_view code) { return {{"grpc-status", code}}; }

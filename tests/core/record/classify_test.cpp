@@ -25,7 +25,7 @@ UpstreamOutcome make_response(int status, std::string_view outcome_field = {}) {
 }
 
 Disposition classify_first(const Policy& policy, const UpstreamOutcome& outcome) {
-    return classify(policy, outcome, 1);
+    return classify(policy, outcome, {1});
 }
 
 Policy make_policy(UnknownOutcome rule) {
@@ -105,9 +105,9 @@ TEST_CASE("unknown_outcome: fail records an upstream 502 or 504", "[R63]") {
 
 TEST_CASE("a failed attempt releases the idempotency key only if it is the first attempt", "[R62]") {
     const auto policy = make_policy(UnknownOutcome::retry);
-    CHECK(classify(policy, make_response(429), 2) == Disposition::unknown);
-    CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, 2) == Disposition::unknown);
-    CHECK(classify(policy, make_response(201), 2) == Disposition::complete);
+    CHECK(classify(policy, make_response(429), {2}) == Disposition::unknown);
+    CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, {2}) == Disposition::unknown);
+    CHECK(classify(policy, make_response(201), {2}) == Disposition::complete);
 }
 
 TEST_CASE("a checkpoint is looked up only before releasing a key whose attempt token was sent upstream", "[R61][R62]") {
@@ -192,7 +192,7 @@ TEST_CASE("the Idempotency-Outcome header overrides the status code rules only i
     CHECK(classify_first(policy, make_response(503, "record")) == Disposition::complete);
     CHECK(classify_first(policy, make_response(200, "unknown")) == Disposition::unknown);
     CHECK(classify_first(policy, make_response(200, "nonsense")) == Disposition::complete);
-    CHECK(classify(policy, make_response(200, "free"), 2) == Disposition::unknown);
+    CHECK(classify(policy, make_response(200, "free"), {2}) == Disposition::unknown);
 }
 
 TEST_CASE("a request that the upstream refused before processing it is treated as never sent", "[R61]") {
@@ -202,7 +202,7 @@ TEST_CASE("a request that the upstream refused before processing it is treated a
     const Failure refused{cause, SendState::refused};
     const Failure not_sent{cause, SendState::not_sent};
     CHECK(classify_first(policy, refused) == Disposition::release);
-    CHECK(classify(policy, refused, 2) == classify(policy, not_sent, 2));
+    CHECK(classify(policy, refused, {2}) == classify(policy, not_sent, {2}));
     policy.expose_token = true;
     CHECK_FALSE(may_have_checkpoint(policy, refused, Disposition::release));
     policy.delivery = Delivery::async;

@@ -38,7 +38,7 @@ Disposition classify_status(int status, std::string_view outcome_field = {},
     UpstreamResponse response;
     response.status = status;
     response.outcome_field = outcome_field;
-    return classify(policy, response, 1);
+    return classify(policy, response, {1});
 }
 
 RetryDecision::Kind next_step(UnknownOutcome rule, Disposition disposition) {
@@ -90,8 +90,8 @@ TEST_CASE("asynchronous delivery completes only on success and never releases th
     CHECK(classify_status(200, "free") == Disposition::retryable);
     CHECK(classify_status(200, "unknown") == Disposition::unknown);
     const auto policy = async_policy(UnknownOutcome::retry);
-    CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, 1) == Disposition::retryable);
-    CHECK(classify(policy, Failure{Failure::Cause::timeout, SendState::maybe_processed}, 1) == Disposition::unknown);
+    CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, {1}) == Disposition::retryable);
+    CHECK(classify(policy, Failure{Failure::Cause::timeout, SendState::maybe_processed}, {1}) == Disposition::unknown);
 }
 
 TEST_CASE("a due request is sent, deferred or dropped according to the state of its record", "[R63]") {
