@@ -188,6 +188,9 @@ StoreError timeout_error(const Pending& item) {
 /// Fails the calls that have timed out, and removes them from the queues.
 void expire(Core& core) {
     const auto now = Clock::now();
+    // No client waits for a dequeue, and its result can be large. The backend ends it if it makes no progress.
+    std::erase_if(core.outstanding,
+                  [](const auto& item) { return item->is_running && std::holds_alternative<DequeueDue>(item->call); });
     for (const auto& item : core.outstanding) {
         if (now - item->queued_at < core.limits.operation_timeout) break;
         if (item->result) continue;

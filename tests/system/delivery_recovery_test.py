@@ -2,11 +2,13 @@
 
 import itertools
 import json
+import random
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.http import response_bytes
+from harness.slow_link import SlowLink
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
@@ -259,6 +261,21 @@ class QueuedRows(OnPostgres, DeliveryCase):
         wait_until(lambda: "postponed" in self.sql("SELECT 'postponed' FROM requests WHERE missing_route_count = 0"),
                    "the request is postponed")
         self.assertIn("503", self.sql("SELECT reason FROM requests"))
+
+
+class SlowDatabaseLink(OnPostgres, DeliveryCase):
+    def test_large_message_is_delivered_from_the_queue(self):
+        """The first attempt fails, so the second must read the message from the database."""
+        link = SlowLink(self.postgres.port, 0.8 * (1 << 20))
+        self.addCleanup(link.stop)
+        store = {"url": self.store_url().replace(f":{self.postgres.port}/", f":{link.port}/"), "timeout": "2s"}
+        upstream = self.upstream()
+        upstream.respond_once(response_bytes(503, b"", [("Retry-After", "0")]))
+        proxy = self.proxy(self.config(upstream, {**RETRY, "completer": {"backoff": "100ms..100ms"}}, store=store))
+        body = random.Random(1).randbytes(1 << 20)
+        wait_until(lambda: proxy.post("k", body).status == 202, "the message is acknowledged")
+        self.assert_deliveries(proxy, "delivered")
+        self.assertEqual([request.body == body for request in upstream.requests], [True, True])
 
 
 class NumericIds(SystemCase):

@@ -36,11 +36,11 @@ BANNED = [
 # Matches only unindented directives, because a directive inside a function does not affect other files.
 USING_NAMESPACE = re.compile(r"^using namespace\b")
 PYTHON_SLEEP = re.compile(r"\btime\.sleep\(")
-# Only the polling helpers may sleep, the application whose handler simulates work, a benchmark of an idle proxy, and
-# load generators that keep a rate.
+# Only the polling helpers may sleep, the applications whose handlers simulate work, a benchmark of an idle proxy, and
+# load generators and relays that keep a rate.
 PYTHON_SLEEP_ALLOWED = re.compile(
     r"tests/(system|store|support)/(.*/)?wait\w*\.py$|tests/system/apps/ledger\.py$"
-    r"|tests/bench/(instructions|attackers|hostile)\.py$")
+    r"|tests/bench/(instructions|attackers|hostile|blocking_app)\.py$|tests/system/harness/slow_link\.py$")
 
 
 def cpp_findings(path: str, source: str) -> list[Finding]:

@@ -21,6 +21,8 @@ namespace {
 constexpr int dequeue_searches_max = 4;
 /// A request that is made due immediately becomes visible only when its transaction commits.
 constexpr milliseconds queue_overlap{1'000};
+/// The stored requests may need longer than the store's timeout to arrive, and would then never be delivered.
+constexpr milliseconds dequeue_input_grace{1'000};
 
 WriteResult applied_if_any_row(const PgResult& rows) {
     return row_count(rows) > 0 ? WriteResult::applied : WriteResult::stale;
@@ -219,6 +221,7 @@ class PgCommand {
         std::iota(order.begin(), order.end(), 0);
         std::ranges::sort(order, {}, [&](std::size_t index) { return masked_id(candidates[index].id); });
         PgTransaction transaction;
+        transaction.input_grace = dequeue_input_grace;
         for (const auto index : order) {
             const auto& candidate = candidates[index];
             transaction.queries.push_back(

@@ -116,7 +116,7 @@ Task<PgReplies> PgConnection::exchange(const std::vector<PgTransaction>& transac
     replies.received.reserve(transactions.size());
     while (replies.received.size() < transactions.size()) {
         PgReply reply;
-        auto result = co_await read_transaction(reply, deadline);
+        auto result = co_await read_transaction(reply, deadline, transactions[replies.received.size()].input_grace);
         if (!result) {
             replies.connection_error = result.error();
             // The server's last error message is more informative than "connection closed".
@@ -211,11 +211,11 @@ bool PgConnection::send_query(const PgQuery& query, Sent::Kind kind) {
 
 /// Reads the results of one transaction. A null result ends each command other than a sync. An error can replace a
 /// command's rows or, if the commit fails, precede the sync. A terminating server sends no sync, and reading fails.
-Task<StoreResult<void>> PgConnection::read_transaction(PgReply& reply, PgDeadline deadline) {
+Task<StoreResult<void>> PgConnection::read_transaction(PgReply& reply, PgDeadline deadline, milliseconds input_grace) {
     bool has_result = false;
     while (true) {
         if (PQisBusy(handle_.get()) == 1) {
-            auto ready = co_await wait_for_result(deadline);
+            auto ready = co_await wait_for_result(deadline, input_grace);
             if (!ready) co_return ready;
         }
         PgResult result(PQgetResult(handle_.get()));
@@ -272,7 +272,7 @@ StoreResult<void> PgConnection::finish_transaction(PgReply& reply, bool in_parti
 
 /// Waits until PQgetResult would not block. While output is pending, input must also be consumed, or the client and
 /// server could deadlock.
-Task<StoreResult<void>> PgConnection::wait_for_result(PgDeadline deadline) {
+Task<StoreResult<void>> PgConnection::wait_for_result(PgDeadline& deadline, milliseconds input_grace) {
     while (true) {
         const int unsent = PQflush(handle_.get());
         if (unsent < 0) co_return connection_error(StoreError::Kind::unreachable);
@@ -280,6 +280,7 @@ Task<StoreResult<void>> PgConnection::wait_for_result(PgDeadline deadline) {
         const bool ready = co_await socket_.wait(unsent == 1 ? PgWait::read_or_write : PgWait::read, deadline);
         if (!ready) co_return connection_error(StoreError::Kind::timeout);
         if (PQconsumeInput(handle_.get()) != 1) co_return connection_error(StoreError::Kind::unreachable);
+        if (input_grace.count() > 0) deadline = std::max(deadline, base::SteadyClock::now() + input_grace);
     }
 }
 

@@ -103,10 +103,10 @@ class PgConnection {
     bool send_query(const PgQuery& query, Sent::Kind kind);
     bool send_control(const char* sql, Sent::Kind kind = Sent::Kind::control);
     bool send_sync(Sent::Kind kind);
-    Task<StoreResult<void>> read_transaction(PgReply& reply, PgDeadline deadline);
+    Task<StoreResult<void>> read_transaction(PgReply& reply, PgDeadline deadline, milliseconds input_grace);
     void handle_result(const Sent& command, PgResult result, PgReply& reply);
     StoreResult<void> finish_transaction(PgReply& reply, bool in_partition);
-    Task<StoreResult<void>> wait_for_result(PgDeadline deadline);
+    Task<StoreResult<void>> wait_for_result(PgDeadline& deadline, milliseconds input_grace);
     StoreError connection_error(StoreError::Kind kind) const;
 
     std::size_t server_ = 0;

@@ -131,6 +131,8 @@ PgQuery make_query(Sql statement, const Values&... values) {
 struct PgTransaction {
     std::vector<PgQuery> queries;
     bool rolls_back = false;  ///< the transaction only checks that the statements can run
+    /// Input moves the deadline to at least this far in the future, so that a large result can cross a slow link.
+    std::chrono::milliseconds input_grace{0};
 };
 
 template <std::same_as<PgQuery>... Queries>
