@@ -52,6 +52,17 @@ class JwtAuthentication(AccessCase):
         self.assert_replay_of(first, retry)
         self.assertEqual(self.app.hits(), 1)
 
+    def test_padded_token_is_verified_as_received(self):
+        """AWS load balancers pad each part of a token, and sign the padded text."""
+        proxy = self.proxy(self.token_config)
+        # The three lengths give the claims each possible amount of padding.
+        for jti in ("a", "aa", "aaa"):
+            token = self.signer.padded_token(iss="https://issuer.example", sub="alice", jti=jti)
+            first = proxy.post(jti, fields=bearer(token))
+            self.assertEqual(first.status, 201, first)
+            self.assert_replay_of(first, proxy.post(jti, fields=bearer(self.token())))
+            self.assert_token_rejected(proxy.post(jti, fields=bearer(token.replace("=", ""))), "signature")
+
     def test_each_subject_has_a_separate_scope(self):
         """[R34] A request with the same key but a different subject is forwarded."""
         proxy = self.proxy(self.token_config)
@@ -383,13 +394,15 @@ class SubrequestAuthorization(AccessCase):
         self.app = self.upstream()
         self.auth_service = self.upstream(response_bytes(200, b"", [("X-User", "mallory")]))
 
-    def start_proxy(self, policy, path="/**"):
+    def start_proxy(self, policy, path="/**", edits=True):
         """Starts a proxy on which GET requests for `path` require authorization and POST /pay does not."""
         config = self.config(self.app, policy={**policy, "credentials": {"ignore": ["header:X-User"]}})
         config["routes"].insert(1, {
             "name": "read", "match": {"methods": ["GET"], "path": path}, "upstream": "app",
             "authorize": {"url": f"http://127.0.0.1:{self.auth_service.port}", "forward": ["X-User"]},
             "headers": {"request": {"set": {"X-Read": "1"}}, "response": {"remove": ["X-Internal"]}}})
+        if not edits:  # An outcome probe needs a route with the same request headers as the write.
+            del config["routes"][1]["headers"]
         return self.proxy(config)
 
     def test_refresh_requires_authorization(self):
@@ -430,7 +443,7 @@ class SubrequestAuthorization(AccessCase):
 
     def make_unknown_outcome(self, path):
         """Creates an unknown outcome. Returns a function that sends a retry, which triggers an outcome probe."""
-        proxy = self.start_proxy({"unknown_outcome": "ask", "ask": {"get": "/receipts/{key}"}}, path)
+        proxy = self.start_proxy({"unknown_outcome": "ask", "ask": {"get": "/receipts/{key}"}}, path, edits=False)
         self.app.respond_once(CLOSE)
         self.assertEqual(proxy.post('"k"', BODY).status, 502)
         self.app.respond_with(response_bytes(200, b"receipt"))

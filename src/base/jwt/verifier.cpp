@@ -35,8 +35,14 @@ std::optional<TokenParts> split(std::string_view token) {
                       token.substr(0, second)};
 }
 
+/// RFC 7515 forbids padding, but AWS load balancers send it.
+Result<std::string, std::size_t> decode_part(std::string_view part) {
+    if (part.size() % 4 == 0 && part.ends_with('=')) part.remove_suffix(part.ends_with("==") ? 2 : 1);
+    return decode_base64(part, Base64::url);
+}
+
 std::optional<JwtObject> decode_object(std::string_view part) {
-    const auto bytes = decode_base64(part, Base64::url);
+    const auto bytes = decode_part(part);
     return bytes ? parse_jwt_object(*bytes) : std::nullopt;
 }
 
@@ -59,7 +65,7 @@ Result<void, TokenError> check_signature(const json::object& header, const Token
     if (header.contains("crit")) return TokenError{"The token requires an unsupported extension"};
     const auto* algorithm = find_jwt_algorithm(*alg);
     if (algorithm == nullptr || !is_allowed(rules.algorithms, *alg)) return TokenError{algorithm_not_allowed};
-    const auto signature = decode_base64(parts.signature, Base64::url);
+    const auto signature = decode_part(parts.signature);
     if (!signature) return TokenError{malformed_token};
     bool has_compatible_key = false;
     bool has_named_key = false;

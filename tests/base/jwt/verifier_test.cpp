@@ -169,7 +169,7 @@ TEST_CASE("malformed and ambiguous tokens are rejected", "[R36]") {
     CHECK(is_rejected(signer.sign(R"(["sub"])"), rules));
     CHECK(is_rejected(signer.sign("{'sub':1}"), rules));
     CHECK(is_rejected(signer.sign("{\"sub\":\"\xff\"}"), rules));
-    CHECK(is_rejected(valid + "=", rules));
+    CHECK(is_rejected(valid + "==", rules));
     CHECK(is_rejected(valid + ".", rules));
     CHECK(is_rejected(" " + valid, rules));
     CHECK(is_rejected(valid.substr(0, valid.rfind('.')), rules));

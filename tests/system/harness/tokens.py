@@ -32,6 +32,10 @@ class RsaSigner:
         """Returns a token that expires in one hour, unless `claims` overrides `exp`."""
         return make_token({"alg": "RS256", "typ": "JWT"}, claims, self._sign)
 
+    def padded_token(self, **claims):
+        """Like token(), but keeps the Base64 padding. The header and the signature always have some."""
+        return make_token({"alg": "RS256"}, claims, self._sign, lambda data: base64.urlsafe_b64encode(data).decode())
+
     def _sign(self, message):
         input_path, signature = (os.path.join(self._directory, name) for name in ("to-sign", "signature"))
         with open(input_path, "wb") as file:
@@ -55,8 +59,8 @@ class HmacSigner:
                       lambda message: hmac.new(self._secret, message, hashlib.sha256).digest())
 
 
-def make_token(header, claims, sign):
+def make_token(header, claims, sign, encode=base64url):
     now = int(time.time())
     claims = {"iat": now, "exp": now + 3600, **claims}
-    message = ".".join(base64url(json.dumps(part).encode()) for part in (header, claims)).encode()
-    return f"{message.decode()}.{base64url(sign(message))}"
+    message = ".".join(encode(json.dumps(part).encode()) for part in (header, claims)).encode()
+    return f"{message.decode()}.{encode(sign(message))}"
