@@ -170,6 +170,30 @@ class KeyClasses(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
 
+class ForwardedCertificates(SystemCase):
+    def test_certificate_is_ignored_only_in_an_element_with_a_spiffe_uri(self):
+        upstream, proxy = self.setup_pair(policy=BY_CALLER)
+        shop, bank = "URI=spiffe://mesh/sa/shop", "URI=spiffe://mesh/sa/bank"
+        for original, other, is_replayed in (
+                (f"Hash=aa;{shop}", f"Hash=bb;{shop}", True),
+                (f'Hash=aa;Cert="a";Chain="a";{shop}', f'Hash=bb;Cert="b";Chain="b";{shop}', True),
+                (f"Hash=aa,Hash=cc;{shop}", f"Hash=aa,Hash=dd;{shop}", True),
+                (f"Hash=aa,Hash=cc;{shop}", f"Hash=bb,Hash=cc;{shop}", False),
+                (f"Hash=aa;{shop}", f"Hash=aa;{bank}", False),
+                ("Hash=aa", "Hash=bb", False),
+                ("Hash=aa;URI=https://shop.example", "Hash=bb;URI=https://shop.example", False),
+                (f'Hash=aa;Subject="CN=a;{shop}"', f'Hash=bb;Subject="CN=a;{shop}"', False)):
+            for key in (random_key(), f"order-{upstream.hits()}"):
+                with self.subTest(original=original, other=other, key=key):
+                    first, retry = (proxy.post(key, fields=[("X-Forwarded-Client-Cert", value)])
+                                    for value in (original, other))
+                    if is_replayed:
+                        self.assert_replay_of(first, retry)
+                    else:
+                        self.assert_problem(retry, "credentials-mismatch")
+                    self.assertEqual(upstream.hits(key), 1)
+
+
 @on_both_stores
 class RandomKeysOfCallers(SystemCase):
     def test_status_lookup_and_erasure_find_the_records_of_one_caller(self):

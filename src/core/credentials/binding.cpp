@@ -29,6 +29,44 @@ constexpr std::size_t secret_cookie_bytes_min = 16;
 /// it.
 constexpr std::size_t long_value_bytes_min = 24;
 
+/// Envoy's header, and the name under which a binding also has the digest of its mesh_identity(). Version 0.3.0 skips
+/// that entry, because it classifies the name as varying.
+const CredentialName forwarded_certificate{CredentialKind::header, "x-forwarded-client-cert"};
+const CredentialName mesh_identity_entry{CredentialKind::header, "spiffe-client-ip"};
+
+/// Removes and returns the text up to the next `separator` outside quotes, and also removes the separator.
+std::string_view take_unquoted(std::string_view& text, char separator) {
+    std::size_t end = 0;
+    for (bool is_quoted = false; end < text.size() && (is_quoted || text[end] != separator); ++end) {
+        if (text[end] == '"') is_quoted = !is_quoted;
+        if (text[end] == '\\' && is_quoted) ++end;
+    }
+    const auto taken = text.substr(0, end);
+    text.remove_prefix(std::min(end + 1, text.size()));
+    return taken;
+}
+
+/// Returns the values of X-Forwarded-Client-Cert without the certificate of each element that has a SPIFFE URI. All
+/// instances of a workload have that URI, but each has its own certificate.
+std::vector<std::string> mesh_identity(std::span<const std::string> values) {
+    std::vector<std::string> result;
+    for (std::string_view rest : values) {
+        while (!rest.empty()) {
+            std::string all, stable;
+            bool has_spiffe_uri = false;
+            for (auto element = take_unquoted(rest, ','); !element.empty();) {
+                const auto pair = take_unquoted(element, ';');
+                const auto name = pair.substr(0, pair.find('='));
+                has_spiffe_uri = has_spiffe_uri || pair.starts_with("URI=spiffe://");
+                all.append(pair).append(";");
+                if (name != "Hash" && name != "Cert" && name != "Chain") stable.append(pair).append(";");
+            }
+            result.push_back(has_spiffe_uri ? stable : all);
+        }
+    }
+    return result;
+}
+
 /// Limits the size of a record by combining the values that have a long name or come last.
 void combine_excess(CredentialValues& values) {
     std::size_t count = 0;
@@ -128,6 +166,7 @@ class CredentialComparison {
                 return &name;
         }
         for (const auto& [name, digest] : bound_.digests) {
+            if (name == mesh_identity_entry) continue;
             // The settings may have changed, so that an addition to `credentials.ignore` repairs earlier records too.
             if (name.second != combined_credentials && !filter.compares(name.first, name.second)) continue;
             const auto found = presented.find(name);
@@ -146,7 +185,9 @@ class CredentialComparison {
  private:
     bool has_original_value(const CredentialName& name, std::span<const std::string> values) const {
         const auto found = bound_.digests.find(name);
-        return found != bound_.digests.end() && digests_equal(found->second, value_digest(key_, name.second, values));
+        if (found == bound_.digests.end()) return false;
+        return digests_equal(found->second, value_digest(key_, name.second, values)) ||
+               (name == forwarded_certificate && has_original_value(mesh_identity_entry, mesh_identity(values)));
     }
 
     bool has_new_value(const CredentialName& name, std::span<const std::string> values) const {
@@ -206,7 +247,10 @@ std::string bind_credentials(std::string_view key, CredentialValues credentials,
                              const std::optional<ScopePrefix>& owner) {
     std::string out(1, static_cast<char>(static_cast<char>(set) | (owner ? owner_flag : 0)));
     if (owner) out.append(owner->begin(), owner->end());
+    credentials.erase(mesh_identity_entry);
     combine_excess(credentials);
+    if (const auto found = credentials.find(forwarded_certificate); found != credentials.end())
+        credentials.emplace(mesh_identity_entry, mesh_identity(found->second));
     for (const auto& [name, values] : credentials) {
         const int flags = static_cast<int>(name.first) | (values[0].size() >= long_value_bytes_min ? long_flag : 0);
         out.append({static_cast<char>(flags), static_cast<char>(name.second.size())});
