@@ -28,6 +28,8 @@ constexpr auto shedding_interval = 10ms;
 constexpr auto permit_wait_max = 25ms;
 /// A holder that has begun a transfer may pause this long, because its client may be distant.
 constexpr auto transfer_pause_max = 500ms;
+/// Limits the search for the most stalled consumer, which runs for each admission during an attack.
+constexpr int displacement_candidates = 64;
 /// A smaller transfer does not count as progress.
 constexpr std::uint64_t progress_bytes_min = 1024;
 
@@ -59,6 +61,24 @@ class OverloadManager::State {
             state.is_shedding_posted_ = false;
             state.shed();
         });
+    }
+
+    /// Sheds a stalled consumer of the same client as `newcomer` that holds `amount`. Returns false if there is none.
+    bool displace(const Consumer& newcomer, Resource resource, std::uint64_t amount) {
+        const auto now = base::SteadyClock::now();
+        Consumer* selected = nullptr;
+        int candidates = 0;
+        for (auto& other : consumers) {
+            if (other.account().client() != newcomer.account().client() || &other == &newcomer || other.was_shed_ ||
+                other.account().held(resource) < amount || !other.has_request() || !other.can_shed() ||
+                stall_time(other, now) < permit_wait_max)
+                continue;
+            // The oldest one may be a long upload that has only paused.
+            if (selected == nullptr || other.progress_at_ < selected->progress_at_) selected = &other;
+            if (++candidates == displacement_candidates) break;
+        }
+        if (selected != nullptr) shed(*selected, resource);
+        return selected != nullptr;
     }
 
     void shed_later() {
@@ -222,6 +242,16 @@ OverloadManager::~OverloadManager() = default;
 Consumer::Consumer(OverloadManager& manager, ClientId client) : manager_(manager), account_(manager.budget_, client) {
     manager_.state_->consumers.push_back(*this);
     ++manager_.state_->starts;
+}
+
+bool Consumer::try_admit(Resource resource, std::uint64_t amount) {
+    if (account_.try_add(resource, amount)) return true;
+    // Beyond this point, the consumers that were shed have not ended quickly enough.
+    const auto& budget = manager_.budget_;
+    if (allowance(budget.limit(resource), budget.total(resource) + amount) == 0) return false;
+    if (!manager_.state_->displace(*this, resource, amount)) return false;
+    account_.add(resource, amount);
+    return true;
 }
 
 bool Consumer::has_turn() { return manager_.state_->has_turn(); }

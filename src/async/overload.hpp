@@ -33,6 +33,10 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
     /// Reports that the consumer holds a permit of `semaphore`. Null means that it neither holds nor waits for one.
     void hold_permit(const Semaphore* semaphore);
 
+    /// Adds `amount` to the account if the budget admits it, or if a stalled request of the same client can be shed in
+    /// its place. Everyone behind a load balancer may count as one client, whose total never exceeds the limit.
+    bool try_admit(Resource resource, std::uint64_t amount);
+
     /// Reports progress that bytes_transferred() does not show.
     void note_progress() { progress_at_ = base::SteadyClock::coarse_now(); }
     /// Returns the bytes that the current requests have received from and sent to the client.
@@ -41,6 +45,8 @@ class Consumer : public boost::intrusive::list_base_hook<boost::intrusive::link_
     /// Returns true if the consumer can end without losing a result: a request that waits for its client or in a
     /// WorkQueue, or a connection whose requests can all be shed.
     virtual bool can_shed() const = 0;
+    /// Returns false for a connection without a request.
+    virtual bool has_request() const { return true; }
     /// Makes the consumer end soon. It destroys no consumer, and may be called again.
     void shed() {
         interrupt();

@@ -103,8 +103,8 @@ bool Connection::admit() {
     auto& process = worker_.process;
     account().move_to(process.client_at(transport_->peer_address()));
     const bool is_tls = worker_.config->snapshot().listener_tls(listener_) != nullptr;
-    const bool has_memory = account().try_add(Resource::memory, connection_bytes + (is_tls ? tls_connection_bytes : 0));
-    if (has_memory && account().try_add(Resource::connections, 1)) return true;
+    const bool has_memory = try_admit(Resource::memory, connection_bytes + (is_tls ? tls_connection_bytes : 0));
+    if (has_memory && try_admit(Resource::connections, 1)) return true;
 
     process.count_refusal(has_memory ? Resource::connections : Resource::memory, transport_->peer_address());
     auto& refused = worker_.refused_connections;

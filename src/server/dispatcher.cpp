@@ -131,11 +131,10 @@ class ActiveRequest {
                 rejection(ProblemKind::overloaded,
                           "The proxy is shutting down and did not forward the request. Retry with the same key."));
         }
-        auto& account = client_.account();
         // The head is copied for the upstream and for the store.
-        if (!account.try_add(Resource::memory, admitted_request_bytes + 2 * head_bytes(head_)))
+        if (!client_.try_admit(Resource::memory, admitted_request_bytes + 2 * head_bytes(head_)))
             return refuse(Resource::memory);
-        if (!account.try_add(Resource::requests, 1)) return refuse(Resource::requests);
+        if (!client_.try_admit(Resource::requests, 1)) return refuse(Resource::requests);
         if (const auto expect = head_.fields.combined("Expect"); expect && !base::iequals(*expect, "100-continue")) {
             return rejection(ProblemKind::bad_request, "The only supported value of the Expect header is 100-continue.",
                              417);

@@ -11,6 +11,7 @@ from harness.frames import (INITIAL_WINDOW_SIZE, MAX_INT31, FrameClient, data, e
                             repeated_field, request_fields, window_update)
 from harness.http import request_bytes, response_bytes
 from harness.ports import free_port
+from harness.programs import Haproxy
 from harness.tokens import HmacSigner, bearer
 from harness.upstream import Gate
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
@@ -229,6 +230,33 @@ class Connections(OverloadCase):
         silent = [self.connect(LARGE, port) for _ in range(300)]
         self.assertTrue(silent[200].closed_by_peer())
         self.assert_executed(self.post(self.connect(SMALL), "small"))
+
+
+class BehindHaproxy(OverloadCase):
+    """All connections come from the load balancer's address, so its total never exceeds the limit."""
+
+    def assert_stalled_upload_is_shed(self, **server):
+        self.start(limits={"connections": LIMIT}, threads=1, **server)
+        balancer = Haproxy(self.directory, f"""listen front
+            bind 127.0.0.1:{{port}}
+            option forwardfor
+            server oncegate 127.0.0.1:{self.port}""")
+        self.addCleanup(balancer.stop)
+        self.port = balancer.port
+        stalled = [self.stall(LARGE, f"stalled-{number}") for number in range(LIMIT)]
+        # An upload can be shed only after it has stalled for 25 ms.
+        small = self.connect(SMALL)
+        wait_until(lambda: self.post(small, "small").status == 201, "another client is served", pause_seconds=0.05)
+        self.assertIs(self.first_readable(stalled), stalled[0])
+        self.assert_metric(self.oncegate, 1, "oncegate_budget_shed_total", resource="connections")
+        self.assertEqual(self.app.hits(), 1)
+        self.assert_executed(self.post(small, "stalled-0"))
+
+    def test_stalled_upload_is_shed(self):
+        self.assert_stalled_upload_is_shed()
+
+    def test_stalled_upload_is_shed_with_trusted_proxies(self):
+        self.assert_stalled_upload_is_shed(trusted_proxies=["127.0.0.1"])
 
 
 class UpstreamConnections(OverloadCase):
