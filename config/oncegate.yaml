@@ -66,6 +66,7 @@ upstreams:                                     # required; at least one
     servers: [http://127.0.0.1:9000]           # also https://HOST[:PORT], h2c://HOST[:PORT] or unix:/run/app.sock
     protocol: http1                            # http1 | http2 | auto (negotiated with ALPN)
     max_keyed_streams: 16                      # concurrent keyed requests per HTTP/2 connection
+    throttle: true                             # limit new keys while attempts end with an unknown outcome
     balance: round_robin                       # round_robin | least_requests
     handoff: auto                              # how keyed requests are sent: auto | confirm | fresh | reuse
     timeouts:
@@ -149,7 +150,7 @@ routes:                                        # required; the first matching ro
       # cookie (cookie:NAME), a verified JWT claim (jwt:CLAIM) or a header from the `authorize` service (auth:NAME).
       scope: [route, caller]
       # Unless the scope has a verified identity, a retry must carry the same tokens, API keys and session cookies.
-      # Unless its key is random, as a UUID is, its other headers and cookies must also be the same.
+      # Unless its key is random, as a UUIDv4 with hyphens is, its other headers and cookies must also be the same.
       credentials:
         include: []                            # values that are always compared, such as [header:X-Pin, query:sig]
         ignore: []                             # values that may change, such as [cookie:theme, "cookie:ab_*"]
@@ -177,7 +178,8 @@ routes:                                        # required; the first matching ro
       # A lookup by label is { get: "/orders?order_id={order}", result: /results/*/order_id, post: /checkout }.
       # It never releases a key, unless you add release_if_empty: true, so that an empty list means "not executed".
       record:
-        free_statuses: [307, 308, 401, 403, 407, 409, 421, 423, 425, 429, "408?", "503?"]  # ?: only with evidence
+        # A list such as [add 402, remove 409] changes the inherited list instead of replacing it.
+        free_statuses: [307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429, "408?", "503?"]  # ?: only with evidence
         unknown_statuses: [502, 504]
         upstream_decides: false
         body_limit: 64MiB

@@ -33,8 +33,9 @@ routes:
           any: [header:Idempotency-Key, header:X-Idempotency-Key, header:Idempotence-Key,
                 header:Chargebee-Idempotency-Key, header:Cko-Idempotency-Key, header:PayPal-Request-Id,
                 header:X-Amzn-Client-Token, header:Repeatability-Request-ID, header:X-Trigger-Request-Idempotency-Key]
-      # A retry with other credentials gets 409. A random key, such as a UUID, executes at most once. Other keys are
-      # separate for each API key, JWT subject or opaque token in Authorization.
+      # A retry with other credentials gets 409. A random key (a version 4 or 7 UUID with hyphens and without braces,
+      # or a ULID) that is not also in the URL or body executes at most once. Other keys need a verified scope for that:
+      # here they are separate for each API key, JWT subject or opaque token in Authorization.
       scope: [route, "caller?"]
       # A concurrent duplicate waits up to 5 seconds for the original response before it gets 409.
       # Waiting helps because most HTTP clients treat 409 as a permanent error.

@@ -41,6 +41,8 @@ Task<Response> show_report(const Request& request);
 
 /// Returns one page of the records that match the filter in the query.
 Task<Response> list_records(const Request& request);
+/// Groups the unknown outcomes that match the filter in the query. See records/incidents.hpp.
+Task<Response> list_incidents(const Request& request);
 /// Returns the record that the path identifies.
 Task<Response> show_record(const Request& request);
 /// Returns the record with the route, scope and key in the request body.

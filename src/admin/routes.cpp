@@ -60,6 +60,7 @@ constexpr std::array endpoints{
     Endpoint{"GET", "/v1/overview", Access::operators, show_overview},
     Endpoint{"GET", "/v1/report", Access::operators, show_report},
 
+    Endpoint{"GET", "/v1/incidents", Access::operators, list_incidents},
     Endpoint{"GET", "/v1/records", Access::operators, list_records},
     Endpoint{"POST", "/v1/records/lookup", Access::operators, look_up_record},
     Endpoint{"POST", "/v1/records/erase", Access::operators, erase_scope},

@@ -6,12 +6,15 @@
 #include "core/key/content.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/probe.hpp"
+#include "core/record/redirect.hpp"
 #include "core/record/scope_limit.hpp"
+#include "http/target.hpp"
 #include "idempotency/delivery/message.hpp"
 #include "idempotency/retries/content.hpp"
 #include "idempotency/retries/probe.hpp"
 #include "idempotency/retries/redirect.hpp"
 #include "idempotency/store_call.hpp"
+#include "observe/classify.hpp"
 #include "proxy/filters/forward_auth.hpp"
 
 namespace oncegate::idempotency {
@@ -34,6 +37,10 @@ struct DecideAgain {
     bool has_waited = false;
 };
 using Step = std::variant<DecideAgain, Attempt, Reply>;
+
+enum class Limit : std::uint8_t { scope, throttle };
+/// The reason for which a request may not claim its key.
+using Obstacle = std::variant<async::Resource, Limit>;
 
 /// The steps with which one request obtains its key. Each returns what it found. Between steps, the object keeps only
 /// the request's role in SingleFlight and values that are expensive to compute.
@@ -136,6 +143,8 @@ class Acquisition {
     Task<Step> follow() {
         if (follower_->phase() == SingleFlight::Phase::running) co_return DecideAgain{follower_->running_record()};
         auto record = co_await follower_->wait(request_.config().store.timeout * 2);
+        // Otherwise the duplicates would wait for a stalled store one after another.
+        if (follower_->has_leader_failed()) co_return reject(ProblemKind::store_unavailable);
         co_return DecideAgain{std::move(record)};
     }
 
@@ -144,7 +153,7 @@ class Acquisition {
         base::require(leader_.has_value(), "only the leader may claim a key");
         const auto& identity = keyed_.identity;
         const auto& target = request_.upstream();
-        if (const auto resource = scarce_resource()) co_return co_await lookup_or_refuse(previous, resource);
+        if (const auto resource = scarce_resource()) co_return co_await lookup_or_refuse(previous, *resource);
         if (needs_description(keyed_)) {
             auto described = co_await describe_body(keyed_);
             if (!described) co_return std::move(described).error();
@@ -153,7 +162,13 @@ class Acquisition {
         if (const auto limit = core::scope_limit(identity.credentials(request_), identity.scope, target.name,
                                                  target.max_connections)) {
             permit = engine_.shared.in_flight_per_scope.try_acquire(limit->group, limit->requests);
-            if (!permit) co_return co_await lookup_or_refuse(previous, std::nullopt);
+            if (!permit) co_return co_await lookup_or_refuse(previous, Limit::scope);
+        }
+        Throttles::Permit throttle;
+        // A client without keys does not retry, and its unknown outcome blocks copies only briefly.
+        if (target.throttle && core::is_throttled(policy_) && previous == nullptr && !is_content_) {
+            throttle = engine_.shared.throttles.admit(target.name, throttle_source());
+            if (!throttle) co_return co_await lookup_or_refuse(previous, Limit::throttle);
         }
         if (policy_.stores_requests() && !stored_request_) {
             // The store's queue has a second copy if it encrypts the request.
@@ -174,6 +189,7 @@ class Acquisition {
                                      claim_key(engine_.store, &engine_.finalizer, std::move(operation), previous));
         // Mark the route as used again, because the registry may have reset that flag before the record was created.
         const bool is_open = request_.gate().enter();
+        if (!result) leader_->fail();
         if (!result && has_seen_record_) co_return reject(ProblemKind::store_unavailable);
         if (!result) co_return reply_to_store_error(request_, result.error());
         if (auto* record = std::get_if<RecordPtr>(&*result)) co_return DecideAgain{std::move(*record)};
@@ -183,6 +199,7 @@ class Acquisition {
         Attempt attempt(engine_, grant, policy_.lease, keyed_.fingerprint, std::move(*leader_), std::move(permit),
                         is_content_ ? core::KeyKind::content : core::KeyKind::client);
         attempt.charge_storage(request_.client.account().client(), policy_.ttl, stored_request_.get());
+        attempt.set_throttle(std::move(throttle));
         if (grant.took_over()) co_return std::move(attempt);
         if (is_open) {
             report_new_key(grant);
@@ -205,22 +222,42 @@ class Acquisition {
     }
 
     /// Reads the record instead of claiming the key, so that retries still receive replays. Refuses a request that
-    /// needs a claim, for lack of `resource` or else because of `max_in_flight_per_scope`.
-    Task<Step> lookup_or_refuse(const core::Record* previous, std::optional<async::Resource> resource) {
+    /// needs a claim.
+    Task<Step> lookup_or_refuse(const core::Record* previous, Obstacle obstacle) {
         if (is_shadow_) co_return Bypass();
         if (previous == nullptr) {
             auto found = co_await lookup(request_, engine_.store, id_);
+            if (!found) leader_->fail();
             if (!found) co_return reject(ProblemKind::store_unavailable);
             if (*found && ((*found)->state != core::State::tombstone || policy_.after_ttl != core::AfterTtl::execute))
                 co_return DecideAgain{std::make_shared<const core::Record>(std::move(**found))};
         }
-        if (!resource) co_return reject_at_scope_limit();
-        auto refusal = request_.refuse(*resource);
+        if (const auto* limit = std::get_if<Limit>(&obstacle))
+            co_return *limit == Limit::scope ? reject_at_scope_limit() : reject_throttled();
+        const auto resource = std::get<async::Resource>(obstacle);
+        auto refusal = request_.refuse(resource);
         if (resource != async::Resource::storage) co_return std::move(refusal);
         // A full store has one error type, whichever check finds it.
         co_return proxy::rejection(ProblemKind::store_unavailable,
                                    "The store has no space for new idempotency keys of this client. The request was "
                                    "not processed. Retry later with the same key.");
+    }
+
+    core::Throttle::Source throttle_source() const {
+        const auto& head = request_.head();
+        const auto endpoint = observe::endpoint_name(head.method, http::split_target(head.target).path);
+        const std::hash<std::string> hash;
+        return {static_cast<std::size_t>(request_.client_id()), hash(endpoint) ^ hash(request_.route.name)};
+    }
+
+    proxy::Rejection reject_throttled() const {
+        ++request_.metrics().throttled;
+        request_.warn("throttle on route",
+                      "refusing some new keys, because recent attempts ended with an unknown "
+                      "outcome; see oncegate keys list --state unknown");
+        return proxy::rejection(
+            ProblemKind::overloaded,
+            "The service is overloaded or failing. The request was not processed. Retry later with the same key.");
     }
 
     proxy::Rejection reject_at_scope_limit() const {
@@ -252,12 +289,35 @@ class Acquisition {
         const auto input = compare(*record);
         const bool may_be_redirected = !input.fingerprint_matches && !is_async() &&
                                        core::differs_in_target(record->fingerprint, comparable_fingerprint());
+        if (core::is_kept_redirect(policy_, *record)) {
+            if (may_be_redirected) return follow_redirect();
+            if (input.fingerprint_matches && !input.credentials_match) return decide_with_next_target(record);
+        }
         // In these cases, the request keeps the response while it waits for the store or the upstream.
         const bool keeps_response = may_be_redirected || policy_.replay.mode == core::ReplayRule::Content::refresh;
         if (keeps_response && record->response && !is_shadow_ &&
             !request_.client.account().try_add(async::Resource::memory, record->response->body.size()))
             return ready(request_.refuse(async::Resource::memory));
         return may_be_redirected ? decide_with_redirects(record, input) : decide(record, input);
+    }
+
+    /// The key's record is the redirect of another target, so this request uses the next record of the key.
+    Task<Step> follow_redirect() {
+        keyed_.identity.id = core::next_target_id(id_);
+        request_.info.key_hash = request_.process.log_ids.encode_record(id_);
+        request_.info.differing_credential.clear();
+        return ready(DecideAgain());
+    }
+
+    /// A retry may have cookies from the response of the next target, which the record of `redirect` does not know.
+    Task<Step> decide_with_next_target(RecordPtr redirect) {
+        const auto next = co_await lookup(request_, engine_.store, core::next_target_id(id_));
+        if (!next) co_return reject(ProblemKind::store_unavailable);
+        const bool is_same_caller =
+            *next && compare(**next).credentials_match &&
+            core::has_same_caller(keyed_.identity.key, *redirect, **next, base::unix_time_ms() / 1000);
+        const auto input = compare(*redirect, is_same_caller);
+        co_return co_await decide(redirect, input);
     }
 
     core::DecisionInput compare(const core::Record& record, bool is_same_caller = false) {
@@ -278,6 +338,12 @@ class Acquisition {
     /// Decides with a revised `input` if this request and the record are steps of the same series of redirects. The
     /// revision never lets the request be forwarded.
     Task<Step> decide_with_redirects(RecordPtr record, core::DecisionInput input) {
+        if (follower_ && record->state == core::State::in_flight) {
+            // The leader may still be polling for a redirect that another instance has already sent to this client.
+            const auto current = co_await lookup(request_, engine_.store, id_);
+            if (!current) co_return reject(ProblemKind::store_unavailable);
+            if (*current && core::is_kept_redirect(policy_, **current)) co_return co_await follow_redirect();
+        }
         auto redirect = co_await find_redirect(request_, engine_.store, id_, comparable_fingerprint().digest);
         if (redirect && *redirect) {
             leave_single_flight(record);  // Duplicates must not receive the redirect as the record of the key.

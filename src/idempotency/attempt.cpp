@@ -114,6 +114,7 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
     if (!winner_) {
         const auto outcome = outcome_of(result);
         finished.disposition = classify(request, result);
+        if (throttle_) std::exchange(throttle_, nullptr)->outcome = core::throttle_outcome(policy, outcome);
         if (finished.disposition != Disposition::complete) finished.reason = core::reason_text(outcome);
         if (const auto* response = std::get_if<core::UpstreamResponse>(&outcome)) {
             finished.retry_after = response->retry_after;
@@ -210,6 +211,7 @@ Task<bool> Attempt::find_winner(const proxy::RouteContext& request) {
 }
 
 void Attempt::release_local_state(const RecordPtr& for_followers) {
+    throttle_.reset();
     permit_.reset();
     lease_.drop();
     leader_.finish(for_followers);

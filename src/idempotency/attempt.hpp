@@ -63,6 +63,9 @@ class Attempt {
     /// belongs to that client too. Without this call, the response belongs to no client.
     void charge_storage(async::ClientId client, std::chrono::milliseconds ttl, const store::StoredRequest* stored);
 
+    /// Makes the attempt report its outcome to the throttle that gave `permit`, which may be null.
+    void set_throttle(Throttles::Permit permit) { throttle_ = std::move(permit); }
+
     /// After this call, a lease that has expired once stays invalid, even if it is renewed. Ordered delivery needs
     /// this, because the lock on the message's entity is valid only while the lease is.
     void require_continuous_lease() { needs_continuous_lease_ = true; }
@@ -97,6 +100,7 @@ class Attempt {
     SingleFlight::Leader leader_;
     LeaseRenewer::Guard lease_;
     async::KeyedLimiter::Permit permit_;
+    Throttles::Permit throttle_;
     core::KeyKind key_kind_;
     RecordPtr winner_;
     StorageBudget::Entry record_storage_;

@@ -5,6 +5,7 @@
 #include "base/clock.hpp"
 #include "idempotency/finalizer.hpp"
 #include "idempotency/storage_budget.hpp"
+#include "idempotency/throttles.hpp"
 
 namespace oncegate::idempotency {
 
@@ -13,6 +14,7 @@ struct SharedState {
     SingleFlight single_flight;
     async::KeyedLimiter in_flight_per_scope;
     StorageBudget storage;
+    Throttles throttles{};
 };
 
 struct QueuedRequest;

@@ -59,6 +59,10 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
         co_return co_await std::move(ending);
     }
     auto reply = reply_for(request, result, finished);
+    // The new target could not use the key before the redirect is in the store.
+    if (finished.disposition == core::Disposition::complete && finished.write == Finished::Write::deferred &&
+        result.response && result.response->outcome().redirects_elsewhere)
+        reply = proxy::rejection(core::ProblemKind::store_unavailable);
     // The new target has another content key, so its record cannot conflict with a copy of this request.
     if (!keyed.identity.is_content && is_redirect(request, reply, finished))
         reply = co_await record_redirect(engine, keyed, std::move(reply));

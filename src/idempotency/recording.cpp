@@ -2,6 +2,7 @@
 
 #include "base/text/ascii.hpp"
 #include "core/policy/grpc.hpp"
+#include "core/record/redirect.hpp"
 #include "http/field_values.hpp"
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
@@ -89,6 +90,7 @@ Recording::Recording(const proxy::RouteContext& request, http::ResponseHead rece
     stored_->fields = stored_fields(*policy_, head_.fields);
     stored_->span = request.info.tracing.span;
     outcome_.status = head_.status == 301 && repeats_request(request.head(), received_) ? 308 : head_.status;
+    outcome_.redirects_elsewhere = core::redirects_elsewhere(*policy_, request.head(), received_);
     outcome_.storability = response_storability(*policy_, received_.fields);
     outcome_.retry_after = http::retry_after(received_.fields);
 }

@@ -33,6 +33,14 @@ void SingleFlight::Leader::finish(const RecordPtr& record) {
     shard->entries.extract(id_).mapped().notify(record);
 }
 
+void SingleFlight::Leader::fail() {
+    if (shard_ != nullptr) {
+        const std::lock_guard lock(shard_->mutex);
+        for (const auto& waiter : shard_->entries.at(id_).waiters) waiter->has_leader_failed = true;
+    }
+    finish(nullptr);
+}
+
 SingleFlight::Follower::~Follower() {
     if (!waiter_) return;
     const std::lock_guard lock(shard_.mutex);
@@ -73,7 +81,7 @@ std::variant<SingleFlight::Leader, SingleFlight::Follower> SingleFlight::join(co
         entry.fingerprint = fingerprint;
         return Leader(shard, id);
     }
-    entry.waiters.push_back(std::make_shared<Waiter>(Waiter{executor, entry.phase, entry.fingerprint}));
+    entry.waiters.push_back(std::make_shared<Waiter>(executor, entry.phase, entry.fingerprint));
     return Follower(shard, id, entry.waiters.back());
 }
 

@@ -3,6 +3,7 @@
 // polling the store. This is only an optimization: the claim in the store decides which request is forwarded.
 
 #include <array>
+#include <atomic>
 #include <mutex>
 #include <unordered_map>
 #include <variant>
@@ -39,6 +40,8 @@ class SingleFlight {
         bool has_followers() const;
         /// Ends leadership and passes the finished `record`, or null, to the followers. Later calls have no effect.
         void finish(const RecordPtr& record);
+        /// Ends leadership, and tells the followers that the store has failed.
+        void fail();
 
      private:
         Shard* shard_;
@@ -62,6 +65,7 @@ class SingleFlight {
         /// Waits until the leader changes phase or finishes. Returns the finished record, or null if the caller must
         /// call join() again.
         Task<RecordPtr> wait(std::chrono::milliseconds timeout, async::Event* interrupt = nullptr);
+        bool has_leader_failed() const { return waiter_->has_leader_failed; }
 
      private:
         Shard& shard_;
@@ -84,6 +88,7 @@ class SingleFlight {
         core::Fingerprint fingerprint;
         async::OneShot<RecordPtr> result{executor};
         bool reserved = false;  ///< Guarded by the shard's mutex.
+        std::atomic<bool> has_leader_failed = false;
     };
     struct Entry {
         Phase phase = Phase::claiming;

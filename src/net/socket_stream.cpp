@@ -2,6 +2,7 @@
 // waits only if the send buffer is full. A read goes through the event loop unless more data is probably available.
 
 #include <linux/sockios.h>
+#include <netinet/tcp.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
@@ -214,6 +215,14 @@ class SocketStream final : public Stream {
     int unsent_bytes() override {
         int bytes = 0;
         return ::ioctl(socket_.native_handle(), SIOCOUTQ, &bytes) == 0 ? bytes : 0;
+    }
+
+    milliseconds input_age() override {
+        constexpr milliseconds longest_kernel_tick{10};
+        tcp_info info{};
+        socklen_t size = sizeof info;
+        ::getsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size);  // This fails on a unix socket.
+        return std::max(milliseconds(info.tcpi_last_data_recv) - longest_kernel_tick, milliseconds(0));
     }
 
     IoResult receive(asio::mutable_buffer buffer) {

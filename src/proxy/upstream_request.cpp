@@ -175,6 +175,11 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
         timing.status = response->status;
         timer_.reset();
         response_delay_ = timing.end - sent_at_;
+        if (response->status >= 400 && response_delay_ > core::max_refusal_delay && !connection_->is_http2()) {
+            // The response may have waited in the socket while this process was busy or paused.
+            const auto waited = connection_->connection().stream().transport().input_age();
+            response_delay_ = base::SteadyClock::now() - waited - sent_at_;
+        }
         request_.snapshot().upstream(request_.route.upstream).counts->duration.observe(timing.end - timing.start);
         connection_->report_success();
         if (reads_client_) request_.downstream->stream().close_after_response();  // The body may remain unread.
@@ -291,6 +296,8 @@ core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
     if (!is_abandoned_ && !request_.process.draining) {
         auto message = fmt::format("{}: {}", connection_->peer_name(), codec::describe_response_error(error.kind));
         if (error.kind == ErrorKind::malformed) message += fmt::format(": {}", error.detail);
+        if (!connection_->is_http2() && connection_->connection().stream().was_certificate_refused())
+            message += "; it refused the TLS client certificate";
         if (error.kind == ErrorKind::closed && connection_->reused()) message += " (pooled connection)";
         log_upstream_failure(request_, request_.route.upstream, error.kind, message);
     }

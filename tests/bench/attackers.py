@@ -33,13 +33,16 @@ class Attacker:
 
 
 class Http1(Attacker):
-    """Keeps `depth` requests outstanding. `request()` returns the next one as a list of byte strings."""
+    """Keeps `depth` requests outstanding. `request()` returns the next one as a list of byte strings.
+
+    With `ends` false, the request is incomplete, so the connection is replaced after a response. A balancer would
+    otherwise keep it open and wait for the rest of the body."""
 
     STATUS_LINE = b"HTTP/1.1 "
 
-    def __init__(self, request, depth=1):
+    def __init__(self, request, depth=1, ends=True):
         super().__init__()
-        self._request, self._depth, self._tail = request, depth, b""
+        self._request, self._depth, self._ends, self._tail = request, depth, ends, b""
 
     def start(self):
         self._send(self._depth)
@@ -54,6 +57,8 @@ class Http1(Attacker):
         self._tail = data[1 - len(self.STATUS_LINE):]
         responses = data.count(self.STATUS_LINE)
         self.counts["ended"] += responses
+        if responses and not self._ends:
+            return False
         self._send(responses)
         return True
 

@@ -30,6 +30,7 @@ from harness.cases import merge_config  # noqa: E402
 from harness.client import Connection, keyed  # noqa: E402
 from harness.frames import encode, repeated_field, request_fields  # noqa: E402
 from harness.http import ProtocolError, request_bytes  # noqa: E402
+from harness.programs import ConfiguredServer, find_program  # noqa: E402
 from harness.proxy import Oncegate, run_command  # noqa: E402
 from nginx import Nginx  # noqa: E402
 from report import Figure, print_figures, progress  # noqa: E402
@@ -49,6 +50,23 @@ UPSTREAM = """large_client_header_buffers 4 128k; client_max_body_size 0;
     location = /pay/report {{ error_page 404 =200 /files/report; return 404; }} }}"""
 FILES = {"page": 20 * KIB, "report": 250 * KIB, "download": 8 * MIB}
 
+# The balancer has its own address, so that the trusted address is not also that of the well-behaved client.
+BALANCER_ADDRESS = "127.0.0.3"
+# HAProxy detects the preface of cleartext HTTP/2 on an HTTP/1.1 listener.
+BALANCER = """global
+  nbthread 1
+  maxconn {maxconn}
+  tune.h2.max-concurrent-streams {streams}
+listen oncegate
+  mode http
+  bind 127.0.0.1:{port}
+  option forwardfor
+  timeout connect 2s
+  timeout client 90s
+  timeout server 90s
+  server oncegate 127.0.0.1:{proxy} source {source}
+"""
+
 
 # --- Attacks
 
@@ -65,7 +83,7 @@ def with_keys(template, keys=KEYS):
 def keyed_http1(target, body=b"", fields=(), length=None):
     """Returns an attacker that sends POST requests with new keys. It stalls if `length` exceeds the body."""
     head = with_keys(request_bytes("POST", target, keyed(KEY_MARK, [*fields, ("Content-Length", length or len(body))])))
-    return lambda: Http1(lambda: [head(), body] if body else [head()])
+    return lambda: Http1(lambda: [head(), body] if body else [head()], ends=length is None)
 
 
 def keyed_block(target, keys=KEYS):
@@ -107,6 +125,10 @@ def partial_heads(_):
 
 def stalled_uploads(_):
     return keyed_http1("/pay", bytes(MIB - 2 * KIB), length=MIB - KIB)
+
+
+def many_stalled_uploads(_):
+    return keyed_http1("/pay", b'{"amount":', length=KIB)
 
 
 def stalled_replays(target, records=None):
@@ -175,6 +197,7 @@ ATTACKS = {
     "partial_heads": Attack(partial_heads, 6000),
     "idle_connections": Attack(lambda _: Attacker, 3000, SIDECAR_LIMITS),
     "stalled_uploads": Attack(stalled_uploads, 600),
+    "many_stalled_uploads": Attack(many_stalled_uploads, 1500, SIDECAR_LIMITS),
     "stalled_replays": Attack(stalled_replays, 12),
     "shared_replays": Attack(functools.partial(stalled_replays, records=MAX_STREAMS), 16,
                              {"store": {"cache": {"size": 0}}}),
@@ -289,9 +312,23 @@ def configuration(directory, upstream, storage):
     return config
 
 
+class Balancer(ConfiguredServer):
+    """Runs HAProxy in front of the proxy, with room for an attack of `connections` connections."""
+
+    def __init__(self, directory, proxy, connections):
+        super().__init__()
+        # HAProxy reserves two descriptors for each connection. HTTP/2 streams use the spare ones to reach the proxy.
+        maxconn = min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], 65_536) // 2 - 100
+        if maxconn < connections + 100:
+            raise SystemExit(f"the limit of open files is too low for {connections} connections through HAProxy")
+        config = BALANCER.format(maxconn=maxconn, streams=MAX_STREAMS, port=self.port, proxy=proxy.port,
+                                 source=BALANCER_ADDRESS)
+        self._start(find_program("haproxy"), "-db", "-f", self._write(f"{directory}/haproxy.cfg", config))
+
+
 @contextlib.contextmanager
-def running_proxy(case):
-    """Yields a new proxy and its directory."""
+def running_proxy(options, case, connections):
+    """Yields a new proxy, its directory, and the port for clients."""
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="oncegate-bench-"))
         os.mkdir(os.path.join(directory, "files"))
@@ -301,9 +338,14 @@ def running_proxy(case):
         upstream = Nginx(directory, "upstream", template=UPSTREAM)
         stack.callback(upstream.stop)
         config = with_sections(configuration(directory, upstream, case.storage), case.settings)
-        proxy = Oncegate(directory, config).start()
+        if options.balancer and not options.untrusted:
+            config = with_sections(config, {"server": {"trusted_proxies": [BALANCER_ADDRESS]}})
+        front = proxy = Oncegate(directory, config).start()
         stack.callback(proxy.kill)  # A drain would wait for the queued work of the attack.
-        yield proxy, directory
+        if options.balancer:
+            front = Balancer(directory, proxy, connections)
+            stack.callback(front.stop)
+        yield proxy, directory, front.port
 
 
 def metric_sum(samples, name):
@@ -320,11 +362,11 @@ def measure(options, binary, name):
     os.environ["ONCEGATE_BIN"] = os.path.abspath(binary)
     case = ATTACKS[name]
     connections = math.ceil(case.connections * options.scale)
-    with running_proxy(case) as (proxy, directory), multiprocessing.Pool(1) as process:
-        new_attacker = case.prepare(Target(proxy.port, connections))
+    with running_proxy(options, case, connections) as (proxy, directory, port), multiprocessing.Pool(1) as process:
+        new_attacker = case.prepare(Target(port, connections))
         start, cpu_before = time.monotonic(), cpu_seconds(proxy.process.pid)
-        client = process.apply_async(good_client, (proxy.port, options.seconds))
-        counts = attack(proxy.port, new_attacker, connections, client.ready)
+        client = process.apply_async(good_client, (port, options.seconds))
+        counts = attack(port, new_attacker, connections, client.ready)
         if not proxy.running():
             raise SystemExit(f"{binary}, {name}: the proxy has exited\n{proxy.stderr_text()}")
         cores = (cpu_seconds(proxy.process.pid) - cpu_before) / (time.monotonic() - start)
@@ -355,8 +397,12 @@ def main():
     parser.add_argument("--only", nargs="+", choices=ATTACKS, default=list(ATTACKS), help="attacks to run")
     parser.add_argument("--seconds", type=float, default=30, help="duration of each attack")
     parser.add_argument("--scale", type=float, default=1, help="factor for the number of the attacker's connections")
+    parser.add_argument("--balancer", action="store_true", help="send all requests through HAProxy")
+    parser.add_argument("--untrusted", action="store_true", help="omit the balancer from server.trusted_proxies")
     parser.add_argument("--smoke", action="store_true", help="run each attack briefly and small, to test this script")
     options = parser.parse_args()
+    if options.untrusted and not options.balancer:
+        parser.error("--untrusted requires --balancer")
     if options.smoke:
         options.seconds, options.scale = 0.5, 0.02
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)

@@ -12,7 +12,7 @@ using namespace std::chrono_literals;
 namespace {
 
 StatusSet default_free_statuses() {
-    return StatusSet{307, 308, 401, 403, 407, 409, 421, 423, 425, 429}.add_conditional({408, 503});
+    return StatusSet{307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429}.add_conditional({408, 503});
 }
 StatusSet non_success_statuses() { return StatusSet().add(300, 599); }
 KeyLocation header(const char* name) { return {KeyLocation::Kind::header, name}; }

@@ -111,6 +111,7 @@ class Responses(SystemCase):
         dead_letter = self.create_record("c", response_bytes(422), "inbox")
         self.assertEqual(len(self.call(200, "GET", "/v1/records")["records"]), 3)
         self.call(200, "GET", "/v1/records", query={"limit": 1})
+        self.call(200, "GET", "/v1/incidents", query={"label": "key=b"})
         self.call(200, "GET", "/v1/records", query={
             "state": "unknown", "route": "other", "since": "1h", "until": "1s", "reason": "a", "label": "a=b",
             "request_id": "a", "cursor": ""})

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "core/record/redirect.hpp"
 #include "core/record/scope.hpp"
 #include "simulation/world.hpp"
 
@@ -140,15 +141,35 @@ Checker::Checker(Kind kind, int key_count) {
     }
 }
 
+const Key* Checker::follow_redirect(int key) {
+    auto& first = keys[static_cast<std::size_t>(key)];
+    const auto& record = first.snapshot.record;
+    if (!record || !record->response || record->response->status != 307) return nullptr;
+    if (first.next != nullptr) return first.next;
+    auto& next = keys.emplace_back();
+    next.index = static_cast<int>(keys.size()) - 1;
+    next.name = first.name;
+    next.id = core::next_target_id(first.id);
+    next.previous = &first;
+    note(all_keys, "key-{} stands for {} at {}", next.index, first.name, new_target);
+    return first.next = &next;
+}
+
 Response& Checker::add_response(int key, Attempt* attempt, int status) {
+    if (status == 307) keys[static_cast<std::size_t>(key)].is_redirected = true;
     if (attempt != nullptr) attempt->record->status = status;
     return responses_.emplace_back(Response{static_cast<int>(responses_.size()), key, attempt, status});
 }
 
-/// Returns null for the record under which an unknown outcome stays listed after its content key was used again.
+/// Returns null for the record under which an unknown outcome stays listed after its content key was used again, and
+/// for the copy of a redirect that did not finish its key.
 Key* Checker::find_key(const core::RecordId& id) {
     if (const auto found = std::ranges::find(keys, id, &Key::id); found != keys.end()) return &*found;
-    expect(world().scenario.kind == Kind::content, all_keys, "an instance wrote a record that belongs to no key");
+    if (world().scenario.kind != Kind::content) {
+        expect(std::ranges::any_of(keys, &Key::is_redirected), all_keys,
+               "an instance wrote a record that belongs to no key");
+        return nullptr;
+    }
     const auto record = read_store(id).record;
     auto* key = record ? &keys.at(std::stoul(std::string(record->trace.trace()), nullptr, 16) - 1) : nullptr;
     if (key == nullptr || !std::exchange(key->awaits_id, false)) return nullptr;
@@ -205,7 +226,8 @@ Attempt& Checker::add_attempt(Key& key, const core::Record& record, Instance& in
         }
         key.records.push_back({now()});
     }
-    return key.attempts.emplace_back(Attempt{key.index, &key.records.back(), &instance, record.owner, now()});
+    return key.attempts.emplace_back(
+        Attempt{key.index, &key.records.back(), &instance, record.owner, now(), record.attempt > 1});
 }
 
 void Checker::on_finished(Key& key, const Attempt& attempt) {
@@ -233,7 +255,8 @@ void Checker::check_discard(const Key& key) const {
 
 Attempt& Checker::on_request_head(Instance& instance, const Message& request) {
     const auto name = request.field(world().scenario.kind == Kind::content ? "authorization" : "idempotency-key");
-    auto& key = keys.at(std::stoul(name.substr(name.find('-') + 1)));
+    auto& first = keys.at(std::stoul(name.substr(name.find('-') + 1)));
+    auto& key = request.start_line.find(new_target) == std::string::npos ? first : *first.next;
     const auto number = std::max(1UL, std::stoul("0" + request.field("idempotency-attempt")));
     note(key.index, "{} -> upstream: {}, attempt {}", instance.name, request.field("x-request-id"), number);
 
@@ -277,6 +300,7 @@ void Checker::on_execution(Attempt& attempt) {
                second.request_id);
     }
     if (world().scenario.kind == Kind::ordered) check_order(attempt);
+    if (key.previous != nullptr) reach(Reached::followed_redirect);
     attempt.is_executed = true;
 }
 
@@ -333,6 +357,7 @@ void Checker::on_client_response(const ClientRequest& request, const Message& me
     if (attempt != nullptr && !is_replay && response->is_result) check_recorded_first(*response, message);
 
     if (is_replay) reach(Reached::replay);
+    if (is_replay && message.status() == 307) reach(Reached::replayed_redirect);
     if (is_replay || (attempt != nullptr && is_presented_as_recorded(*response, message))) key.results.insert(identity);
     const auto finished = std::ranges::count_if(key.records, [](const auto& record) { return bool(record.finished); });
     expect(std::ssize(key.results) <= finished, key.index,
@@ -353,6 +378,10 @@ void Checker::check_error(const ClientRequest& request, const Message& message) 
     auto& key = keys[static_cast<std::size_t>(request.key)];
     const auto code = json_member(message.body, "code");
     if (code == R"("key-expired")") reach(Reached::tombstone);
+    // An instance may still know an earlier record of the key, which was released.
+    if (code == R"("key-reused")" && key.previous != nullptr)
+        expect(key.previous->records.size() > 1, key.previous->index, "{} followed a redirect and was rejected",
+               request.id);
     if (world().scenario.stores_requests()) return;  // A background delivery can send the same request.
     if (code == R"("upstream-unreachable")" || code == R"("overloaded")") {
         expect(std::ranges::count(key.attempts, request.id, &Attempt::request_id) == 0, key.index,

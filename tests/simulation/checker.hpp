@@ -35,6 +35,7 @@ struct Attempt {
     Instance* instance = nullptr;
     core::OwnerToken owner{};
     Time claimed{};
+    bool is_takeover = false;
     bool is_superseded = false;  ///< The record has had another owner since.
 
     // What the upstream saw and did.
@@ -87,6 +88,10 @@ struct Key {
     int entity = 0;
     int sequence = 0;
     bool has_large_request = false;
+    bool is_redirected = false;  ///< The upstream has answered a request with 307.
+    /// The same idempotency key at `new_target`. It has its own record, so the checker treats it as another key.
+    Key* next = nullptr;
+    const Key* previous = nullptr;  ///< The inverse of `next`.
 
     Snapshot snapshot;  ///< The state after the latest write.
     std::deque<RecordLife> records;
@@ -114,6 +119,9 @@ class Checker {
     void on_response_sent(const Response& response);
     /// Called at the write that gives a client the last byte of a response.
     void on_client_response(const ClientRequest& request, const Message& message);
+
+    /// Returns the key at `new_target` if the record of `key` holds a redirect, and null otherwise.
+    const Key* follow_redirect(int key);
 
     Response& add_response(int key, Attempt* attempt, int status);
 

@@ -56,6 +56,8 @@ void inspect_record(Key& key) {
         if (response == nullptr || response->status() != 200) return;
         const auto state = json_member(response->body, "state");
         const bool needs_operator = state == R"("unknown")" || state == R"("undelivered")";
+        // After the release of a redirect, its new target would use the first record of the key.
+        if (state == R"("completed")" && key.is_redirected && world().scenario.follows_redirects()) return;
         if (!needs_operator && !world().injects(25)) return;
         const auto delay = random_between(0ms, chance(30) ? 1s : 20ms);
         after(delay, [&key, record = response->body] { change_record(key, record); });
@@ -64,34 +66,34 @@ void inspect_record(Key& key) {
 
 }  // namespace
 
-Client::Client(int number, const Key& key, Time start) : number_(number), key_(key) {
+Client::Client(int number, const Key& key, Time start) : number_(number), key_(&key) {
     if (!world().scenario.is_async() && world().scenario.kind != Kind::content && chance(8)) payload_ = 1;
     after(start, [this] { send(); });
 }
 
 std::string Client::request_text(const ClientRequest& request) const {
     // The proxy sends a large body from a separate coroutine.
-    const std::string padding(key_.has_large_request ? 70'000 : 0, ' ');
-    const auto body = fmt::format(R"({{"entity":"e{}","sequence":{},"amount":{}{}}})", key_.entity, key_.sequence,
+    const std::string padding(key_->has_large_request ? 70'000 : 0, ' ');
+    const auto body = fmt::format(R"({{"entity":"e{}","sequence":{},"amount":{}{}}})", key_->entity, key_->sequence,
                                   request.payload, padding);
     // The checker learns the record ID of a content key from the trace ID.
     const auto identity = world().scenario.kind == Kind::content
-                              ? fmt::format("Authorization: Bearer {}\r\ntraceparent: 00-{:032x}-{:016x}-00", key_.name,
-                                            key_.index + 1, 1)
-                              : fmt::format("Idempotency-Key: \"{}\"", key_.name);
+                              ? fmt::format("Authorization: Bearer {}\r\ntraceparent: 00-{:032x}-{:016x}-00",
+                                            key_->name, key_->index + 1, 1)
+                              : fmt::format("Idempotency-Key: \"{}\"", key_->name);
     return fmt::format(
-        "POST /pay HTTP/1.1\r\nHost: api.test\r\n{}\r\nX-Request-Id: {}\r\n"
+        "POST {} HTTP/1.1\r\nHost: api.test\r\n{}\r\nX-Request-Id: {}\r\n"
         "Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{}",
-        identity, request.id, body.size(), body);
+        key_->previous != nullptr ? new_target : first_target, identity, request.id, body.size(), body);
 }
 
 void Client::send() {
     auto& instance = world().any_instance();
     auto* link = instance.connect(Instance::Port::proxy);
     if (link == nullptr) return retry();
-    const ClientRequest request{key_.index, payload_, fmt::format("c{}r{}p{}", number_, ++tries_, payload_), &instance,
+    const ClientRequest request{key_->index, payload_, fmt::format("c{}r{}p{}", number_, ++tries_, payload_), &instance,
                                 now()};
-    note(key_.index, "client -> {}: {}", instance.name, request.id);
+    note(key_->index, "client -> {}: {}", instance.name, request.id);
     auto text = request_text(request);
     Time timeout = 5s;
     if (client_fault()) {
@@ -107,7 +109,13 @@ void Client::send() {
         if (response != nullptr) {
             world().checker.on_client_response(request, *response);
         } else {
-            note(key_.index, "client: {} ended without a response", request.id);
+            note(key_->index, "client: {} ended without a response", request.id);
+        }
+        if (response != nullptr && response->status() == 307 && world().scenario.follows_redirects() && chance(60)) {
+            if (const auto* next = world().checker.follow_redirect(key_->index)) {
+                key_ = next;
+                return after(random_between(0ms, 5ms), [this] { send(); });
+            }
         }
         is_done_ = (response != nullptr && is_final(*response)) || (client_fault() && chance(20));
         if (!is_done_) retry();
@@ -122,7 +130,7 @@ void run_operator() {
     after(random_between(100ms, 600ms), run_operator);
     auto& keys = world().checker.keys;
     if (world().injects(100)) {
-        auto& key = keys[static_cast<std::size_t>(random_between(0, world().scenario.keys - 1))];
+        auto& key = keys[static_cast<std::size_t>(random_between(0, static_cast<int>(keys.size()) - 1))];
         if (chance(world().scenario.operator_rate)) inspect_record(key);
         return;
     }

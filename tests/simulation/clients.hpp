@@ -9,13 +9,13 @@
 
 namespace oncegate::simulation {
 
-/// Sends one request, and retries it on random instances until it gets a final response.
+/// Sends one request, and retries it on random instances until it gets a final response. It may follow a redirect.
 class Client {
  public:
     /// Schedules the first request. The client must not be moved.
     Client(int number, const Key& key, Time start);
 
-    const Key& key() const { return key_; }
+    const Key& key() const { return *key_; }
     bool is_done() const { return is_done_; }
 
  private:
@@ -24,7 +24,7 @@ class Client {
     std::string request_text(const ClientRequest& request) const;
 
     int number_;
-    const Key& key_;
+    const Key* key_;
     int payload_ = 0;
     int tries_ = 0;
     bool is_done_ = false;

@@ -62,7 +62,10 @@ WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16
      Disposition, classify, const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) {
     if (active_fault == "later-attempt-releases-key") attempt.number = 1;
     if (active_fault == "content-classified-as-key") attempt.key_kind = KeyKind::client;
-    const auto result = real_classify(policy, outcome, attempt);
+    auto changed = outcome;
+    auto* response = std::get_if<UpstreamResponse>(&changed);
+    if (active_fault == "redirect-releases-key" && response != nullptr) response->redirects_elsewhere = false;
+    const auto result = real_classify(policy, changed, attempt);
     if (active_fault == "unknown-releases-key" && result == Disposition::unknown) return Disposition::release;
     if (active_fault == "unsent-request-holds-key" && result == Disposition::release) return Disposition::unknown;
     return result;

@@ -21,6 +21,7 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"lease-not-checked", Kind::hold, "invariant 2"},
     {"unknown-releases-key", Kind::hold, "executed twice"},
     {"later-attempt-releases-key", Kind::retry, "executed twice"},
+    {"redirect-releases-key", Kind::hold, "executed twice"},
     {"unsent-request-holds-key", Kind::hold, "the key is held"},
     {"expired-lease-runs-again", Kind::hold, "executed twice"},
     {"probe-ignores-age", Kind::ask, "executed twice"},

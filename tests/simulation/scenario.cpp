@@ -82,6 +82,8 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
     client_fault_rate = one_of({0, 10, 40});
     operator_rate = one_of({0, 20, 70});
     incidents = one_of({0, 2, 6});
+    // Background delivery takes every 307 as a refusal.
+    if (!is_async()) redirect_rate = one_of({0, 0, 50});
 }
 
 std::string Scenario::configuration() const {
@@ -106,14 +108,15 @@ upstreams:
 routes:
   - {{ name: status, match: {{ methods: [GET], path: /status/** }}, upstream: app }}
   - name: pay
-    match: {{ methods: [POST], path: /pay }}
+    match: {{ methods: [POST], path: {path} }}
     upstream: app
     timeouts: {{ response: {timeout}, body_idle: {timeout} }}
     idempotency:
 {policy})",
         yaml(store_timeout), cache_max_age > 0s ? fmt::format("{{ max_age: {} }}", yaml(cache_max_age)) : "{ size: 0 }",
         is_encrypted ? "'" ONCEGATE_TEST_DATA "/simulation-keys.txt'" : "null", handoff,
-        fmt::arg("timeout", yaml(response_timeout)), fmt::arg("policy", policy));
+        fmt::arg("path", kind == Kind::content ? first_target : "/pay/**"), fmt::arg("timeout", yaml(response_timeout)),
+        fmt::arg("policy", policy));
 }
 
 }  // namespace oncegate::simulation

@@ -22,6 +22,9 @@ inline Kind kind_of(std::uint64_t seed) { return static_cast<Kind>(seed % kind_c
 
 inline constexpr Time longest_lease = 2s;
 inline constexpr std::size_t body_limit = 320U << 10;
+/// The path that clients use first, and the path to which the upstream redirects them.
+inline constexpr std::string_view first_target = "/pay/first";
+inline constexpr std::string_view new_target = "/pay/next";
 
 struct Scenario {
     /// Calls the random functions, which must have been seeded.
@@ -35,6 +38,11 @@ struct Scenario {
     bool allows_duplicates() const { return unknown_outcome == "retry"; }
     /// Returns true if an unknown outcome may need an operator.
     bool may_hold() const { return unknown_outcome == "hold" || mixes_policies; }
+    /// Returns true if clients may follow a redirect. The checker needs a redirect that does not expire, and a probe
+    /// would not show which of the key's two records it is for.
+    bool follows_redirects() const {
+        return redirect_rate > 0 && ttl == 1h && kind != Kind::content && kind != Kind::ask && !mixes_policies;
+    }
 
     Kind kind;
     std::string_view unknown_outcome;
@@ -50,8 +58,9 @@ struct Scenario {
 
     int instances = 0;
     int keys = 0;
-    Time retry_delay;   ///< The longest delay before a client's first retries.
-    Time fault_period;  ///< Faults start only during this first part of the run.
+    int redirect_rate = 0;  ///< The percentage of executed requests that the upstream answers with 307.
+    Time retry_delay;       ///< The longest delay before a client's first retries.
+    Time fault_period;      ///< Faults start only during this first part of the run.
 
     // The percentage of the opportunities at which each kind of fault occurs. Many runs have a rate of zero, because
     // frequent faults of one kind would hide the effects of the others.

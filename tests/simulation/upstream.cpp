@@ -47,6 +47,13 @@ void transmit(Link& link, const Response& response, const Transmission& how) {
     });
 }
 
+/// Chooses the status of the response to an executed request.
+int choose_status(const Attempt& attempt) {
+    const bool is_at_new_target = world().checker.keys[static_cast<std::size_t>(attempt.key)].previous != nullptr;
+    if (!is_at_new_target && chance(world().scenario.redirect_rate)) return 307;
+    return upstream_fault() && chance(20) ? 500 : 201;
+}
+
 /// Chooses the size, the framing and the timing of the response to an executed request.
 Transmission choose_transmission(Response& response) {
     const auto timeout = world().scenario.response_timeout;
@@ -57,6 +64,11 @@ Transmission choose_transmission(Response& response) {
     if (chance(6)) response.body_bytes = one_of<std::size_t>({70'000, 300'000, 300'000, body_limit + 1});
     if (chance(4)) how.fields = "Cache-Control: no-store\r\n";
     response.is_replayable = how.fields.empty() && response.body_bytes <= body_limit;
+    if (response.status == 307) {
+        // A redirect that cannot be stored releases the key, so the upstream must not send one after an execution.
+        if (!std::exchange(response.is_replayable, true)) response.body_bytes = 0;
+        how.fields = fmt::format("Location: {}\r\n", new_target);
+    }
     if (upstream_fault()) {
         const int variant = random_between(1, 4);
         if (variant == 1) how.is_truncated = true;
@@ -141,8 +153,10 @@ void Upstream::handle(Link& link, Attempt& attempt, const std::string& token) {
         after(random_between(0ms, chance(20) ? 1s : 10ms), [&attempt, token] { commit_response(attempt, token); });
     if (!commits && upstream_fault() && chance(70)) return fail(link, attempt);
     const bool is_async = world().scenario.is_async();
-    auto& response = world().checker.add_response(attempt.key, &attempt, upstream_fault() && chance(20) ? 500 : 201);
+    auto& response = world().checker.add_response(attempt.key, &attempt, choose_status(attempt));
     response.is_result = response.status == 201 || !is_async;
+    // An earlier attempt leaves the outcome unknown after a redirect.
+    if (response.status == 307) response.is_result = !attempt.is_takeover;
     const auto how = choose_transmission(response);
     // The outcome of a request without a key stays unknown after an error that cannot be stored.
     if (world().scenario.kind == Kind::content && response.status == 500) response.is_result = response.is_replayable;

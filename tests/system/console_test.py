@@ -122,6 +122,11 @@ class Console(SystemCase):
         self.assertEqual((observed["duplicates"], observed["duplicates_after_restart"]), ("1", "0"))
         self.assertCountEqual([row.split()[1] for row in observed["attention"]], [f"/pay/{key}" for key in "abcd"])
         self.assertEqual(observed["phone_overflow"], 0)
+        crashed, truncated = observed["groups"]
+        self.assertIn("instance stopped", crashed)
+        self.assertRegex(truncated, r"^1 key: connection failure after .* from app")
+        self.assertCountEqual([row.split()[1] for row in observed["group_preview"]], [f"/pay/{key}" for key in "bcd"])
+        self.assertIn("may have executed", observed["group_warning"])
 
         rejection, = observed["rejections"]
         for text in ("409 outcome unknown", "GMT+9", self.pay("d").json()["detail"][:40]):

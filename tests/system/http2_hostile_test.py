@@ -421,7 +421,8 @@ class HostileUpstreams(HostileCase):
     def start_upstream(self, *initial, response_timeout="30s", **server):
         upstream = FrameUpstream(*initial)
         self.addCleanup(upstream.stop)
-        self.start(upstream, {"protocol": "http2", "timeouts": {"response": response_timeout}}, **server)
+        settings = {"protocol": "http2", "timeouts": {"response": response_timeout}, "throttle": False}
+        self.start(upstream, settings, **server)
 
     def assert_fails(self, send_request):
         """Asserts that the client gets 502 or, if the response has already started, a truncated response."""

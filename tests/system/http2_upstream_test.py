@@ -122,7 +122,7 @@ class StreamLimits(UpstreamCase):
         app.scripts.append(lambda connection, stream: connection.send(settings((MAX_CONCURRENT_STREAMS, 1))))
         proxy = self.proxy_for(app)
         self.send(proxy, "held")
-        wait_until(lambda: app.connections and app.connections[0].settings_acks, "the limit is acknowledged")
+        wait_until(lambda: app.connections and app.connections[0].settings_acks == 2, "the limit is acknowledged")
         self.assertEqual(proxy.post("k").status, 201)
         self.assertEqual([list(connection.streams) for connection in app.connections], [[1], [1]])
 

@@ -7,12 +7,14 @@ import gzip
 import json
 import os
 import pty
+import re
 import select
 import shlex
 import sqlite3
 import subprocess
+import time
 import unittest
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from harness.cases import on_both_stores
 from harness.client import keyed
@@ -20,6 +22,7 @@ from harness.http import request_bytes, response_bytes
 from harness.proxy import binary, run_command
 from harness.upstream import CLOSE, Gate
 from harness.waiting import DEFAULT_TIMEOUT
+from harness.waiting import wait_until
 from records_test import RecordsCase, audit_events
 
 LABELS = {"record": {"labels": {"order": "json:/order", "account": "header:X-Account"}}}
@@ -238,6 +241,81 @@ class Incidents(IncidentCase):
                               ["released", *["rejected: precondition failed"] * 3])
 
 
+class GroupCase(IncidentCase):
+    def groups(self, proxy, query=""):
+        """Returns each group with the orders that its filter selects."""
+        result = proxy.admin_request("GET", f"/v1/incidents?{query}").json()
+        self.assertTrue(result["complete"])
+        for group in result["incidents"]:
+            page = proxy.admin_request("GET", "/v1/records?" + urlencode(group["filter"], True, quote_via=quote)).json()
+            group["orders"] = orders(page["records"])
+            self.assertEqual(group["count"], len(group["orders"]), group)
+        return result["incidents"]
+
+
+@on_both_stores
+class Groups(GroupCase):
+    def test_one_command_releases_one_group(self):
+        """[R67] Issue 48: a 503 that takes more than 250 ms blocks its key. Another cause occurs in the same period."""
+        def shed(_):
+            deadline = time.monotonic() + 0.3
+            wait_until(lambda: time.monotonic() > deadline, "the response is no longer prompt")
+            return response_bytes(503)
+
+        upstream, proxy = self.setup_pair(shed, policy=LABELS)
+        started = time.monotonic()
+        self.send(proxy, "shed-1")
+        upstream.respond_once(CLOSE)
+        self.send(proxy, "closed")
+        self.send(proxy, "shed-2", account="b")
+        elapsed = time.monotonic() - started
+        slow, closed = self.groups(proxy)
+        self.assertEqual((slow["orders"], closed["orders"]), (["shed-1", "shed-2"], ["closed"]))
+        number, unit = re.fullmatch(r"2 keys: 503 after ([\d.]+) (m?s) from app", slow["summary"]).groups()
+        self.assertTrue(0.29 <= float(number) / (1000 if unit == "ms" else 1) <= elapsed, slow)
+        self.assertIn("Retry-After", slow["remedy"])
+        self.assertNotIn("Retry-After", closed["remedy"])
+        self.assertEqual(self.groups(proxy, "state=completed"), [])
+
+        listed = proxy.keys("list")
+        self.assertEqual(len(listed.stdout.splitlines()), 4)
+        lines = [line.strip() for line in listed.stderr.splitlines()]
+        remedy, command = lines[lines.index(slow["summary"]) + 1:][:2]
+        self.assertEqual(remedy, slow["remedy"])
+        preview = run_command(*shlex.split(command)[1:], "--reason", "not in the ledger").stdout
+        self.assertIn("may already have executed 2 of them", preview)
+        self.assertEqual(len(self.records(proxy)), 3)
+        self.assertEqual(run_command(*shlex.split(preview.splitlines()[-1])[1:]).returncode, 0)
+        self.assertEqual(orders(self.records(proxy)), ["closed"])
+
+
+class GroupBoundaries(GroupCase):
+    def test_each_filter_selects_exactly_its_group(self):
+        """[R67] Only a gap of more than a minute ends a group. One reason can be the beginning of another."""
+        _, proxy = self.setup_pair(CLOSE, policy=LABELS)
+        status = "the upstream returned status 503"
+        rows = {"a": ("pay", status, 0, 1000), "b": ("pay", status, 60_000, 9000), "c": ("pay", status, 120_000, 200),
+                "later": ("pay", status, 180_001, 50), "longer": ("pay", f"{status}; see the checkpoint", 2, 50),
+                "removed": ("old", status, 1, 50)}
+        for order in rows:
+            self.send(proxy, order, account="b" if order == "b" else "acme")
+        ids = {record["labels"]["order"]: bytes.fromhex(record["id"]) for record in self.records(proxy)}
+        start = int(time.time() - 600) * 1000
+        path = self.store_url().removeprefix("sqlite:")
+        with contextlib.closing(sqlite3.connect(path, timeout=DEFAULT_TIMEOUT)) as database, database:
+            for order, (route, reason, offset, duration) in rows.items():
+                database.execute(
+                    "UPDATE records SET route = ?, reason = ?, created_ms = ?, lease_until_ms = ? WHERE id = ?",
+                    (route, reason, start + offset, start + offset + duration, ids[order]))
+        groups = self.groups(proxy)
+        self.assertEqual([group["orders"] for group in groups], [["a", "b", "c"], ["later"], ["longer"], ["removed"]])
+        self.assertEqual((groups[0]["summary"], groups[3]["summary"]),
+                         ("3 keys: 503 after 1.0 s from app", "1 key: 503 after 50 ms"))
+        self.assertEqual([group["orders"] for group in self.groups(proxy, "label=account%3Dacme&route=pay")],
+                         [["later"], ["c"], ["longer"], ["a"]])
+        self.assertIn("--label account=b ", proxy.keys("list", "--label", "account=b").stderr)
+
+
 class Command(IncidentCase):
     def test_list_follows_cursors(self):
         """[R67] A page has at most 1,000 records, and the command must combine pages without losing any."""
@@ -308,7 +386,8 @@ class Command(IncidentCase):
 
     def test_resolve_rejects_malformed_json(self):
         """[R67] JSON is defined by RFC 8259, and the suffix +json by RFC 6839."""
-        _, proxy = self.setup_pair(CLOSE, policy=LABELS)
+        # Each case needs an unknown outcome, and the throttle would refuse the later ones.
+        _, proxy = self.setup_pair(CLOSE, policy=LABELS, upstreams={"app": {"throttle": False}})
         plain = {"Content-Type": "application/json"}
         compressed = {**plain, "Content-Encoding": "gzip"}
         for order, (expected, status, headers, body) in enumerate((

@@ -7,10 +7,11 @@ from harness.client import keyed
 from harness.http import ProtocolError, request_bytes, response_bytes
 from harness.ports import free_port
 from harness.upstream import CLOSE, RESET, Gate
+from harness.waiting import wait_until
 
 RECORDED = [200, 201, 202, 204, 206, 301, 302, 303, 400, 402, 404, 405, 406, 410, 411, 412, 413, 415, 422, 424, 428,
             431, 451, 500, 501, 505, 507, 511, 599]
-FREE = [307, 308, 401, 403, 407, 408, 409, 421, 423, 425, 429, 503]
+FREE = [307, 308, 401, 403, 407, 408, 409, 419, 421, 423, 425, 429, 503]
 UNKNOWN = [502, 504]
 
 FULL_RESPONSE = response_bytes(201, b"x" * 1000)
@@ -51,7 +52,8 @@ class StatusTable(SystemCase):
         upstream, proxy = self.setup_pair()
         for status in FREE:
             with self.subTest(status):
-                upstream.respond_once(response_bytes(status, b"not done", [("Retry-After", "3"), ("Location", "/x")]))
+                fields = [("Retry-After", "3"), ("Location", "/pay/")]
+                upstream.respond_once(response_bytes(status, b"not done", fields))
                 first = proxy.post(f'"k{status}"')
                 self.assertEqual((first.status, first.body, first.get("Retry-After")), (status, b"not done", "3"))
                 second = proxy.post(f'"k{status}"', b'{"another":"payload"}')
@@ -82,6 +84,34 @@ class StatusTable(SystemCase):
                 self.assertEqual(proxy.post(f'"k{status}"').summary(), expected)
 
 
+class StatusLists(SystemCase):
+    def assert_retries(self, record, expected):
+        """`expected` maps the status of the first response to the summary of the retry's response."""
+        upstream, proxy = self.setup_pair(policy={"record": record})
+        retries = {}
+        for status in expected:
+            upstream.respond_once(response_bytes(status))
+            self.assertEqual(proxy.post(f"k{status}").status, status)
+            retries[status] = proxy.post(f"k{status}").summary()
+        self.assertEqual(retries, expected)
+
+    def test_419_releases_the_key_by_default(self):
+        """[R91] Laravel sends 419 for an expired CSRF token, before the handler runs."""
+        self.assert_retries({}, {419: (201, None), 402: (402, None)})
+
+    def test_add_and_remove_keep_the_other_statuses(self):
+        """[R91]"""
+        executed, unknown = (201, None), (409, "outcome-unknown")
+        self.assert_retries(
+            {"free_statuses": ["add 402", "remove 409"], "unknown_statuses": ["add 500", "remove 504"]},
+            {402: executed, 409: (409, None), 429: executed, 500: unknown, 504: (504, None), 502: unknown})
+
+    def test_changes_cannot_be_mixed_with_plain_statuses(self):
+        upstream, proxy = self.setup_pair()
+        proxy.reload(self.config(upstream, {"record": {"free_statuses": ["add 402", 429]}}), expect="failure")
+        wait_until(lambda: "all entries or none" in proxy.stderr_text(), "the error names the rule")
+
+
 @on_both_stores
 class FailedAttempts(SystemCase):
     def test_refused_connection_releases_key(self):
@@ -103,7 +133,7 @@ class FailedAttempts(SystemCase):
 
     def test_incomplete_or_malformed_response_makes_outcome_unknown(self):
         """[R60][R62][R87][R120] The client gets 502, and retries get 409 without being forwarded."""
-        upstream, proxy = self.setup_pair()
+        upstream, proxy = self.setup_pair(upstreams={"app": {"throttle": False}})
         for number, (name, steps) in enumerate(BROKEN_RESPONSES.items()):
             with self.subTest(name):
                 upstream.respond_with(*steps)

@@ -57,7 +57,8 @@ class OperatorActions(RecordsCase):
         self.assert_problem(proxy.post('"order-1"', BODY), "outcome-unknown")
 
         listed = proxy.keys("list", "--state", "unknown")
-        self.assertEqual((listed.returncode, listed.stderr), (0, ""))
+        self.assertEqual(listed.returncode, 0)
+        self.assertIn("1 key: connection failure", listed.stderr)
         heading, line = listed.stdout.splitlines()
         self.assertEqual(heading.split()[:3], ["REFERENCE", "STATE", "ATTEMPT"])
         reference, state, attempt, _, _, route, _, method, path, request_id = line.split()

@@ -182,28 +182,49 @@ class Redirects(RedirectCase):
     def test_duplicate_at_the_old_target_delays_the_redirected_request(self):
         upstream, proxy = self.setup_pair()
         gate = Gate()
-        upstream.respond_once(redirect("/pay/eu"))
-        upstream.respond_once(gate, redirect("/pay/eu"))
+        upstream.respond_once(redirect("/pay/"))
+        upstream.respond_once(gate, redirect("/pay/"))
         proxy.post("k")
         with concurrent.futures.ThreadPoolExecutor() as pool:
             pool.submit(proxy.post, "k")
             upstream.wait_for(2)
-            redirected = proxy.post("k", target="/pay/eu")
+            redirected = proxy.post("k", target="/pay/")
             gate.set()
         self.assert_problem(redirected, "in-flight")
-        self.assertEqual(proxy.post("k", target="/pay/eu").status, 201)
+        self.assertEqual(proxy.post("k", target="/pay/").status, 201)
 
 
 @on_both_stores
 class StoredRedirect(SystemCase):
     def test_latest_redirect_is_replayed(self):
         upstream, proxy = self.setup_pair()
-        for location in ("/pay/a", "/pay/b"):
+        for location in ("https://a.example/pay/", "/pay/"):
             upstream.respond_once(redirect(location))
             latest = proxy.post("k")
             self.assertEqual((latest.get("Location"), latest.replayed), (location, False))
-        proxy.post("k", target="/pay/b")
+        proxy.post("k", target="/pay/")
         self.assert_replay_of(latest, proxy.post("k"))
+
+
+@on_both_stores
+class RedirectAfterEffect(SystemCase):
+    def test_old_target_replays_a_redirect_that_was_not_followed(self):
+        upstream, proxy = self.setup_pair()
+        for status, location in ((307, "/pay/receipt"), (308, "/pay?step=2")):
+            with self.subTest(location):
+                key = str(uuid.uuid4())
+                upstream.respond_once(redirect(location, status))
+                first = proxy.post(key)
+                self.assertEqual((first.status, first.replayed), (status, False))
+                self.assert_replay_of(first, proxy.post(key))
+                proxy.stop()  # The next replay must come from the store.
+                proxy.restart()
+                self.assert_replay_of(first, proxy.post(key))
+                followed = proxy.post(key, target=location)
+                self.assertEqual((followed.status, followed.replayed), (201, False))
+                self.assert_replay_of(first, proxy.post(key))
+                self.assert_replay_of(followed, proxy.post(key, target=location))
+                self.assertEqual([sent.target for sent in upstream.requests if sent.key == key], ["/pay", location])
 
 
 class UnfinishedRedirect(OnPostgres, SystemCase):

@@ -1,6 +1,7 @@
 """Tests store outages. The proxy must fail closed, deliver pending responses, execute no request twice, and recover
 automatically."""
 
+import select
 import time
 import unittest
 
@@ -9,7 +10,7 @@ from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 SHORT_TIMEOUT = {"timeout": "1500ms"}  # This timeout must expire only while the store is unavailable.
 BODY = b'{"amount":100}'
@@ -199,6 +200,19 @@ class BlockedWrites(OutageCase):
                             "201 or 409 outcome-unknown")
         self.assertEqual(upstream.hits(), 1 if result.status == 201 else 0)
         self.assertEqual(self.retry_until_success(proxy, '"fresh"').status, 201)
+
+    def test_duplicates_fail_together_with_the_first_request(self):
+        """The first response takes one store timeout. A second claim would take another."""
+        upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT)
+        with blocked_store(self):
+            start = time.monotonic()
+            connections = [self.start_request(proxy) for _ in range(10)]
+            self.assertTrue(select.select([connection.sock for connection in connections], [], [], DEFAULT_TIMEOUT)[0])
+            first = time.monotonic() - start
+            for connection in connections:
+                self.assert_problem(connection.receive(), "store-unavailable")
+            self.assertLess(time.monotonic() - start, 1.5 * first)
+        self.assertEqual(upstream.hits(), 0)
 
     def test_response_is_recorded_once_writes_resume(self):
         """[R72] The client gets the response marked as unrecorded, and retries are not executed in the meantime."""

@@ -12,7 +12,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
         jwks scope_limit body_rate threads gateway proxy_command proxy_settings
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
-        http2_peers http2_hostile http2_conformance http2_upstream overload
+        http2_peers http2_hostile http2_conformance http2_upstream overload throttle
         browser front_proxies
         init equivalent_requests long_work incident grpc protocol_change storage_budget system_limits
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
@@ -95,6 +95,8 @@ oncegate_python_test("bench: smoke run" system bench/run.py
 oncegate_python_test("bench: shared database smoke run" system bench/shared_database.py
     $<TARGET_FILE:oncegate> --smoke FULL)
 oncegate_python_test("bench: hostile clients smoke run" system bench/hostile.py $<TARGET_FILE:oncegate> --smoke FULL)
+oncegate_python_test("bench: overloaded upstream smoke run" system bench/overload.py
+    $<TARGET_FILE:oncegate> --smoke FULL)
 
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT build_prefix)
   oncegate_python_test("bench: instruction and system call counts" system bench/instructions.py

@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import pathlib
 import socket
 import ssl
 import unittest
@@ -12,7 +13,7 @@ from harness.client import Connection, keyed
 from harness.http import request_bytes, response_bytes
 from harness.certificates import CertificateAuthority
 from harness.ports import free_port
-from harness.programs import NodeServer, node, run
+from harness.programs import Haproxy, NodeServer, node, run
 from harness.upstream import CLOSE
 from harness.waiting import DEFAULT_TIMEOUT
 
@@ -227,6 +228,33 @@ class HttpsUpstream(TlsCase):
         self.assertEqual(first.status, 200, first)
         self.assert_replay_of(first, front.post('"k"'))
         self.assertEqual(upstream.hits(), 3)
+
+    def test_refused_client_certificate_releases_the_key(self):
+        """In TLS 1.3, the client sends its request before the server's alert arrives (RFC 8446, section 4.4.2.4)."""
+        upstream, ca = self.upstream(), self.authority.certificate
+        pathlib.Path(f"{self.certificate}.key").symlink_to(self.key)  # HAProxy looks for the key under this name.
+        server = Haproxy(self.directory, f"""listen app
+            bind 127.0.0.1:{{port}} ssl crt {self.certificate} ssl-min-ver TLSv1.3 ca-file {ca} verify required
+            server app 127.0.0.1:{upstream.port}""")
+        self.addCleanup(server.stop)
+
+        def config(*identity, connect="250ms"):
+            """The proxy repeats a refused connection until the timeout `connect` expires."""
+            tls = {"ca": ca, **dict(zip(("certificate", "private_key"), identity))}
+            # The default handoff to a local server would detect the refusal before the request is sent.
+            return self.config(upstream, upstreams={"app": {
+                "servers": [f"https://127.0.0.1:{server.port}"], "tls": tls, "handoff": "reuse",
+                "timeouts": {"connect": connect}}})
+
+        proxy, bodies = self.proxy(config()), {"small": b"{}", "large": bytes(1 << 20)}
+        for identity in ((), CertificateAuthority(self.directory, "untrusted").issue("mallory")):
+            proxy.reload(config(*identity))
+            for key, body in bodies.items():
+                with self.subTest(key, has_certificate=bool(identity)):
+                    self.assert_problem(proxy.post(key, body), "upstream-unreachable")
+        proxy.reload(config(*self.authority.issue("front"), connect="10s"))
+        self.assertEqual([proxy.post(key, body).status for key, body in bodies.items()], [201, 201])
+        self.assertEqual(upstream.hits(), 2)
 
     def test_untrusted_upstream_certificate_returns_502(self):
         """[R61] The request is not sent."""

@@ -105,6 +105,38 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Report"}}}
         default: {$ref: "#/components/responses/Problem"}
 
+  /v1/incidents:
+    get:
+      operationId: listIncidents
+      summary: Group the unknown outcomes that match all filters by route, reason and period
+      description: >-
+        The filters are those of listRecords. A gap of more than a minute between creation times starts a new group.
+        A group is no evidence of whether its requests were executed.
+      parameters:
+        - {name: state, in: query, schema: {type: array, items: {$ref: "#/components/schemas/State"}}}
+        - {name: route, in: query, schema: {type: string}}
+        - {name: since, in: query, schema: {type: string}}
+        - {name: until, in: query, schema: {type: string}}
+        - {name: reason, in: query, schema: {type: string}}
+        - {name: label, in: query, schema: {$ref: "#/components/schemas/Strings"}}
+        - {name: search, in: query, schema: {type: string}}
+        - {name: request_id, in: query, schema: {type: string}}
+      responses:
+        "200":
+          description: The groups, largest first.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [incidents, complete]
+                properties:
+                  incidents: {type: array, items: {$ref: "#/components/schemas/Incident"}}
+                  complete:
+                    type: boolean
+                    description: >-
+                      False if the scan reached its limit of one second. Groups may then be missing, and a filter may
+                      select more records than its group counts.
+        default: {$ref: "#/components/responses/Problem"}
   /v1/records:
     get:
       operationId: listRecords
@@ -122,7 +154,9 @@ paths:
         - {name: until, in: query, description: The exclusive end of the creation time range., schema: {type: string}}
         - name: reason
           in: query
-          description: A case-insensitive substring of the reason of the record or its delivery.
+          description: >-
+            A case-insensitive substring of the reason of the record or its delivery. A value in double quotes must
+            match the whole reason.
           schema: {type: string}
         - name: label
           in: query
@@ -590,6 +624,26 @@ components:
         keyless_repeats: {type: integer, description: Repeats without a key that were forwarded since startup.}
         step_seconds: {type: integer}
         history: {type: array, maxItems: 60, items: {$ref: "#/components/schemas/Interval"}}
+    Incident:
+      type: object
+      required: [count, summary, remedy, filter]
+      properties:
+        count: {type: integer}
+        summary: {type: string, description: The cause and the median duration. The wording may change.}
+        remedy: {type: string}
+        filter:
+          type: object
+          description: The parameters of listRecords that select the records of this group.
+          required: [state, route, reason, since, until, label]
+          properties:
+            state: {const: unknown}
+            route: {type: string}
+            reason: {type: string}
+            since: {type: string}
+            until: {type: string}
+            label: {$ref: "#/components/schemas/Strings"}
+            search: {type: string}
+            request_id: {type: string}
     Event:
       type: object
       required: [time, key_hash, outcome, status, attempt, replayed]

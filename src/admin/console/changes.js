@@ -21,6 +21,7 @@ const actions = {
 };
 const executed_warning = 'The upstream has already executed the request, so a retry will execute it a second time.';
 const release_warnings = {
+  unknown: 'Requests with an unknown outcome may have executed, even if they failed in the same way.',
   completed: executed_warning,
   not_replayable: executed_warning,
   undelivered: 'The stored request of an undelivered record is discarded and can no longer be redelivered.',

@@ -1,5 +1,5 @@
 // The overview page. It shows GET /v1/overview and the newest records that need attention.
-import { list_records } from './api.js';
+import { call_api, list_records } from './api.js';
 import { count_group, draw_charts, outcome_groups } from './charts.js';
 import { $, $$, fill, format_count, format_ms, make, make_table, make_time, plural, words } from './dom.js';
 import { attention_states, make_record_table, no_owner, records_url, rejection_reason } from './record_table.js';
@@ -120,14 +120,31 @@ export function show_overview(overview, window) {
   show_rejections(overview);
 }
 
-/** Lists the first few records that need attention. */
+/** Returns the largest groups of unknown outcomes. Each links to its records, where the bulk actions are. */
+async function make_incidents() {
+  const shown_max = 5;
+  const { incidents, complete } = await call_api('/v1/incidents');
+  const entries = incidents.slice(0, shown_max).map(({ summary, remedy, filter: { label, ...filter } }) => make_entry(
+    make('a', summary, { href: records_url(filter) }), make('span.muted', make_time(filter.since)),
+    `Route ${filter.route}. These requests may have executed. ${remedy}`));
+  return make('ul.entries', [
+    entries,
+    incidents.length > shown_max && make('li.muted', `${plural(incidents.length - shown_max, 'more group')} not shown`),
+    !complete && make('li.muted', 'The scan reached its time limit, so the groups are incomplete.'),
+  ]);
+}
+
+/** Lists the groups of unknown outcomes and the first few records that need attention. */
 export async function show_attention() {
   const filter = { state: attention_states };
   try {
     const { records, next } = await list_records(filter, { limit: 5 });
     const abandoned = await list_records(no_owner, { limit: 5 });
+    const incidents = records.length > 0 && await make_incidents()
+      .catch((error) => make('p.muted', `The unknown outcomes cannot be grouped. ${error.message}`));
     records.unshift(...abandoned.records);
     fill($('#attention'), [
+      incidents,
       records.length > 0 && make_record_table(records, ['Request', 'Labels', 'State', 'Created']),
       next && make('footer', make('a', 'Show all', { href: records_url(filter) })),
       abandoned.records.length === 5

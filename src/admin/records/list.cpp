@@ -5,10 +5,12 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <boost/json/array.hpp>
 #include <boost/json/serialize.hpp>
 #include <chrono>
 #include <cstdint>
 #include <limits>
+#include <map>
 #include <span>
 #include <string>
 #include <string_view>
@@ -17,6 +19,7 @@
 
 #include "admin/api/json_body.hpp"
 #include "admin/endpoints.hpp"
+#include "admin/records/incidents.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 #include "base/clock.hpp"
@@ -38,7 +41,7 @@ struct RecordFilter {
     std::string route;                ///< a route ID
     std::int64_t since_ms = 0;        ///< the earliest creation time, inclusive
     std::int64_t until_ms = std::numeric_limits<std::int64_t>::max();  ///< the end of the range, exclusive
-    std::string reason;                                                ///< a substring in lower case
+    std::string reason;  ///< in lower case; a substring, or the whole reason in double quotes
     std::string request_id;
     std::vector<core::Label> labels;
     std::string search;             ///< a key, the value of any label, or a request ID
@@ -111,7 +114,9 @@ bool RecordFilter::matches_request(const core::Record& record) const {
 
 bool RecordFilter::matches_outcome(const core::Record& record, const RecordDetails& details) const {
     if (!states.empty() && std::ranges::count(states, display_state(record, details)) == 0) return false;
+    const bool is_quoted = reason.size() >= 2 && reason.starts_with('"') && reason.ends_with('"');
     const auto has_reason = [&](std::string_view text) {
+        if (is_quoted) return base::iequals(text, std::string_view(reason).substr(1, reason.size() - 2));
         return base::to_lower(text).find(reason) != std::string::npos;
     };
     return has_reason(record.reason) || (details.request && has_reason(details.request->reason));
@@ -232,6 +237,29 @@ Task<Result<std::vector<std::string>, Response>> read_matches(const Services& se
     co_return matches;
 }
 
+/// `filter` is that of the request. The group's own filter keeps the conditions that the group does not replace.
+boost::json::object incident_json(const Incident& incident, const RecordFilter& filter, const config::Config& config) {
+    const auto route = std::ranges::find_if(
+        config.routes, [&](const config::Route& item) { return item.policy && item.id() == incident.route; });
+    const bool is_configured = route != config.routes.end();
+    // The reason is quoted because it can be a part of another group's reason.
+    boost::json::object selection{{"state", "unknown"},
+                                  {"route", is_configured ? route->name : incident.route},
+                                  {"reason", fmt::format("\"{}\"", incident.reason)},
+                                  {"since", format_time(incident.since_ms)},
+                                  {"until", format_time(incident.until_ms)}};
+    boost::json::array labels;
+    for (const auto& label : filter.labels) labels.emplace_back(label.name + '=' + label.value);
+    selection["label"] = std::move(labels);
+    if (!filter.request_id.empty()) selection["request_id"] = filter.request_id;
+    if (!filter.search.empty()) selection["search"] = filter.search;
+    const auto upstream = is_configured ? config.upstreams[route->upstream].name : std::string();
+    return {{"count", incident.count},
+            {"summary", incident_summary(incident, upstream)},
+            {"remedy", incident_remedy(incident.reason)},
+            {"filter", std::move(selection)}};
+}
+
 /// Shows the first record in `ids` that exists.
 Task<Response> show(const Request& request, std::span<const core::RecordId> ids, std::string_view not_found_detail) {
     auto& store = request.services.store;
@@ -272,6 +300,43 @@ Task<Response> list_records(const Request& request) {
     const auto next = query->cursor.empty() ? "null" : boost::json::serialize(boost::json::string_view(query->cursor));
     co_return json_text_response(fmt::format(R"({{"records":[{}],"next":{}{}}})", fmt::join(records, ","), next,
                                              query->unknown_route ? R"(,"unknown_route":true)" : ""));
+}
+
+Task<Response> list_incidents(const Request& request) {
+    auto query = read_list_query(request);
+    if (query.has_error()) co_return std::move(query).error();
+    const auto filter = query->filter;
+    query->filter.states.assign(1, "unknown");
+    auto& store = request.services.store;
+    const auto deadline = base::SteadyClock::now() + search_time_limit;
+    std::map<core::RecordId, UnknownOutcome> found;  // A listing can repeat a record.
+    bool complete = false;
+    while (!complete && base::SteadyClock::now() < deadline) {
+        const auto page = co_await read_page(store, *query, search_batch);
+        if (page.has_error()) co_return page.error();
+        query->cursor = page->next;
+        complete = page->next.empty();
+        for (const auto& record : page->records) {
+            if (!filter.matches_request(record)) continue;
+            if (!found.empty() && base::SteadyClock::now() >= deadline) {
+                complete = false;
+                break;
+            }
+            const auto details = co_await load_details(store, record, Detail::summary);
+            if (details.has_error()) co_return problem(details.error());
+            // A record with a stored request is reported as `in_flight` or `undelivered`.
+            if (details->request || !filter.matches_outcome(record, *details)) continue;
+            found[record.id] = {record.route, record.reason, record.created_ms, record.lease_until_ms, record.attempt};
+        }
+    }
+    std::vector<UnknownOutcome> outcomes;
+    for (auto& entry : found) outcomes.push_back(std::move(entry.second));
+    const auto config = request.services.status.config();
+    boost::json::array incidents;
+    for (const auto& incident : group_incidents(std::move(outcomes)))
+        incidents.push_back(incident_json(incident, filter, *config));
+    const boost::json::object body{{"incidents", std::move(incidents)}, {"complete", complete}};
+    co_return json_response(body);
 }
 
 Task<Response> show_record(const Request& request) {

@@ -27,11 +27,10 @@ std::string user_name() {
     return user != nullptr ? user->pw_name : std::string();
 }
 
-std::string page_target(const KeysFilter& filter, std::size_t limit, const std::string& cursor) {
-    constexpr std::size_t page_max = 1000;
-    auto target = fmt::format("/v1/records?limit={}&cursor={}", std::min(limit, page_max), url_encode(cursor));
+std::string filter_query(const KeysFilter& filter) {
+    std::string query;
     const auto add = [&](std::string_view name, const std::string& value) {
-        target += fmt::format("&{}={}", name, url_encode(value));
+        query += fmt::format("{}{}={}", query.empty() ? "" : "&", name, url_encode(value));
     };
     for (const auto& state : filter.states) add("state", state);
     for (const auto& label : filter.labels) add("label", label);
@@ -40,7 +39,13 @@ std::string page_target(const KeysFilter& filter, std::size_t limit, const std::
     add("until", filter.until);
     add("reason", filter.reason);
     add("request_id", filter.request_id);
-    return target;
+    return query;
+}
+
+std::string page_target(const KeysFilter& filter, std::size_t limit, const std::string& cursor) {
+    constexpr std::size_t page_max = 1000;
+    return fmt::format("/v1/records?limit={}&cursor={}&{}", std::min(limit, page_max), url_encode(cursor),
+                       filter_query(filter));
 }
 
 /// Returns the text between the brackets of `records` in a page, which has the form `{"records":[...],"next":...}`.
@@ -79,6 +84,11 @@ json::object change_body(const KeysOptions& options, json::object body) {
     body["actor"] = options.actor.empty() ? user_name() : options.actor;
     if (options.allow_duplicate) body["maybe_executed"] = true;
     return body;
+}
+
+json::object fetch_incidents(const AdminClient& admin, const KeysFilter& filter) {
+    const auto reply = admin.get("/v1/incidents?" + filter_query(filter));
+    return reply.status == 404 ? json::object() : parse_response(reply);
 }
 
 RecordListing fetch_records(const AdminClient& admin, const KeysFilter& filter, std::size_t limit,

@@ -71,11 +71,8 @@ std::string shell_argument(std::string_view text) {
     return std::ranges::all_of(text, is_plain) ? std::string(text) : base::shell_quoted(text);
 }
 
-/// Returns the command that changes the records of a non-empty preview. Its time range is that of these records, so
-/// that neither a relative time nor a newer record alters the set.
-std::string confirming_command(const KeysOptions& options, const json::array& preview, BulkAction action) {
-    std::set<std::string> times;  // These timestamps sort in time order.
-    for (const auto& record : preview) times.insert(string_at(record.as_object(), "created_at"));
+/// Returns the command line that has the same effect as `options`.
+std::string bulk_command(const KeysOptions& options, BulkAction action) {
     auto command = fmt::format("oncegate keys {}", action_name(action));
     const auto add = [&](std::string_view option, std::string_view value) {
         if (!value.empty()) command += fmt::format(" {} {}", option, shell_argument(value));
@@ -88,14 +85,37 @@ std::string confirming_command(const KeysOptions& options, const json::array& pr
     for (const auto& label : options.filter.labels) add("--label", label);
     add("--reason-contains", options.filter.reason);
     add("--request-id", options.filter.request_id);
-    add("--since", *times.begin());
-    add("--until", admin::format_time(admin::parse_time(*times.rbegin()).value_or(0) + 1));
+    add("--since", options.filter.since);
+    add("--until", options.filter.until);
     if (options.allow_duplicate) command += " --allow-duplicate";
     if (options.json) command += " --json";
     add("--actor", options.actor);
     add("--reason", options.reason);
-    add("--confirm", confirmation_value(preview, action));
-    return command;
+    add("--confirm", options.confirm);
+    return options.dry_run ? command + " --dry-run" : command;
+}
+
+/// Returns the command that changes the records of a non-empty preview. Its time range is that of these records, so
+/// that neither a relative time nor a newer record alters the set.
+std::string confirming_command(KeysOptions options, const json::array& preview, BulkAction action) {
+    std::set<std::string> times;  // These timestamps sort in time order.
+    for (const auto& record : preview) times.insert(string_at(record.as_object(), "created_at"));
+    options.filter.since = *times.begin();
+    options.filter.until = admin::format_time(admin::parse_time(*times.rbegin()).value_or(0) + 1);
+    options.dry_run = false;
+    options.confirm = confirmation_value(preview, action);
+    return bulk_command(options, action);
+}
+
+/// Returns the command that previews the release of a group. `options` supplies the labels and the request ID.
+std::string incident_command(KeysOptions options, const json::object& filter) {
+    options.filter.states = {string_at(filter, "state")};
+    options.filter.route = string_at(filter, "route");
+    options.filter.reason = string_at(filter, "reason");
+    options.filter.since = string_at(filter, "since");
+    options.filter.until = string_at(filter, "until");
+    options.dry_run = true;
+    return bulk_command(options, BulkAction::release);
 }
 
 void print_preview(std::ostream& out, const json::array& preview) {
@@ -219,6 +239,28 @@ ExitCode change_all_previewed(const AdminClient& admin, const KeysOptions& optio
 }
 
 }  // namespace
+
+void print_incidents(const AdminClient& admin, const KeysOptions& options) {
+    constexpr std::size_t shown_max = 10;
+    try {
+        const auto result = fetch_incidents(admin, options.filter);
+        if (result.empty()) return;
+        const auto& incidents = result.at("incidents").as_array();
+        std::cerr << "\nUnknown outcomes by cause and period. These requests may have executed.\n";
+        for (std::size_t i = 0; i < std::min(incidents.size(), shown_max); ++i) {
+            const auto& incident = incidents[i].as_object();
+            std::cerr << fmt::format("\n{}\n  {}\n  {}\n", string_at(incident, "summary"),
+                                     string_at(incident, "remedy"),
+                                     incident_command(options, incident.at("filter").as_object()));
+        }
+        if (incidents.size() > shown_max)
+            std::cerr << fmt::format("\nThese are the {} largest of {} groups.\n", shown_max, incidents.size());
+        if (!result.at("complete").as_bool())
+            std::cerr << "\nThe scan reached its time limit, so the groups are incomplete. Narrow the filter.\n";
+    } catch (const std::exception& error) {
+        std::cerr << "The unknown outcomes cannot be grouped: " << error.what() << '\n';
+    }
+}
 
 ExitCode change_matching_records(const AdminClient& admin, const KeysOptions& options, BulkAction action) {
     const auto preview = preview_records(admin, options.filter, action);

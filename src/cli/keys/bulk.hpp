@@ -17,4 +17,8 @@ enum class BulkAction : std::uint8_t { release, redeliver };
 /// changed. Throws BadInput or AdminUnreachable only before the first change.
 ExitCode change_matching_records(const AdminClient& admin, const KeysOptions& options, BulkAction action);
 
+/// Prints the largest groups of unknown outcomes that match the filter to standard error, each with the command that
+/// previews its release. A failure of the admin API is printed instead of thrown.
+void print_incidents(const AdminClient& admin, const KeysOptions& options);
+
 }  // namespace oncegate::cli

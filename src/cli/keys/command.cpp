@@ -1,6 +1,7 @@
 // `oncegate keys`: inspects and changes records through the admin API of a running instance.
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <boost/json/array.hpp>
 #include <boost/json/serialize.hpp>
 #include <functional>
@@ -115,6 +116,8 @@ ExitCode list_records(const AdminClient& admin, const KeysOptions& options) {
     if (listing.records.empty()) std::cerr << "No records match.\n";
     if (!listing.next.empty())
         std::cerr << "There may be more records. Increase --limit or continue with --cursor '" << listing.next << "'\n";
+    const auto is_unknown = [](const json::value& record) { return record.at("state").as_string() == "unknown"; };
+    if (std::ranges::any_of(listing.records, is_unknown)) print_incidents(admin, options);
     return exit_ok;
 }
 
@@ -274,7 +277,8 @@ void add_filter_options(CLI::App& command, KeysFilter& filter) {
     add("--since", filter.since, "TIME", "Created at or after this RFC 3339 time, or within a duration such as 15m");
     add("--until", filter.until, "TIME", "Created before this RFC 3339 time, or more than a duration ago");
     add("--label", filter.labels, "NAME=VALUE", "Has this label (repeatable)");
-    add("--reason-contains", filter.reason, "TEXT", "The record's reason contains this text, ignoring case");
+    add("--reason-contains", filter.reason, "TEXT",
+        "The record's reason contains this text, or equals it if it is in double quotes; ignores case");
     add("--request-id", filter.request_id, "ID", "Has this request ID");
 }
 

@@ -81,7 +81,10 @@ class OutgoingRequest final : public MessageStream<ClientRequest, false> {
         MessageStream::cancel();
     }
 
-    http::SendState send_state() const override { return http::send_state_after(bytes_written()); }
+    http::SendState send_state() const override {
+        // In TLS 1.3, the client can send before the server has verified its certificate (RFC 8446, section 4.4.2.4).
+        return http::send_state_after(connection_.stream().was_certificate_refused() ? 0 : bytes_written());
+    }
 
     bool is_reusable() const override { return keep_alive_ && sent_at_ && !write_failed_ && parser_->is_done(); }
     std::optional<std::chrono::seconds> keep_alive_timeout() const override { return idle_timeout_; }

@@ -112,6 +112,8 @@ constexpr Setting<Upstream> upstream_settings[] = {
     // The maximum is `max_client_streams` in codec/http2/client_connection.hpp.
     {"max_keyed_streams", member<&Upstream::max_keyed_streams>(), integer(1, 100),
      "The maximum number of concurrent keyed requests on one HTTP/2 connection."},
+    {"throttle", member<&Upstream::throttle>(), boolean,
+     "Limits the concurrency of new keys while attempts end with an unknown outcome."},
     {"balance", choice<&Upstream::balance, Balance::round_robin, Balance::least_requests>("round_robin least_requests"),
      "The load balancing algorithm."},
     {"handoff",

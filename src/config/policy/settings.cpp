@@ -103,20 +103,31 @@ std::string show_scope_limit(const Policy& policy) {
 }
 
 /// Reads statuses (`404`), ranges (`500-504`) and classes (`5xx`). If the type of the node allows it, an entry with the
-/// suffix `?` is conditional.
-std::optional<StatusSet> read_statuses(const Node& node, Diagnostics& errors) {
-    StatusSet all;
-    StatusSet conditional;
-    const bool may_be_empty = node.type->shape == ValueType::Shape::list;
-    for (const Node* item : list_items(node, errors, may_be_empty ? "" : "must contain at least one status")) {
+/// suffix `?` is conditional. An entry that starts with `add` or `remove` changes the inherited `statuses`.
+void read_statuses(const Node& node, Diagnostics& errors, StatusSet& statuses) {
+    StatusSet all, conditional, removed;
+    const bool is_list = node.type->shape == ValueType::Shape::list;
+    const auto items = list_items(node, errors, is_list ? "" : "must contain at least one status");
+    std::size_t changes = 0;
+    for (const Node* item : items) {
         auto entry = text(*item, errors);
         if (!entry) continue;
-        const bool is_conditional = node.type->scalar == ValueType::Scalar::free_status && entry->ends_with('?');
-        if (is_conditional) entry->pop_back();
-        if (const auto added = add_statuses(is_conditional ? conditional : all, *entry); !added)
-            errors.add(*item, added.error().message);
+        auto* set = &all;
+        if (node.type->scalar == ValueType::Scalar::free_status && entry->ends_with('?')) {
+            entry->pop_back();
+            set = &conditional;
+        }
+        if (is_list && (entry->starts_with("add ") || entry->starts_with("remove "))) {
+            if (entry->starts_with("remove ")) set = &removed;
+            entry->erase(0, entry->find(' ') + 1);
+            ++changes;
+        }
+        if (const auto added = add_statuses(*set, *entry); !added) errors.add(*item, added.error().message);
     }
-    return all.add_conditional(conditional);
+    if (changes > 0 && changes < items.size())
+        errors.add(node, "either all entries or none must start with add or remove");
+    if (changes == 0) statuses = {};
+    statuses.merge(all.add_conditional(conditional)).remove(removed);
 }
 
 std::optional<std::string> probe_path(const Node& node, Diagnostics& errors) {

@@ -68,8 +68,10 @@ Forms scalar_forms(const ValueType& type) {
         case Scalar::size:
             if (type.min > 0) return {matching("[0-9]+([KMGT]i)?B")};
             return {matching("0|[0-9]+([KMGT]i)?B"), json::object{{"const", 0}}};
-        case Scalar::status: return {matching(status), in_range("integer", 200, 599)};
-        case Scalar::free_status: return {matching(fmt::format("{}\\??", status)), in_range("integer", 200, 599)};
+        case Scalar::status:
+            return {matching(fmt::format("((add|remove) )?{}", status)), in_range("integer", 200, 599)};
+        case Scalar::free_status:
+            return {matching(fmt::format("((add|remove) )?{}\\??", status)), in_range("integer", 200, 599)};
     }
     return {};
 }

@@ -40,6 +40,18 @@ class StatusSet {
         conditional_ |= other.bits_;
         return *this;
     }
+    /// Removes the members of `other`, whether or not they are conditional in either set.
+    StatusSet& remove(const StatusSet& other) {
+        bits_ &= ~(other.bits_ | other.conditional_);
+        conditional_ &= ~(other.bits_ | other.conditional_);
+        return *this;
+    }
+    /// Adds the members of `other`, which decides whether they are conditional.
+    StatusSet& merge(const StatusSet& other) {
+        remove(other).bits_ |= other.bits_;
+        conditional_ |= other.conditional_;
+        return *this;
+    }
     /// Returns true if `status` is a member, conditional or not.
     bool mentions(int status) const {
         return contains(status) || (status >= 0 && status < 600 && conditional_.test(static_cast<std::size_t>(status)));
@@ -218,7 +230,8 @@ struct LabelRule {
 
 struct RecordRule {
     /// A conditional member releases the key only with Evidence::refusal, and is an unknown outcome otherwise.
-    StatusSet free_statuses = StatusSet{307, 308, 401, 403, 407, 409, 421, 423, 425, 429}.add_conditional({408, 503});
+    StatusSet free_statuses =
+        StatusSet{307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429}.add_conditional({408, 503});
     StatusSet unknown_statuses{502, 504};
     bool upstream_decides = false;
     std::uint64_t body_limit = 64ULL << 20;  ///< bytes

@@ -111,7 +111,11 @@ Disposition classify_response(const Policy& policy, const UpstreamResponse& resp
         case Meaning::executed:
             return attempt.key_kind == KeyKind::content ? classify_content(response, attempt.number)
                                                         : classify_executed(response.storability);
-        case Meaning::not_executed: return classify_not_executed(attempt.number);
+        case Meaning::not_executed:
+            // Such a redirect can follow the effect, so a retry at the old target must not execute again.
+            if (response.redirects_elsewhere && attempt.number == 1 && response.storability == Storability::replayable)
+                return Disposition::complete;
+            return classify_not_executed(attempt.number);
         case Meaning::unknown:
         case Meaning::lacks_evidence: return classify_unknown(policy, response.storability);
     }
@@ -121,7 +125,7 @@ Disposition classify_response(const Policy& policy, const UpstreamResponse& resp
 Disposition classify_async(const Policy& policy, const UpstreamResponse& response) {
     switch (interpret(policy.record, response)) {
         case Meaning::executed: return classify_executed(response.storability);
-        case Meaning::not_executed: return Disposition::retryable;
+        case Meaning::not_executed: return response.redirects_elsewhere ? Disposition::unknown : Disposition::retryable;
         case Meaning::unknown:
         case Meaning::lacks_evidence: return Disposition::unknown;
         case Meaning::unlisted: break;
@@ -156,6 +160,22 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
     if (policy.delivery == Delivery::async) return classify_async(policy, outcome);
     if (const auto* failure = std::get_if<Failure>(&outcome)) return classify_failure(policy, *failure, attempt.number);
     return classify_response(policy, std::get<UpstreamResponse>(outcome), attempt);
+}
+
+bool is_throttled(const Policy& policy) {
+    return policy.mode == Mode::enforce && policy.delivery != Delivery::async &&
+           policy.unknown_outcome != UnknownOutcome::retry;
+}
+
+Throttle::Outcome throttle_outcome(const Policy& policy, const UpstreamOutcome& outcome) {
+    using enum Throttle::Outcome;
+    if (const auto* failure = std::get_if<Failure>(&outcome))
+        return failure->state == http::SendState::maybe_processed ? unknown : not_served;
+    const auto& response = std::get<UpstreamResponse>(outcome);
+    const auto meaning = interpret(policy.record, response);
+    // An upstream that sheds load has no spare capacity, so such a response must not raise the limit.
+    if (meaning == Meaning::not_executed && response.status >= 500) return not_served;
+    return meaning == Meaning::unknown || meaning == Meaning::lacks_evidence ? unknown : definite;
 }
 
 bool lacks_evidence(const Policy& policy, const UpstreamResponse& response) {

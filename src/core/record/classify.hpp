@@ -13,6 +13,7 @@
 #include <variant>
 
 #include "core/policy/policy.hpp"
+#include "core/record/throttle.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::core {
@@ -59,6 +60,7 @@ struct UpstreamResponse {
     /// The name of the status of a gRPC call, or empty for other requests. If it is set, `status` is its equivalent.
     std::string_view grpc_status = {};
     Evidence evidence = Evidence::none;
+    bool redirects_elsewhere = false;  ///< the result of redirects_elsewhere()
 };
 
 using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;
@@ -86,6 +88,11 @@ struct AttemptFacts {
 /// With Delivery::async the request has already been acknowledged, so its key is never released. Among the statuses
 /// that the policy does not list, 2xx completes the record, 5xx is an unknown outcome, and the rest fail permanently.
 Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt);
+
+/// Returns true if new keys with this policy are throttled. With the others, an unknown outcome blocks no key.
+bool is_throttled(const Policy& policy);
+/// Returns what `outcome` shows about the upstream. An error that `unknown_outcome: fail` records is also unknown.
+Throttle::Outcome throttle_outcome(const Policy& policy, const UpstreamOutcome& outcome);
 
 /// Returns true if the outcome is unknown only because a conditional member of `record.free_statuses` lacks evidence.
 bool lacks_evidence(const Policy& policy, const UpstreamResponse& response);

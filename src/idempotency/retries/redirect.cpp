@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/clock.hpp"
+#include "core/record/redirect.hpp"
 #include "core/record/scope.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/routing.hpp"
@@ -12,17 +13,6 @@ namespace oncegate::idempotency {
 namespace {
 
 constexpr std::chrono::milliseconds settle_interval{20};
-
-/// The result keeps the scope prefix of `id`, so that erasing the scope also erases the redirect.
-core::RecordId redirect_id(core::RecordId id, const base::Digest& fingerprint) {
-    base::Sha256 hash;
-    hash.update_prefixed("redirect");
-    hash.update(id);
-    hash.update(fingerprint);
-    constexpr auto prefix = sizeof(core::ScopePrefix);
-    std::copy_n(hash.finish().begin(), id.size() - prefix, id.begin() + prefix);
-    return id;
-}
 
 /// Repeats `claim` while another request is recording the same redirect, for at most the store's timeout. If that
 /// request has failed, its record stays in flight until it is abandoned or its lease expires.
@@ -51,7 +41,7 @@ Task<bool> store_redirect(Engine& engine, const KeyedRequest& keyed,
     auto claim = claim_for(request.route, keyed.identity.id, keyed.fingerprint);
     claim.summary = summarize(keyed);
     if (!takes_key) {
-        claim.id = redirect_id(claim.id, claim.fingerprint.digest);
+        claim.id = core::redirect_id(claim.id, claim.fingerprint.digest);
         claim.ttl += claim.lease;  // The record of the new target is created later, and must not outlive this one.
         claim.tombstone = {};
         claim.reject_tombstone = false;
@@ -102,7 +92,7 @@ Task<Reply> record_redirect(Engine& engine, const KeyedRequest& keyed, Reply rep
 
 Task<store::StoreResult<RecordPtr>> find_redirect(const proxy::RequestContext& request, store::Store& store,
                                                   core::RecordId id, base::Digest fingerprint) {
-    auto found = co_await lookup(request, store, redirect_id(id, fingerprint));
+    auto found = co_await lookup(request, store, core::redirect_id(id, fingerprint));
     if (!found) co_return found.error();
     if (!*found || (*found)->state != core::State::completed) co_return RecordPtr();
     co_return std::make_shared<const core::Record>(std::move(**found));

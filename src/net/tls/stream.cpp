@@ -70,6 +70,13 @@ const BIO_METHOD* transport_method() {
     return method.get();
 }
 
+/// Returns true if `error` reports an alert with which the peer refuses a certificate (RFC 8446, section 6.2).
+bool is_certificate_alert(unsigned long error) {
+    const int alert = ERR_GET_LIB(error) == ERR_LIB_SSL ? ERR_GET_REASON(error) - SSL_AD_REASON_OFFSET : 0;
+    return (alert >= SSL_AD_BAD_CERTIFICATE && alert <= SSL_AD_CERTIFICATE_UNKNOWN) || alert == SSL_AD_UNKNOWN_CA ||
+           alert == SSL_AD_CERTIFICATE_REQUIRED;
+}
+
 /// The maximum number of consecutive reads before the stream yields to other coroutines.
 constexpr int tls_operations_per_yield = 16;
 
@@ -111,6 +118,7 @@ TlsStream::SslResult TlsStream::call_ssl(Call call) {
             break;
         default:
             failed_ = true;
+            if (!has_received_ && is_certificate_alert(ERR_peek_error())) was_certificate_refused_ = true;
             status.error = last_tls_error(ssl_.get());
             break;
     }
@@ -162,6 +170,7 @@ TlsStream::SslResult TlsStream::receive(asio::mutable_buffer buffer, std::size_t
         std::size_t received = 0;
         status = call_ssl([&](SSL* ssl) { return SSL_read_ex(ssl, space.data(), space.size(), &received); });
         bytes += received;
+        has_received_ = has_received_ || received > 0;
         if (received == 0 || SSL_has_pending(ssl_.get()) == 0) break;
     }
     more_expected_ = bytes == 0 || status.error || SSL_has_pending(ssl_.get()) != 0 || !transport_.drained;

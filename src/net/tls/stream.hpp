@@ -118,6 +118,7 @@ class TlsStream final : public Stream {
     IoResult try_write(asio::const_buffer buffer) override;
     Task<error_code> wait_readable() override;
     Task<error_code> wait_writable() override { return wait(Want::writable); }
+    bool was_certificate_refused() const override { return was_certificate_refused_; }
     bool encrypted() const override { return true; }
     bool negotiated_http2() const override;
     const PeerCertificate* peer_certificate() const override;
@@ -153,6 +154,8 @@ class TlsStream final : public Stream {
     bool record_pending_ = false;    ///< OpenSSL holds a record that is not completely sent.
     bool failed_ = false;            ///< A fatal error prevents all further output, including alerts.
     bool shutdown_pending_ = false;  ///< close_notify and the half-close are waiting for send buffer space.
+    bool has_received_ = false;      ///< Application data has arrived.
+    bool was_certificate_refused_ = false;
     mutable bool identity_cached_ = false;
     mutable std::unique_ptr<PeerCertificate> identity_;
 };

@@ -19,7 +19,8 @@ TEST_CASE("a status set is formatted as a compact list of codes and ranges", "[R
 
 TEST_CASE("the status lists have the documented defaults", "[R91][R144]") {
     const Policy policy;
-    CHECK(policy.record.free_statuses.describe() == "307, 308, 401, 403, 407, 409, 421, 423, 425, 429, 408?, 503?");
+    CHECK(policy.record.free_statuses.describe() ==
+          "307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429, 408?, 503?");
     CHECK(policy.record.unknown_statuses.describe() == "502, 504");
     CHECK(!policy.record.free_statuses.overlaps(policy.record.unknown_statuses));
     CHECK(!policy.record.free_statuses.contains(500));

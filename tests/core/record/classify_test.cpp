@@ -59,7 +59,7 @@ TEST_CASE("a failure after the first request byte is sent upstream leaves the ou
 TEST_CASE("by default a response is recorded unless its status is in free_statuses or unknown_statuses",
           "[R91][R144]") {
     const Policy policy;
-    const std::vector<int> free_statuses{307, 308, 401, 403, 407, 409, 421, 423, 425, 429};
+    const std::vector<int> free_statuses{307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429};
     const std::vector<int> unknown_statuses{408, 502, 503, 504};
     for (int status = 200; status < 600; ++status) {
         auto expected = Disposition::complete;

@@ -67,6 +67,18 @@ async function watchCrash() {
   observed.attention = await rows('#attention');
 }
 
+async function previewGroup() {
+  const link = page.locator('#attention').getByRole('link', { name: '3 keys: lease expired' });
+  await link.waitFor();
+  observed.groups = await page.locator('#attention li').allInnerTexts();
+  await link.click();
+  await button('Release matching…').click();
+  await button('Release 3 keys').waitFor();
+  observed.group_preview = await rows('#bulk');
+  observed.group_warning = await text('#bulk .warning');
+  await button('Close').click();
+}
+
 async function resolveFromErrorBody() {
   observed.found = [];
   for (const [value, path] of [['b', '/pay/b'], ['order-c', '/pay/c']]) {
@@ -142,7 +154,8 @@ async function redeliverInBulk() {
 }
 
 try {
-  for (const part of [signIn, watchCrash, resolveFromErrorBody, releaseInBulk, redeliverInBulk]) await part();
+  const parts = [signIn, watchCrash, previewGroup, resolveFromErrorBody, releaseInBulk, redeliverInBulk];
+  for (const part of parts) await part();
   await page.setViewportSize({ width: 360, height: 740 });
   await page.getByRole('link', { name: 'Overview' }).click();
   await page.locator('#routes table').waitFor();

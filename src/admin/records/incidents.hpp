@@ -1,0 +1,42 @@
+#pragma once
+// Groups unknown outcomes by cause and period. A group is no evidence of whether its requests were executed.
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace oncegate::admin {
+
+/// The members of an `unknown` record that grouping needs. See core::Record.
+struct UnknownOutcome {
+    std::string route;
+    std::string reason;
+    std::int64_t created_ms = 0;
+    std::int64_t lease_until_ms = 0;
+    std::uint32_t attempt = 1;
+};
+
+struct Incident {
+    std::string route;  ///< a route ID
+    std::string reason;
+    std::int64_t since_ms = 0;  ///< the earliest creation time
+    std::int64_t until_ms = 0;  ///< the end of the range of creation times, exclusive
+    std::size_t count = 0;
+    /// The median time from the claim to the failure of first attempts, or nullopt if no record shows it.
+    std::optional<std::int64_t> median_ms{};
+};
+
+/// Groups outcomes that have the same route and reason. A gap of more than a minute between creation times starts a new
+/// group. Returns the largest group first, and the newest first among groups of equal size.
+std::vector<Incident> group_incidents(std::vector<UnknownOutcome> outcomes);
+
+/// Returns a line such as "196 keys: 503 after 1.0 s from app". `upstream` is empty if it is not known.
+std::string incident_summary(const Incident& incident, std::string_view upstream);
+
+/// Returns advice for the operator on the cause that a record's reason names.
+std::string_view incident_remedy(std::string_view reason);
+
+}  // namespace oncegate::admin
