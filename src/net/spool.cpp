@@ -105,6 +105,16 @@ error_code Spool::append(std::string_view data) {
     return {};
 }
 
+error_code Spool::write_back(std::uint64_t previous_size) const {
+    constexpr std::uint64_t block = 256U << 10;
+    const auto start = static_cast<off_t>(previous_size / block * block);
+    const auto end = static_cast<off_t>(size_ / block * block);
+    if (file_ < 0 || end == start) return {};
+    const int result = ::sync_file_range(file_, start, end - start, SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
+    // Some sandboxes do not offer this call, which only sets the pace.
+    return result != 0 && (errno == EIO || errno == ENOSPC) ? last_error() : error_code();
+}
+
 error_code Spool::read(std::uint64_t offset, std::string& chunk) const {
     chunk.clear();
     if (offset >= size_) return {};

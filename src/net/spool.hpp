@@ -39,6 +39,10 @@ class Spool {
     /// Appends `data`. On a file system error, such as a full disk, the body is unchanged.
     error_code append(std::string_view data);
 
+    /// Waits until the disk has the whole blocks of 256 KiB that were completed after the body had `previous_size`
+    /// bytes.
+    error_code write_back(std::uint64_t previous_size) const;
+
     /// Makes the next append() move the body to a file.
     void leave_memory() { memory_bytes_ = memory_.size(); }
 

@@ -19,7 +19,13 @@ Task<Result<void, Rejection>> BufferedBody::append_to_file(std::string_view data
         co_return request_.refuse(async::Resource::files);
     spool_.leave_memory();
     error_code error;
-    const auto append = [&] { error = spool_.append(data); };
+    // Otherwise the kernel writes large amounts at once, and SQLite's commits on the same disk wait for them.
+    const auto& budget = request_.process.budget;
+    const bool is_paced = budget.total(async::Resource::files) > budget.limit(async::Resource::files) / 8;
+    const auto append = [&] {
+        error = spool_.append(data);
+        if (!error && is_paced) error = spool_.write_back(spool_.size() - data.size());
+    };
     auto job = request_.client.run_queued(request_.worker_config.file_queue(), append, file_queue_timeout);
     const bool has_run = co_await std::move(job);
     if (request_.client.was_shed()) co_return rejection(core::ProblemKind::overloaded);

@@ -209,4 +209,17 @@ TEST_CASE("a request that the upstream refused before processing it is treated a
     CHECK(classify_first(policy, refused) == Disposition::retryable);
 }
 
+TEST_CASE("a redirect that may follow the effect never lets the request be sent again") {
+    UpstreamResponse redirect;
+    redirect.status = 307;
+    Policy async;
+    async.delivery = Delivery::async;
+    CHECK(classify(Policy(), redirect, {1}) == Disposition::release);
+    CHECK(classify(async, redirect, {1}) == Disposition::retryable);
+    redirect.redirects_elsewhere = true;
+    CHECK(classify(Policy(), redirect, {1}) == Disposition::complete);
+    CHECK(classify(Policy(), redirect, {2}) == Disposition::unknown);
+    CHECK(classify(async, redirect, {1}) == Disposition::unknown);
+}
+
 }  // namespace record_classify_test
