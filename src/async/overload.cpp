@@ -73,7 +73,7 @@ class OverloadManager::State {
                 other.account().held(resource) < amount || !other.has_request() || !other.can_shed() ||
                 stall_time(other, now) < permit_wait_max)
                 continue;
-            // The oldest one may be a long upload that has only paused.
+            // The last progress decides, because the oldest consumer may be a long upload that has only paused.
             if (selected == nullptr || other.progress_at_ < selected->progress_at_) selected = &other;
             if (++candidates == displacement_candidates) break;
         }
@@ -246,7 +246,7 @@ Consumer::Consumer(OverloadManager& manager, ClientId client) : manager_(manager
 
 bool Consumer::try_admit(Resource resource, std::uint64_t amount) {
     if (account_.try_add(resource, amount)) return true;
-    // Beyond this point, the consumers that were shed have not ended quickly enough.
+    // An allowance of zero means that the consumers shed earlier have not released their resources yet.
     const auto& budget = manager_.budget_;
     if (allowance(budget.limit(resource), budget.total(resource) + amount) == 0) return false;
     if (!manager_.state_->displace(*this, resource, amount)) return false;

@@ -165,7 +165,7 @@ class Acquisition {
             if (!permit) co_return co_await lookup_or_refuse(previous, Limit::scope);
         }
         Throttles::Permit throttle;
-        // A client without keys does not retry, and its unknown outcome blocks copies only briefly.
+        // A client without keys may not retry after a refusal, and an unknown outcome blocks its copies only briefly.
         if (target.throttle && core::is_throttled(policy_) && previous == nullptr && !is_content_) {
             throttle = engine_.shared.throttles.admit(target.name, throttle_source());
             if (!throttle) co_return co_await lookup_or_refuse(previous, Limit::throttle);
@@ -289,10 +289,8 @@ class Acquisition {
         const auto input = compare(*record);
         const bool may_be_redirected = !input.fingerprint_matches && !is_async() &&
                                        core::differs_in_target(record->fingerprint, comparable_fingerprint());
-        if (core::is_kept_redirect(policy_, *record)) {
-            if (may_be_redirected) return follow_redirect();
-            if (input.fingerprint_matches && !input.credentials_match) return decide_with_next_target(record);
-        }
+        if (input.fingerprint_matches && !input.credentials_match && core::is_kept_redirect(policy_, *record))
+            return decide_with_next_target(record);
         // In these cases, the request keeps the response while it waits for the store or the upstream.
         const bool keeps_response = may_be_redirected || policy_.replay.mode == core::ReplayRule::Content::refresh;
         if (keeps_response && record->response && !is_shadow_ &&
@@ -302,11 +300,11 @@ class Acquisition {
     }
 
     /// The key's record is the redirect of another target, so this request uses the next record of the key.
-    Task<Step> follow_redirect() {
+    DecideAgain follow_redirect() {
         keyed_.identity.id = core::next_target_id(id_);
         request_.info.key_hash = request_.process.log_ids.encode_record(id_);
         request_.info.differing_credential.clear();
-        return ready(DecideAgain());
+        return {};
     }
 
     /// A retry may have cookies from the response of the next target, which the record of `redirect` does not know.
@@ -336,13 +334,14 @@ class Acquisition {
     }
 
     /// Decides with a revised `input` if this request and the record are steps of the same series of redirects. The
-    /// revision never lets the request be forwarded.
+    /// revision never lets the request be forwarded, but a kept redirect leads to the next record of the key.
     Task<Step> decide_with_redirects(RecordPtr record, core::DecisionInput input) {
         if (follower_ && record->state == core::State::in_flight) {
             // The leader may still be polling for a redirect that another instance has already sent to this client.
             const auto current = co_await lookup(request_, engine_.store, id_);
             if (!current) co_return reject(ProblemKind::store_unavailable);
-            if (*current && core::is_kept_redirect(policy_, **current)) co_return co_await follow_redirect();
+            if (*current && core::is_kept_redirect(policy_, **current))
+                record = std::make_shared<const core::Record>(**current);
         }
         auto redirect = co_await find_redirect(request_, engine_.store, id_, comparable_fingerprint().digest);
         if (redirect && *redirect) {
@@ -356,6 +355,9 @@ class Acquisition {
             const auto revised = compare(**redirect, is_same_caller);
             co_return co_await decide(*redirect, revised);
         }
+        if (redirect && core::is_kept_redirect(policy_, *record) &&
+            !core::differs_in_spelling(record->fingerprint, comparable_fingerprint()))
+            co_return follow_redirect();
         const auto state = record->state;
         if (redirect && input.credentials_match && (state == core::State::in_flight || state == core::State::unknown))
             redirect = co_await find_redirect(request_, engine_.store, id_, record->fingerprint.digest);

@@ -27,8 +27,7 @@ void warn_about_missing_evidence(const proxy::RouteContext& request, const core:
                   "send Proxy-Status with attempts=0")
             : fmt::format(
                   "took more than {} ms and has no Retry-After, so the handler may have run. If the upstream sends it "
-                  "only before it does any work, add Retry-After to it, or list {} without ? in record.free_statuses "
-                  "(`oncegate explain` shows the current list)",
+                  "only before it does any work, add Retry-After to it, or set record.free_statuses to [add {}]",
                   core::max_refusal_delay.count(), response.status);
     request.warn("unknown outcome on route",
                  fmt::format("the key was not released because the {} response {}; key_hash {}", response.status, cause,

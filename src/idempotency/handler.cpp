@@ -59,7 +59,7 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
         co_return co_await std::move(ending);
     }
     auto reply = reply_for(request, result, finished);
-    // The new target could not use the key before the redirect is in the store.
+    // A request for the new target cannot use the key until the redirect is in the store.
     if (finished.disposition == core::Disposition::complete && finished.write == Finished::Write::deferred &&
         result.response && result.response->outcome().redirects_elsewhere)
         reply = proxy::rejection(core::ProblemKind::store_unavailable);

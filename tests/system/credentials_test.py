@@ -179,6 +179,7 @@ class ForwardedCertificates(SystemCase):
                 (f'Hash=aa;Cert="a";Chain="a";{shop}', f'Hash=bb;Cert="b";Chain="b";{shop}', True),
                 (f"Hash=aa,Hash=cc;{shop}", f"Hash=aa,Hash=dd;{shop}", True),
                 (f"Hash=aa,Hash=cc;{shop}", f"Hash=bb,Hash=cc;{shop}", False),
+                (f"Hash=aa;{shop}", f'{shop};Hash=",Hash=bb;Subject="";{bank}', False),
                 (f"Hash=aa;{shop}", f"Hash=aa;{bank}", False),
                 ("Hash=aa", "Hash=bb", False),
                 ("Hash=aa;URI=https://shop.example", "Hash=bb;URI=https://shop.example", False),

@@ -132,6 +132,22 @@ class Redirects(RedirectCase):
             self.assert_once_then_replayed(proxy, "/pay/v1", "/pay/v2")
             self.assert_once_then_replayed(proxy, "/pay?a=1", "/pay?a=1&region=eu", status=308)
             self.assert_once_then_replayed(proxy, "/pay/a", "/pay/b?c", "/pay/d", "/pay/d/")
+            self.assert_once_then_replayed(proxy, "/pay/a", "/pay/a/", "/pay/b")
+
+    def test_form_of_the_location_does_not_matter(self):
+        upstream, proxy = self.setup_pair()
+        elsewhere = "//h/pay/r", "http://u@h/pay/r", "app://done", "/pay/r?a[]=1", "/pay/r 1", "r", "?q=2"
+        for location in *elsewhere, "#x", "//h/pay/o/?q[]=1", "https://h/pay//o?q[]=1":
+            with self.subTest(location):
+                key = str(uuid.uuid4())
+                upstream.respond_once(redirect(location))
+                responses = [proxy.post(key, target="/pay/o?q[]=1") for _ in range(2)]
+                self.assertEqual([each.status for each in responses], [307, 307 if location in elsewhere else 201])
+
+    def test_other_spelling_of_the_old_target_does_not_execute(self):
+        upstream, proxy = self.setup_pair(redirect("/pay/receipt"))
+        self.assertEqual([proxy.post("k", target=target).status for target in ("/pay/o", "/pay//o")], [307, 400])
+        self.assertEqual(upstream.hits(), 1)
 
     def test_301_that_corrects_the_slashes(self):
         """Browsers repeat a PATCH after a 301. A 301 to a POST, or to another path, may follow an execution."""

@@ -80,8 +80,9 @@ std::string_view incident_remedy(std::string_view reason) {
         return "The upstream may still be processing these requests. Find out why it is slow, or increase "
                "timeouts.response and the timeout of any gateway.";
     if (reason.starts_with(status_reason) && reason.ends_with("503"))
-        return "If the upstream sends 503 only before it does any work, add Retry-After to it, or list 503 without ? "
-               "in record.free_statuses. If a gateway reached no server, make it send Proxy-Status with attempts=0.";
+        return "If the upstream sends 503 only before it does any work, add Retry-After to it, or set "
+               "record.free_statuses "
+               "to [add 503]. If a gateway reached no server, make it send Proxy-Status with attempts=0.";
     if (reason.starts_with(status_reason) && reason.ends_with("502"))
         return "Check the gateway's log. If it reached no server, make it send Proxy-Status with attempts=0.";
     if (is_failure(reason, core::Failure::Cause::broken))

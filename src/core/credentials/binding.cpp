@@ -59,7 +59,10 @@ std::vector<std::string> mesh_identity(std::span<const std::string> values) {
                 const auto name = pair.substr(0, pair.find('='));
                 has_spiffe_uri = has_spiffe_uri || pair.starts_with("URI=spiffe://");
                 all.append(pair).append(";");
-                if (name != "Hash" && name != "Cert" && name != "Chain") stable.append(pair).append(";");
+                // With an open quote, a client could hide the element that its proxy appends inside an ignored value.
+                const bool is_ignored =
+                    (name == "Hash" || name == "Cert" || name == "Chain") && pair.find(',') == pair.npos;
+                if (!is_ignored) stable.append(pair).append(";");
             }
             result.push_back(has_spiffe_uri ? stable : all);
         }

@@ -105,6 +105,11 @@ Disposition classify_content(const UpstreamResponse& response, std::uint32_t att
     return response.status < 500 ? classify_not_executed(attempt) : Disposition::unknown;
 }
 
+/// The upstream may have executed the request before such a redirect, unless it states the opposite.
+bool is_uncertain_redirect(const RecordRule& rule, const UpstreamResponse& response) {
+    return response.redirects_elsewhere && !(rule.upstream_decides && base::trim_ows(response.outcome_field) == "free");
+}
+
 Disposition classify_response(const Policy& policy, const UpstreamResponse& response, AttemptFacts attempt) {
     switch (interpret(policy.record, response)) {
         case Meaning::unlisted:
@@ -112,8 +117,8 @@ Disposition classify_response(const Policy& policy, const UpstreamResponse& resp
             return attempt.key_kind == KeyKind::content ? classify_content(response, attempt.number)
                                                         : classify_executed(response.storability);
         case Meaning::not_executed:
-            // Such a redirect can follow the effect, so a retry at the old target must not execute again.
-            if (response.redirects_elsewhere && attempt.number == 1 && response.storability == Storability::replayable)
+            if (is_uncertain_redirect(policy.record, response) && attempt.number == 1 &&
+                response.storability == Storability::replayable)
                 return Disposition::complete;
             return classify_not_executed(attempt.number);
         case Meaning::unknown:
@@ -125,7 +130,8 @@ Disposition classify_response(const Policy& policy, const UpstreamResponse& resp
 Disposition classify_async(const Policy& policy, const UpstreamResponse& response) {
     switch (interpret(policy.record, response)) {
         case Meaning::executed: return classify_executed(response.storability);
-        case Meaning::not_executed: return response.redirects_elsewhere ? Disposition::unknown : Disposition::retryable;
+        case Meaning::not_executed:
+            return is_uncertain_redirect(policy.record, response) ? Disposition::unknown : Disposition::retryable;
         case Meaning::unknown:
         case Meaning::lacks_evidence: return Disposition::unknown;
         case Meaning::unlisted: break;

@@ -10,14 +10,31 @@
 
 namespace oncegate::core {
 
+namespace {
+
+/// Returns the path and query of `location` on any host. Clients also follow a Location that is not a valid URI.
+std::optional<std::string> target_of(std::string_view location, std::string_view base_target) {
+    location = location.substr(0, location.find('#'));
+    const auto slashes = location.find("//");
+    const bool has_authority = slashes == 0 || (slashes != location.npos && location[slashes - 1] == ':' &&
+                                                slashes == location.find_first_of("/?"));
+    if (has_authority) {
+        location.remove_prefix(std::min(location.find_first_of("/?", slashes + 2), location.size()));
+        if (!location.starts_with('/')) return std::string("/").append(location);
+    }
+    if (location.starts_with('/')) return std::string(location);
+    return location.empty() ? std::string(base_target) : http::local_target(location, base_target, {});
+}
+
+}  // namespace
+
 bool redirects_elsewhere(const Policy& policy, const http::RequestHead& request, const http::ResponseHead& response) {
     const auto location =
         response.status == 307 || response.status == 308 ? response.fields.find("Location") : std::nullopt;
     if (!location || policy.fingerprint.off) return false;
     const auto before = http::split_target(request.target);
-    const std::vector hosts{std::string(http::target_authority(*location).value_or(""))};
-    const auto target = http::local_target(*location, before.path, hosts);
-    if (!target) return false;
+    const auto target = target_of(*location, std::string(before.path).append(before.query));
+    if (!target) return true;
     const auto after = http::split_target(*target);
     const auto with_slash = [](std::string_view path) { return http::normalise_path(std::string(path).append("/")); };
     const auto& compared = policy.fingerprint.include;

@@ -1,7 +1,7 @@
 #pragma once
 // Decides how a 307 or 308 response affects a key. A redirect that only corrects the URL precedes any effect, and
-// releases the key. Any other may follow the effect, so it is kept as the key's record, and the new target uses the
-// next record ID.
+// releases the key. Any other may be sent after the effect, so it is kept as the key's record, and the new target uses
+// the next record ID.
 
 #include "core/policy/policy.hpp"
 #include "core/record/record.hpp"

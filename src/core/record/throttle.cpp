@@ -10,7 +10,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// Twenty definite responses make up for an unknown outcome, so a rate below about 5% never causes a cut.
+/// Twenty definite responses offset an unknown outcome, so evenly spread failures below 5% cause no cut.
 constexpr double definite_credit = 0.05;
 constexpr double first_cut_score = 10;
 constexpr double further_cut_score = 3;

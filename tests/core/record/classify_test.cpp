@@ -220,6 +220,10 @@ TEST_CASE("a redirect that may follow the effect never lets the request be sent 
     CHECK(classify(Policy(), redirect, {1}) == Disposition::complete);
     CHECK(classify(Policy(), redirect, {2}) == Disposition::unknown);
     CHECK(classify(async, redirect, {1}) == Disposition::unknown);
+    Policy deciding;
+    deciding.record.upstream_decides = true;
+    redirect.outcome_field = "free";
+    CHECK(classify(deciding, redirect, {1}) == Disposition::release);
 }
 
 }  // namespace record_classify_test
