@@ -49,11 +49,11 @@ class Throttle {
         double score = 0;          ///< rises with unknown outcomes, and falls with definite ones
         double level_sum = 0;      ///< of the unknown outcomes since the score was zero
         int failures = 0;          ///< the number of those outcomes
-        Source last_failure;
+        Source last_failure{};
         std::chrono::seconds pause{0};
         Time last_cut = Time::min();
-        Time paused_until;  ///< The limit does not grow before this time.
-        Time last_needed;   ///< the last cut or refusal
+        Time paused_until{};  ///< The limit does not grow before this time.
+        Time last_needed{};   ///< the last cut or refusal
 
         bool admits(Time now);
         void on_definite(int level, Time now);
