@@ -14,6 +14,9 @@ elseif(ONCEGATE_PGO)
   set(build_prefix "optimized ")
 endif()
 
+# Runs a script, and exits with status 77 if the script skipped a case.
+set(run_python_test ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/report_skips.py)
+
 # oncegate_python_test(NAME LABEL SCRIPT [ARGUMENT...] [PROGRAM target] [FULL])
 #
 # Registers a script that tests PROGRAM (default: oncegate). SCRIPT is relative to this folder. A FULL test, and any
@@ -27,10 +30,10 @@ function(oncegate_python_test name labels script)
     list(APPEND labels full)
   endif()
   add_test(NAME "${build_prefix}${name}"
-      COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${arg_UNPARSED_ARGUMENTS})
+      COMMAND ${run_python_test} ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${arg_UNPARSED_ARGUMENTS})
   set_tests_properties("${build_prefix}${name}" PROPERTIES
       COST 100  # starts the scripts before the much shorter C++ tests
-      TIMEOUT 600 LABELS "${labels}" ENVIRONMENT "ONCEGATE_BIN=$<TARGET_FILE:${arg_PROGRAM}>")
+      SKIP_RETURN_CODE 77 TIMEOUT 600 LABELS "${labels}" ENVIRONMENT "ONCEGATE_BIN=$<TARGET_FILE:${arg_PROGRAM}>")
 endfunction()
 
 # The optimized build contains only the program that is packaged.

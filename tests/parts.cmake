@@ -41,7 +41,7 @@ function(oncegate_test folder)
     set(arguments EXTRA_ARGS --warn NoTests)
   endif()
   catch_discover_tests(${name} TEST_PREFIX "${build_prefix}${name}: " ${arguments}
-      PROPERTIES TIMEOUT 300 LABELS ${folder})
+      PROPERTIES SKIP_REGULAR_EXPRESSION SKIPPED: TIMEOUT 300 LABELS ${folder})
 endfunction()
 
 if(NOT ONCEGATE_SANITIZE MATCHES "thread")

@@ -122,6 +122,13 @@ repeat_failures() {
         ' "$1"
 }
 
+# Prints the skipped cases and their reasons from the ctest log $1. ctest itself names only the tests that contain them.
+list_skips() {
+    awk '/^[0-9]+\/[0-9]+ Test: / { name = $0; sub(/^[^ ]+ Test: /, "", name) }
+         sub(/^SKIPPED: /, "") { if (!count++) print "\nSkipped cases:"; print "  " name ": " $0 }
+        ' "$1"
+}
+
 case $tier in
     default) presets=(release) ;;
     sanitize) presets=(release asan) ;;
@@ -149,8 +156,9 @@ printf 'subdirs(../%s)\n' "${presets[@]}" >build/suite/CTestTestfile.cmake
 export UBSAN_OPTIONS=print_stacktrace=1
 export TSAN_OPTIONS="suppressions='$PWD/tests/suppressions/threads.txt' halt_on_error=1 second_deadlock_stack=1"
 say "Testing ${presets[*]}"
-ctest --test-dir build/suite --output-on-failure --no-tests=error -j "$jobs" "${selection[@]}" </dev/null || {
-    status=$?
-    repeat_failures build/suite/Testing/Temporary/LastTest.log
-    exit "$status"
-}
+status=0
+ctest --test-dir build/suite --output-on-failure --no-tests=error -j "$jobs" "${selection[@]}" </dev/null || status=$?
+log=build/suite/Testing/Temporary/LastTest.log
+list_skips "$log"
+if [ "$status" != 0 ]; then repeat_failures "$log"; fi
+exit "$status"

@@ -254,8 +254,8 @@ def main():
         reason = f"the counts in counts.json apply to {reference['toolchain']}, but this is {actual}"
         if options.update:
             raise SystemExit(f"Not updated: {reason}.")
-        print(f"Not compared: {reason}.")
-        return
+        print(f"SKIPPED: {reason}")
+        raise SystemExit(77)  # ctest reports this status as a skip.
     print("Counts per request:", ", ".join(options.binaries), flush=True)
     counts = measure_all(options)
     if options.update:

@@ -180,7 +180,7 @@ def select_groups(parser, requested):
         unavailable["http2"] = "the http2 group requires the package nghttp2-client"
     for group, reason in unavailable.items():
         if not requested:
-            print(f"skipped: {reason}", file=sys.stderr)
+            print(f"SKIPPED: {reason}", file=sys.stderr)
         elif group in requested:
             parser.error(reason)
     return requested or [group for group in GROUPS if group not in unavailable]
@@ -201,8 +201,11 @@ def parse_options():
     missing = [program for program in ("nginx", "wrk", "pgbench") if not shutil.which(program, path=os.environ["PATH"] + ":/usr/sbin")]
     if missing or not options.binary:
         parser.error(f"missing {' and '.join(missing) or '--binary'}")
+    options.skips_groups = False
     if not options.size:
-        options.only = select_groups(parser, options.only)
+        requested = options.only
+        options.only = select_groups(parser, requested)
+        options.skips_groups = len(options.only) < len(requested or GROUPS)
     os.environ["ONCEGATE_BIN"] = os.path.abspath(options.binary)
     return options
 
@@ -219,7 +222,8 @@ def main():
     finally:
         bench.close()
         shutil.rmtree(directory, ignore_errors=True)
+    return 77 if options.skips_groups else 0  # ctest reports status 77 as a skip.
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

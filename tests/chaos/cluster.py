@@ -83,7 +83,7 @@ class Cluster:
             try:
                 return Postgres(NO_FSYNC, disk_size=DISK_SIZE)
             except OSError as error:
-                self.skipped_faults.append(f"skipped fault 'disk full': cannot mount a temporary file system ({error})")
+                self.skipped_faults.append(f"fault 'disk full': cannot mount a temporary file system ({error})")
         return Postgres(NO_FSYNC)
 
     def _add_proxy(self, number, mode, environment):

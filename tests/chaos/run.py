@@ -206,14 +206,17 @@ def main():
     plan = plans.Plan(options.seed, options.mode, options.seconds, store, instances, options.clients,
                       *options.protocols.split("-"))
     path = options.history or os.path.join(tempfile.gettempdir(), f"oncegate-chaos-{os.getpid()}.jsonl")
-    sent = 0
+    sent, status = 0, 0
     while sent < options.requests:
         print(f"seed {plan.seed}", flush=True)
         logs, skipped = run_plan(plan, path, store_faults=options.store_fault)
         events = histories.read(path)
         violations = rules.find_violations(events)
         sent += sum(event["event"] == "request" for event in events)
-        print("\n".join([summary(events), *skipped]))
+        print(summary(events))
+        for reason in skipped:
+            print(f"SKIPPED: {reason}")
+            status = 77  # ctest reports this status as a skip.
         if violations:
             print(f"{rules.report(violations)}\nhistory: {path}\n{logs}")
             return 1
@@ -228,7 +231,7 @@ def main():
         plan = plan._replace(seed=plan.seed + 1)
     if not options.history:
         os.unlink(path)
-    return 0
+    return status
 
 
 if __name__ == "__main__":

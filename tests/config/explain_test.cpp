@@ -64,13 +64,13 @@ TEST_CASE("the explain command shows why a request would be rejected") {
     CHECK(has_line(run_explain(optional, "POST", "/"), "key: none; forwarded without idempotency protection"));
 }
 
-TEST_CASE("the explain command shows that a request without an optional key is forwarded", "[R4][R5]") {
+TEST_CASE("the explain command shows that a request without an optional key is forwarded") {
     const auto config = load_valid(with_policy("{ scope: [route], key: { required: false } }"));
     CHECK(has_line(run_explain(config, "POST", "/"), "key: none; forwarded without idempotency protection"));
     CHECK(has_line(run_explain(config, "POST", "/", {"Idempotency-Key: \"a\""}), "key: a"));
 }
 
-TEST_CASE("the explain command shows the query and header parts of a compound key", "[R8]") {
+TEST_CASE("the explain command shows the query and header parts of a compound key") {
     const auto config = load_valid(
         with_policy("{ scope: [route], key: { from: { all: [query:account, header:X-Id] }, syntax: bare } }"));
     CHECK(has_line(run_explain(config, "POST", "/?account=a%201", {"X-Id: b"}), "key: [\"a 1\", b]"));
@@ -79,7 +79,7 @@ TEST_CASE("the explain command shows the query and header parts of a compound ke
     CHECK(partial.find("The request contains the query parameter account but not X-Id.") != std::string::npos);
 }
 
-TEST_CASE("the explain command notes that the key may be in the request body", "[R8]") {
+TEST_CASE("the explain command notes that the key may be in the request body") {
     const auto config =
         load_valid(with_policy("{ scope: [route], key: { from: json:/id, syntax: bare, required: false } }"));
     CHECK(has_line(run_explain(config, "POST", "/"),
@@ -87,7 +87,7 @@ TEST_CASE("the explain command notes that the key may be in the request body", "
                    "idempotency protection"));
 }
 
-TEST_CASE("the explain command reports when the policy does not apply to a request", "[R1][R2]") {
+TEST_CASE("the explain command reports when the policy does not apply to a request") {
     const auto config = load_valid(with_policy("{ scope: [route] }"));
     CHECK(has_line(run_explain(config, "GET", "/"),
                    "not enforced for GET: this policy applies to POST, PATCH; the request is forwarded without "
@@ -97,13 +97,13 @@ TEST_CASE("the explain command reports when the policy does not apply to a reque
                    "mode is off: the request is forwarded without idempotency protection"));
 }
 
-TEST_CASE("the explain command reports that a lower-case method is rejected", "[R1]") {
+TEST_CASE("the explain command reports that a lower-case method is rejected") {
     const auto config = load_valid(with_policy("{ scope: [route] }"));
     CHECK(has_line(run_explain(config, "patch", "/"),
                    "rejected (400 bad-request): methods are case-sensitive; use PATCH"));
 }
 
-TEST_CASE("the explain command describes how the body is fingerprinted", "[R46][R47][R50]") {
+TEST_CASE("the explain command describes how the body is fingerprinted") {
     const auto fingerprint = [](const std::string& settings) {
         const auto config = load_valid(with_policy("{ scope: [route], fingerprint: " + settings + " }"));
         return run_explain(config, "POST", "/", {"Content-Type: multipart/form-data; boundary=x"});

@@ -167,7 +167,7 @@ TEST_CASE("a variant of a matched header cannot bypass a policy") {
     CHECK(route_for(settings, "/pay", {"X-Canary: on", "Connection: x-canary"}) == "rejected");
 }
 
-TEST_CASE("a path that starts with an authority cannot skip a protection", "[R126]") {
+TEST_CASE("a path that starts with an authority cannot skip a protection") {
     const auto settings = load_routes({pay + (GENERATE(true, false) ? keyed : authorized), "match: {}"});
     for (const auto* path : {"//x/pay", "/\\x/pay", "///u:p@x:1/a/%2e%2e/PAY/", "//x\\y/pay", "/.//x/pay;a"})
         CHECK(route_for(settings, path) == "rejected");

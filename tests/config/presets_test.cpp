@@ -130,7 +130,7 @@ const std::vector<Row>& table() {
 
 }  // namespace
 
-TEST_CASE("each preset has its documented values", "[R109]") {
+TEST_CASE("each preset has its documented values") {
     for (const auto& row : table()) {
         DYNAMIC_SECTION(row.name) {
             const auto policy = preset(row.name);
@@ -206,7 +206,7 @@ TEST_CASE("preset names must match exactly and ietf is listed first") {
     CHECK_FALSE(preset("IETF"));
 }
 
-TEST_CASE("the webhook preset fingerprints only the body and cloudevents disables the fingerprint", "[R109]") {
+TEST_CASE("the webhook preset fingerprints only the body and cloudevents disables the fingerprint") {
     CHECK(preset("webhook")->fingerprint.include ==
           std::vector<FingerprintPart>{{FingerprintPart::Kind::body, {}, false}});
     CHECK_FALSE(preset("webhook")->fingerprint.off);

@@ -49,7 +49,7 @@ TEST_CASE("quickstart.yaml protects payment POSTs using SQLite and passes other 
     CHECK(config.routes[1].enforced_methods.empty());
 }
 
-TEST_CASE("sidecar.yaml and edge.yaml make concurrent duplicates wait five seconds and document why", "[R145]") {
+TEST_CASE("sidecar.yaml and edge.yaml make concurrent duplicates wait five seconds and document why") {
     for (const std::string name : {"sidecar.yaml", "edge.yaml"}) {
         const auto config = load_example(name);
         REQUIRE(config.routes[0].policy);

@@ -77,7 +77,7 @@ TEST_CASE("integers must be decimal without a sign, leading zero or exponent") {
     }
 }
 
-TEST_CASE("a status list accepts final status codes, ranges and classes", "[R91]") {
+TEST_CASE("a status list accepts final status codes, ranges and classes") {
     oncegate::core::StatusSet set;
     CHECK(add_statuses(set, "409").has_value());
     CHECK(add_statuses(set, "420-422").has_value());

@@ -9,7 +9,7 @@ namespace message_test {
 using oncegate::http::Fields;
 using oncegate::http::FieldView;
 
-TEST_CASE("fields preserve order, name case and duplicates", "[R74]") {
+TEST_CASE("fields preserve order, name case and duplicates") {
     const Fields fields{
         {"Set-Cookie", "a=1"}, {"content-TYPE", "text/plain"}, {"set-cookie", "b=2"}, {"Set-Cookie", "a=1"}};
     REQUIRE(fields.size() == 4);
@@ -19,7 +19,7 @@ TEST_CASE("fields preserve order, name case and duplicates", "[R74]") {
     CHECK(fields[3] == FieldView{"Set-Cookie", "a=1"});
 }
 
-TEST_CASE("field lookup is case-insensitive and returns the first match", "[R7]") {
+TEST_CASE("field lookup is case-insensitive and returns the first match") {
     const Fields fields{{"X-Key", "1"}, {"x-key", "2"}};
     CHECK(fields.find("X-KEY") == "1");
     CHECK(fields.count("x-KEY") == 2);
@@ -29,7 +29,7 @@ TEST_CASE("field lookup is case-insensitive and returns the first match", "[R7]"
     CHECK(fields.count("other") == 0);
 }
 
-TEST_CASE("combined() joins the values of a repeated header in order with a comma and a space", "[R74]") {
+TEST_CASE("combined() joins the values of a repeated header in order with a comma and a space") {
     const Fields fields{{"Accept", "a"}, {"X", "x"}, {"accept", ""}, {"ACCEPT", "b"}};
     CHECK(fields.combined("accept") == "a, , b");
     CHECK(fields.combined("x") == "x");
@@ -62,7 +62,7 @@ TEST_CASE("remove_if deletes the fields that match the predicate") {
     CHECK(fields == Fields{{"A", "1"}});
 }
 
-TEST_CASE("field list equality depends on order, name case and values", "[R74]") {
+TEST_CASE("field list equality depends on order, name case and values") {
     const Fields fields{{"A", "1"}, {"B", "2"}};
     CHECK(fields == Fields{{"A", "1"}, {"B", "2"}});
     CHECK(!(fields == Fields{{"B", "2"}, {"A", "1"}}));
@@ -71,7 +71,7 @@ TEST_CASE("field list equality depends on order, name case and values", "[R74]")
     CHECK(!(fields == Fields{{"A", "1"}}));
 }
 
-TEST_CASE("field values preserve NUL and obs-text bytes", "[R74]") {
+TEST_CASE("field values preserve NUL and obs-text bytes") {
     Fields fields;
     const std::string value("a\0\xE9\xFFz", 5);
     fields.add("X", value);

@@ -29,7 +29,7 @@ std::size_t failure_position(std::string_view text) {
 
 }  // namespace
 
-TEST_CASE("every Structured Field bare item type is parsed", "[R17][R28]") {
+TEST_CASE("every Structured Field bare item type is parsed") {
     CHECK(parse_valid("42").value == sf::BareItem(std::int64_t{42}));
     CHECK(parse_valid("-999999999999999").value == sf::BareItem(std::int64_t{-999999999999999}));
     CHECK(parse_valid("4.2").value == sf::BareItem(sf::Decimal{4200}));
@@ -45,14 +45,14 @@ TEST_CASE("every Structured Field bare item type is parsed", "[R17][R28]") {
     CHECK(parse_valid("%\"f%c3%bc\"").value == sf::BareItem(sf::DisplayString{"f\xC3\xBC"}));
 }
 
-TEST_CASE("only a double quote and a backslash can be escaped in a String", "[R18]") {
+TEST_CASE("only a double quote and a backslash can be escaped in a String") {
     CHECK(parse_valid(R"("a\"b")").value == sf::BareItem(std::string("a\"b")));
     CHECK(parse_valid(R"("a\\b")").value == sf::BareItem(std::string("a\\b")));
     CHECK(failure_position(R"("a\nb")") == 3);
     CHECK(failure_position("\"a\\") == 3);
 }
 
-TEST_CASE("a String may contain only printable ASCII", "[R19]") {
+TEST_CASE("a String may contain only printable ASCII") {
     for (int byte = 0; byte < 256; ++byte) {
         if (byte == '"' || byte == '\\') continue;
         const auto text = std::string("\"a") + static_cast<char>(byte) + "b\"";
@@ -63,14 +63,14 @@ TEST_CASE("a String may contain only printable ASCII", "[R19]") {
     }
 }
 
-TEST_CASE("spaces around an item are ignored but tabs are rejected", "[R20]") {
+TEST_CASE("spaces around an item are ignored but tabs are rejected") {
     CHECK(parse_valid("  \"a\"  ").value == sf::BareItem(std::string("a")));
     CHECK(failure_position("\t\"a\"") == 0);
     CHECK(failure_position("\"a\"\t") == 3);
     CHECK(failure_position(" \t1") == 1);
 }
 
-TEST_CASE("a parse error reports the byte offset at which parsing stopped", "[R16][R17][R22]") {
+TEST_CASE("a parse error reports the byte offset at which parsing stopped") {
     struct Row {
         std::string_view text;
         std::size_t position;
@@ -111,7 +111,7 @@ TEST_CASE("a parse error reports the byte offset at which parsing stopped", "[R1
     CHECK(failure_position(row.text) == row.position);
 }
 
-TEST_CASE("parameter order is preserved and the last value of a duplicate is used", "[R21]") {
+TEST_CASE("parameter order is preserved and the last value of a duplicate is used") {
     const auto item = parse_valid("\"a\";p=1;q;p=\"z\"; r=?0");
     CHECK(item.value == sf::BareItem(std::string("a")));
     REQUIRE(item.parameters.size() == 3);
@@ -120,7 +120,7 @@ TEST_CASE("parameter order is preserved and the last value of a duplicate is use
     CHECK(item.parameters[2] == std::pair<std::string, sf::BareItem>("r", false));
 }
 
-TEST_CASE("a Structured Field may have 256 parameters with 64-character names", "[R23]") {
+TEST_CASE("a Structured Field may have 256 parameters with 64-character names") {
     std::string text = "\"a\"";
     for (int i = 0; i < 256; ++i) {
         std::string name(64, 'x');
@@ -130,12 +130,12 @@ TEST_CASE("a Structured Field may have 256 parameters with 64-character names", 
     CHECK(parse_valid(text).parameters.size() == 256);
 }
 
-TEST_CASE("a Structured Field String of 1024 characters is accepted", "[R25]") {
+TEST_CASE("a Structured Field String of 1024 characters is accepted") {
     const std::string long_key(1024, 'k');
     CHECK(parse_valid(std::string("\"").append(long_key).append("\"")).value == sf::BareItem(long_key));
 }
 
-TEST_CASE("a display string must be valid UTF-8", "[R28]") {
+TEST_CASE("a display string must be valid UTF-8") {
     const auto text = GENERATE(values<std::string_view>({
         "%\"%c0%80\"",        // overlong NUL
         "%\"%e0%80%80\"",     // overlong
@@ -149,13 +149,13 @@ TEST_CASE("a display string must be valid UTF-8", "[R28]") {
     CHECK(!sf::parse_item(text).has_value());
 }
 
-TEST_CASE("a parse error never contains the input", "[R40]") {
+TEST_CASE("a parse error never contains the input") {
     const auto item = sf::parse_item("secret-key-material!\x01");
     REQUIRE(!item.has_value());
     CHECK(item.error().reason.find("secret") == std::string::npos);
 }
 
-TEST_CASE("thousands of duplicate Structured Field parameters keep their first position and last value", "[R21]") {
+TEST_CASE("thousands of duplicate Structured Field parameters keep their first position and last value") {
     std::string text = "\"a\"";
     for (int round = 0; round < 2; ++round) {
         for (int i = 0; i < 8000; ++i)

@@ -100,7 +100,7 @@ void check_vector(const json::object& vector) {
 
 }  // namespace
 
-TEST_CASE("the parser passes every Item vector in the structured field test suite", "[R28]") {
+TEST_CASE("the parser passes every Item vector in the structured field test suite") {
     std::size_t vectors = 0;
     for (const auto& file : std::filesystem::directory_iterator(ONCEGATE_TEST_DATA "/structured-fields")) {
         if (file.path().extension() != ".json") continue;
@@ -110,7 +110,6 @@ TEST_CASE("the parser passes every Item vector in the structured field test suit
         text << stream.rdbuf();
         const auto suite = json::parse(text.str());
         for (const auto& vector : suite.as_array()) {
-            if (vector.at("header_type").as_string() != "item") continue;
             check_vector(vector.as_object());
             ++vectors;
         }

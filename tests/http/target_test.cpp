@@ -6,7 +6,7 @@ namespace target_test {
 
 using namespace oncegate::http;
 
-TEST_CASE("the authority of an absolute-form target takes precedence over Host", "[R118]") {
+TEST_CASE("the authority of an absolute-form target takes precedence over Host") {
     const auto host = [](const char* method, const char* target) {
         return std::string(effective_host({method, target, HttpVersion::http11, {{"Host", "two.example"}}}));
     };
@@ -18,7 +18,7 @@ TEST_CASE("the authority of an absolute-form target takes precedence over Host",
     CHECK(effective_host({"GET", "/", HttpVersion::http10, {}}).empty());
 }
 
-TEST_CASE("a target is split into path and query without decoding", "[R126]") {
+TEST_CASE("a target is split into path and query without decoding") {
     struct Split {
         std::string_view target, path, query;
     };

@@ -71,7 +71,7 @@ void delete_all_records(ProxyUnderTest& proxy) {
 
 }  // namespace
 
-TEST_CASE("a replay from the cache is byte-identical to a replay from the store", "[R84][R85]") {
+TEST_CASE("a replay from the cache is byte-identical to a replay from the store") {
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port(), with_cache(10s));
     proxy.send(pay("k"));
@@ -89,7 +89,7 @@ TEST_CASE("a replay from the cache is byte-identical to a replay from the store"
     CHECK(metrics.find("outcome=\"replayed\",route=\"pay\"") != std::string::npos);
 }
 
-TEST_CASE("a fingerprint mismatch gets the same 422 from the cache and from the store", "[R41]") {
+TEST_CASE("a fingerprint mismatch gets the same 422 from the cache and from the store") {
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port(), with_cache(10s));
     proxy.send(pay("k"));
@@ -129,7 +129,7 @@ TEST_CASE("shadow mode forwards the request on a cache hit") {
     CHECK(proxy.metrics().find("oncegate_shadow_total{route=\"pay\",would_be=\"replayed\"} 0") == std::string::npos);
 }
 
-TEST_CASE("a cached record expires with its TTL", "[R105][R106]") {
+TEST_CASE("a cached record expires with its TTL") {
     const auto after_ttl = GENERATE(core::AfterTtl::execute, core::AfterTtl::reject);
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port(), with_cache(10s, [&](config::Config& config) {
@@ -152,7 +152,7 @@ TEST_CASE("a cached record expires with its TTL", "[R105][R106]") {
     if (after_ttl == core::AfterTtl::reject) CHECK(status_code(response.head) == 412);
 }
 
-TEST_CASE("the cache serves replays for at most max_age during a store outage", "[R70]") {
+TEST_CASE("the cache serves replays for at most max_age during a store outage") {
     constexpr auto max_age = 300ms;
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port(), with_cache(max_age));

@@ -15,7 +15,7 @@ using test::RawSocket;
 using test::ScriptedPeer;
 using test::status_code;
 
-TEST_CASE("a request is not sent if its lease expires while it waits for a connection", "[R57][R62][R66]") {
+TEST_CASE("a request is not sent if its lease expires while it waits for a connection") {
     Gate arrived;
     Gate resume;
     std::atomic<int> executions = 0;

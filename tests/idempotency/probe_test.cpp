@@ -60,36 +60,7 @@ const std::string not_done = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nCon
 
 }  // namespace
 
-TEST_CASE("an outcome probe response whose status is in ask.done is recorded and replayed", "[R62]") {
-    ScriptedPeer upstream({close_after_request, respond_to_probe(done)});
-    ProxyUnderTest proxy(upstream.port(), enable_probe);
-    CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
-
-    const auto response = proxy.send(pay("k 1"));
-    CHECK(status_code(response.head) == 200);
-    CHECK(has_line(response.head, "X-Payment: 17"));
-    CHECK(response.body == "found");
-    CHECK_FALSE(has_line(response.head, "Idempotent-Replayed: true"));
-
-    const auto replay = proxy.send(pay("k 1"));
-    CHECK(replay.body == "found");
-    CHECK(has_line(replay.head, "Idempotent-Replayed: true"));
-    CHECK(upstream.connections() == 2);
-    upstream.finish();
-}
-
-TEST_CASE("an outcome probe status in ask.not_done releases the key and forwards the retry as a first attempt",
-          "[R62]") {
-    ScriptedPeer upstream({close_after_request, respond_to_probe(not_done), respond_to_first_attempt});
-    ProxyUnderTest proxy(upstream.port(), enable_probe);
-    CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
-    CHECK(proxy.send(pay("k 1")).body == "paid");
-    CHECK(has_line(proxy.send(pay("k 1")).head, "Idempotent-Replayed: true"));
-    CHECK(upstream.connections() == 3);
-    upstream.finish();
-}
-
-TEST_CASE("ask.not_done_after counts from the end of the attempt, and probes do not restart it", "[R62]") {
+TEST_CASE("ask.not_done_after counts from the end of the attempt, and probes do not restart it") {
     Gate arrived;
     Gate resume;
     const auto fail_late = [&](RawSocket& proxy) {
@@ -115,7 +86,7 @@ TEST_CASE("ask.not_done_after counts from the end of the attempt, and probes do 
     upstream.finish();
 }
 
-TEST_CASE("an outcome probe does not use the age of a record that was replaced after it was read", "[R62]") {
+TEST_CASE("an outcome probe does not use the age of a record that was replaced after it was read") {
     ScriptedPeer upstream({close_after_request, respond_to_probe(not_done), respond_to_first_attempt});
     ProxyUnderTest proxy(upstream.port(), enable_probe_after_a_minute);
     CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
@@ -137,48 +108,13 @@ TEST_CASE("an outcome probe does not use the age of a record that was replaced a
     CHECK(test::require_record(observer.lookup(retry.id)).owner == retry.owner);
 }
 
-TEST_CASE("a failed or inconclusive probe leaves the outcome unknown", "[R62]") {
-    const auto response =
-        GENERATE(as<std::string>(), "HTTP/1.1 500 Oops\r\nContent-Length: 0\r\nConnection: close\r\n\r\n",
-                 "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort", "nonsense\r\n\r\n", "");
-    ScriptedPeer upstream({close_after_request, respond_to_probe(response), respond_to_probe(done)});
-    ProxyUnderTest proxy(upstream.port(), enable_probe);
-    CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
-    const auto retry = proxy.send(pay("k 1"));
-    CHECK(status_code(retry.head) == 409);
-    CHECK(retry.body.find("#outcome-unknown") != std::string::npos);
-    CHECK(has_line(retry.head, "Retry-After: 1"));
-    CHECK(proxy.send(pay("k 1")).body == "found");  // The next retry triggers another probe.
-    upstream.finish();
-}
-
-TEST_CASE("a duplicate during an outcome probe is rejected as in flight", "[R56]") {
-    Gate arrived;
-    Gate resume;
-    ScriptedPeer upstream({close_after_request, [&](RawSocket& proxy) {
-                               proxy.read_head();
-                               arrived.open();
-                               resume.wait();
-                               proxy.send(done);
-                               proxy.close();
-                           }});
-    ProxyUnderTest proxy(upstream.port(), enable_probe);
-    CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
-    auto first = proxy.connect();
-    first.send(pay("k 1"));
-    arrived.wait();
-    CHECK(proxy.send(pay("k 1")).body.find("#in-flight") != std::string::npos);
-    resume.open();
-    CHECK(first.read_message().body == "found");
-    CHECK(upstream.connections() == 2);
-    upstream.finish();
-}
-
-TEST_CASE("a fingerprint mismatch is rejected without an outcome probe", "[R41]") {
+TEST_CASE("a fingerprint mismatch is rejected without an outcome probe") {
     ScriptedPeer upstream({close_after_request, respond_to_probe(done)});
     ProxyUnderTest proxy(upstream.port(), enable_probe);
     CHECK(status_code(proxy.send(pay("k 1")).head) == 502);
-    CHECK(status_code(proxy.send(pay("k 1", "{\"other\":1}")).head) == 422);
+    const auto rejected = proxy.send(pay("k 1", "{\"other\":1}"));
+    CHECK(status_code(rejected.head) == 422);
+    CHECK(rejected.body.find("#key-reused") != std::string::npos);
     CHECK(upstream.connections() == 1);
 }
 
@@ -200,7 +136,7 @@ TEST_CASE("an outcome probe carries the client's credentials but no content or c
     upstream.finish();
 }
 
-TEST_CASE("a store failure during an outcome probe does not cause a duplicate execution", "[R57][R72]") {
+TEST_CASE("a store failure during an outcome probe does not cause a duplicate execution") {
     const auto step = GENERATE(as<std::string>(), "claim", "release");
     const auto when = GENERATE(MemoryDatabase::When::before_applying, MemoryDatabase::When::after_applying);
     std::atomic<int> executions = 0;

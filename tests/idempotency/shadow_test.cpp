@@ -65,7 +65,7 @@ TEST_CASE("shadow mode forwards a retry and counts the outcome that enforcement 
     CHECK(proxy.store().records() == 1);
 }
 
-TEST_CASE("shadow mode forwards a request with a missing or invalid key, including its body", "[R4]") {
+TEST_CASE("shadow mode forwards a request with a missing or invalid key, including its body") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         const auto request = proxy.read_message();
         proxy.send("HTTP/1.1 201 Created\r\nContent-Length: " + std::to_string(request.body.size()) +
@@ -81,7 +81,7 @@ TEST_CASE("shadow mode forwards a request with a missing or invalid key, includi
     CHECK(proxy.store().records() == 0);
 }
 
-TEST_CASE("shadow mode streams the response and still records it", "[R89]") {
+TEST_CASE("shadow mode streams the response and still records it") {
     Gate read;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_message();
@@ -120,7 +120,7 @@ TEST_CASE("shadow mode forwards a duplicate while the first request is in flight
     upstream.finish();
 }
 
-TEST_CASE("a store outage does not affect clients in shadow mode", "[R70]") {
+TEST_CASE("a store outage does not affect clients in shadow mode") {
     NumberedUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port(), enable_shadow);
     store::StoreError error;
@@ -133,7 +133,7 @@ TEST_CASE("a store outage does not affect clients in shadow mode", "[R70]") {
     proxy.store().recover();
 }
 
-TEST_CASE("a request forwarded during a store outage does not block its duplicates", "[R71]") {
+TEST_CASE("a request forwarded during a store outage does not block its duplicates") {
     const bool shadow = GENERATE(true, false);
     Gate arrived;
     Gate resume;
@@ -155,7 +155,7 @@ TEST_CASE("a request forwarded during a store outage does not block its duplicat
     upstream.finish();
 }
 
-TEST_CASE("shadow mode forwards a retry after an unknown outcome", "[R62]") {
+TEST_CASE("shadow mode forwards a retry after an unknown outcome") {
     ScriptedPeer upstream({[](RawSocket& proxy) {
                                proxy.read_message();
                                proxy.close();

@@ -44,8 +44,7 @@ struct Registry {
 
 }  // namespace
 
-TEST_CASE("the first concurrent request for a key becomes the leader and later ones wait for it as followers",
-          "[R56]") {
+TEST_CASE("the first concurrent request for a key becomes the leader and later ones wait for it as followers") {
     Registry registry;
     auto leader = registry.leader(1);
     const auto follower = registry.follower(1);
@@ -56,7 +55,7 @@ TEST_CASE("the first concurrent request for a key becomes the leader and later o
     CHECK(registry.keys.size() == 2);
 }
 
-TEST_CASE("the first request for a key can detect whether concurrent duplicates have joined it", "[R59]") {
+TEST_CASE("the first request for a key can detect whether concurrent duplicates have joined it") {
     Registry registry;
     auto leader = registry.leader(1);
     const auto other = registry.leader(2);
@@ -71,7 +70,7 @@ TEST_CASE("the first request for a key can detect whether concurrent duplicates 
     CHECK_FALSE(leader.has_followers());
 }
 
-TEST_CASE("only duplicates that reserved a waiting slot count towards the limit on waiting requests", "[R58][R59]") {
+TEST_CASE("only duplicates that reserved a waiting slot count towards the limit on waiting requests") {
     Registry registry;
     auto leader = registry.leader(1);
     leader.mark_running();
@@ -91,7 +90,7 @@ TEST_CASE("only duplicates that reserved a waiting slot count towards the limit 
     CHECK(second.reserve(0));
 }
 
-TEST_CASE("a waiting duplicate receives the record that the first request completed", "[R59]") {
+TEST_CASE("a waiting duplicate receives the record that the first request completed") {
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
@@ -102,7 +101,7 @@ TEST_CASE("a waiting duplicate receives the record that the first request comple
     CHECK(registry.keys.size() == 0);
 }
 
-TEST_CASE("abandoning the first request for a key wakes its waiting duplicates without a record", "[R59]") {
+TEST_CASE("abandoning the first request for a key wakes its waiting duplicates without a record") {
     Registry registry;
     std::optional<SingleFlight::Leader> leader(registry.leader(1));
     auto follower = registry.follower(1);
@@ -112,7 +111,7 @@ TEST_CASE("abandoning the first request for a key wakes its waiting duplicates w
     CHECK_FALSE(result);
 }
 
-TEST_CASE("duplicates that arrive while a key is being claimed are notified when the first request starts", "[R56]") {
+TEST_CASE("duplicates that arrive while a key is being claimed are notified when the first request starts") {
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
@@ -123,7 +122,7 @@ TEST_CASE("duplicates that arrive while a key is being claimed are notified when
     CHECK(registry.follower(1).phase() == SingleFlight::Phase::running);
 }
 
-TEST_CASE("a waiting duplicate can time out and be destroyed before the first request finishes", "[R59]") {
+TEST_CASE("a waiting duplicate can time out and be destroyed before the first request finishes") {
     Registry registry;
     auto leader = registry.leader(1);
     {
@@ -135,7 +134,7 @@ TEST_CASE("a waiting duplicate can time out and be destroyed before the first re
     registry.io.poll();
 }
 
-TEST_CASE("a waiting duplicate is woken when the first request finishes on another thread", "[R59]") {
+TEST_CASE("a waiting duplicate is woken when the first request finishes on another thread") {
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
@@ -146,7 +145,7 @@ TEST_CASE("a waiting duplicate is woken when the first request finishes on anoth
     CHECK(registry.keys.size() == 0);
 }
 
-TEST_CASE("SingleFlight never makes two concurrent requests the leader for the same key", "[R56]") {
+TEST_CASE("SingleFlight never makes two concurrent requests the leader for the same key") {
     SingleFlight keys;
     std::atomic<int> leaders = 0;
     std::atomic<bool> overlapped = false;

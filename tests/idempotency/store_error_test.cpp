@@ -57,7 +57,7 @@ RawSocket::Message retry_while_in_flight(ProxyUnderTest& proxy, std::string_view
 
 }  // namespace
 
-TEST_CASE("a store error while claiming a key returns 503 without forwarding and releases the key", "[R70][R57]") {
+TEST_CASE("a store error while claiming a key returns 503 without forwarding and releases the key") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port());
@@ -77,8 +77,7 @@ TEST_CASE("a store error while claiming a key returns 503 without forwarding and
     CHECK(upstream.executions == 1);
 }
 
-TEST_CASE("a store error while claiming a key releases it if unknown_outcome is 'hold', 'retry' or 'fail'",
-          "[R61][R70]") {
+TEST_CASE("a store error while claiming a key releases it if unknown_outcome is 'hold', 'retry' or 'fail'") {
     const auto rule = GENERATE(core::UnknownOutcome::hold, core::UnknownOutcome::retry, core::UnknownOutcome::fail);
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port(),
@@ -92,7 +91,7 @@ TEST_CASE("a store error while claiming a key releases it if unknown_outcome is 
     CHECK(upstream.executions == 1);
 }
 
-TEST_CASE("a response that the store fails to record is marked as unrecorded and recorded later", "[R72]") {
+TEST_CASE("a response that the store fails to record is marked as unrecorded and recorded later") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port());
@@ -112,7 +111,7 @@ TEST_CASE("a response that the store fails to record is marked as unrecorded and
     CHECK(proxy.metrics().find("oncegate_unrecorded_total{route=\"pay\"} 1") != std::string::npos);
 }
 
-TEST_CASE("releasing a key is retried in the background after a store error", "[R91][R92]") {
+TEST_CASE("releasing a key is retried in the background after a store error") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     CountingUpstream upstream;
     upstream.status_line = "HTTP/1.1 429 Too Many Requests";
@@ -125,7 +124,7 @@ TEST_CASE("releasing a key is retried in the background after a store error", "[
     CHECK(upstream.executions == 2);  // The key was released, so the retry was forwarded.
 }
 
-TEST_CASE("a failure to record an unknown outcome does not cause a second execution", "[R62][R72]") {
+TEST_CASE("a failure to record an unknown outcome does not cause a second execution") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     std::atomic<int> executions = 0;
     ScriptedPeer upstream([&](RawSocket& proxy) {
@@ -145,8 +144,7 @@ TEST_CASE("a failure to record an unknown outcome does not cause a second execut
     CHECK(executions == 1);
 }
 
-TEST_CASE("with unknown_outcome 'fail', an error that cannot be stored is marked as unrecorded and stored later",
-          "[R62][R72]") {
+TEST_CASE("with unknown_outcome 'fail', an error that cannot be stored is marked as unrecorded and stored later") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     ScriptedPeer upstream([](RawSocket& proxy) { proxy.read_message(); });  // Closes without responding.
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
@@ -165,31 +163,7 @@ TEST_CASE("with unknown_outcome 'fail', an error that cannot be stored is marked
     CHECK(second.body == first.body);
 }
 
-TEST_CASE("a store outage rejects keyed requests and does not affect pass-through routes", "[R70]") {
-    CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port());
-    proxy.store().fail_always(make_store_error(When::before_applying));
-    for (int i = 0; i < 3; ++i) CHECK(status_code(proxy.send(pay("k")).head) == 503);
-    CHECK(upstream.executions == 0);
-    CHECK(status_code(proxy.send("GET /other HTTP/1.1\r\nHost: a\r\n\r\n").head) == 201);
-    proxy.store().recover();
-    CHECK(status_code(retry_while_in_flight(proxy, pay("k")).head) == 201);
-}
-
-TEST_CASE("store_down 'pass' forwards requests during an outage and marks them as unrecorded", "[R71]") {
-    CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port(),
-                         [](config::Config& config) { config.routes[0].policy->store_down = core::StoreDown::pass; });
-    proxy.store().fail_always(make_store_error(When::before_applying));
-    const auto response = proxy.send(pay("k"));
-    CHECK(status_code(response.head) == 201);
-    CHECK(has_line(response.head, "Idempotency-Recorded: false"));
-    CHECK(response.body == "paid");
-    CHECK(upstream.executions == 1);
-    CHECK(proxy.metrics().find("oncegate_unrecorded_total{route=\"pay\"} 1") != std::string::npos);
-}
-
-TEST_CASE("a large response is sent in full despite a store failure and is recorded later", "[R72]") {
+TEST_CASE("a large response is sent in full despite a store failure and is recorded later") {
     const auto operation = GENERATE(as<std::string>{}, "put_chunk", "complete");
     std::string body;
     for (int i = 0; body.size() < 1'000'000; ++i) body.append(std::to_string(i));

@@ -58,8 +58,7 @@ void check_recorded(const RawSocket::Message& response, bool replayed) {
 
 }  // namespace
 
-TEST_CASE("the client gets the response that the upstream committed to the store even if the upstream then fails",
-          "[R62][R68][R74]") {
+TEST_CASE("the client gets the response that the upstream committed to the store even if the upstream then fails") {
     const auto after_commit = GENERATE(as<std::string>{}, "", "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n",
                                        "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n",
                                        "HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\npa");
@@ -92,7 +91,7 @@ TEST_CASE("a large HTTP response is compared with the one the upstream committed
     fixture.proxy.wait_for_metric("oncegate_response_mismatches_total{route=\"pay\"} 1");
 }
 
-TEST_CASE("a streaming response is aborted only if the upstream commits a different response", "[R147]") {
+TEST_CASE("a streaming response is aborted only if the upstream commits a different response") {
     const std::string streamed(1'000'000, 'x');
     const auto committed = GENERATE_COPY(as<std::string>{}, streamed, "another");
     test::Gate head_received;
@@ -121,7 +120,7 @@ TEST_CASE("a streaming response is aborted only if the upstream commits a differ
     CHECK(proxy.send(pay("k")).body == committed);
 }
 
-TEST_CASE("a committed response that cannot be read yields 503 and is replayed on retry", "[R72]") {
+TEST_CASE("a committed response that cannot be read yields 503 and is replayed on retry") {
     // Even `unknown_outcome: fail` must not return a 502 here, because the upstream has completed the record.
     const auto after_commit =
         GENERATE(as<ScriptedPeer::Script>{}, respond_with("HTTP/1.1 201 Created\r\nContent-Length: 4\r\n\r\npaid"),
@@ -139,7 +138,7 @@ TEST_CASE("a committed response that cannot be read yields 503 and is replayed o
     CHECK(fixture.executions == 1);
 }
 
-TEST_CASE("a waiting duplicate gets the response that the upstream committed to the store", "[R59]") {
+TEST_CASE("a waiting duplicate gets the response that the upstream committed to the store") {
     test::Gate arrived;
     test::Gate resume;
     CommitFixture fixture(

@@ -22,7 +22,7 @@ constexpr net::LingerTimeouts long_timeouts{10s, 10s};
 
 }  // namespace
 
-TEST_CASE("a lingering close delivers the response to a peer that is still sending a large body", "[R128]") {
+TEST_CASE("a lingering close delivers the response to a peer that is still sending a large body") {
     asio::io_context io;
     ConnectedPair pair(io);
     std::string received;
@@ -39,7 +39,7 @@ TEST_CASE("a lingering close delivers the response to a peer that is still sendi
     CHECK(received == response);
 }
 
-TEST_CASE("a lingering close enforces its idle timeout and its total timeout", "[R128]") {
+TEST_CASE("a lingering close enforces its idle timeout and its total timeout") {
     asio::io_context io;
     ConnectedPair silent(io);
     constexpr net::LingerTimeouts short_idle_timeout{10ms, 1h};

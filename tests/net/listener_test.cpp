@@ -127,7 +127,7 @@ TEST_CASE("binding a non-local address throws") {
     CHECK_THROWS_AS(Listener(io.get_executor(), {"192.0.2.1", 0}), boost::system::system_error);
 }
 
-TEST_CASE("a listener pauses when file descriptors are exhausted and resumes afterwards", "[R148]") {
+TEST_CASE("a listener pauses when file descriptors are exhausted and resumes afterwards") {
     asio::io_context io;
     RunningListener server(io, {"127.0.0.1", 0});
     const RawSocket client = RawSocket::connect(server.listener.port());

@@ -15,6 +15,7 @@
 #include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/run.hpp"
+#include "support/skip.hpp"
 
 namespace stream_test {
 
@@ -76,7 +77,7 @@ TEST_CASE("a write larger than the socket buffers is delivered completely") {
     CHECK(received == text);
 }
 
-TEST_CASE("a write that times out counts exactly the bytes the peer can read", "[R62]") {
+TEST_CASE("a write that times out counts exactly the bytes the peer can read") {
     asio::io_context io;
     ConnectedPair pair(io);
     const std::string text = large_payload();
@@ -91,7 +92,7 @@ TEST_CASE("a write that times out counts exactly the bytes the peer can read", "
     CHECK(pair.remote.read_all().size() == result.bytes);
 }
 
-TEST_CASE("a write that is interrupted by a reset reports the bytes already written", "[R62]") {
+TEST_CASE("a write that is interrupted by a reset reports the bytes already written") {
     asio::io_context io;
     ConnectedPair pair(io);
     std::thread peer([&] {
@@ -105,7 +106,7 @@ TEST_CASE("a write that is interrupted by a reset reports the bytes already writ
     CHECK(pair.local.stream().bytes_written() == result.bytes);
 }
 
-TEST_CASE("a write after a connection reset reports zero bytes written", "[R61]") {
+TEST_CASE("a write after a connection reset reports zero bytes written") {
     asio::io_context io;
     ConnectedPair pair(io);
     pair.remote.reset();
@@ -242,7 +243,7 @@ TEST_CASE("a stream can be destroyed after its deadline has cancelled an operati
     io.run();
 }
 
-TEST_CASE("the peer can distinguish close from reset", "[R147]") {
+TEST_CASE("the peer can distinguish close from reset") {
     asio::io_context io;
     ConnectedPair closed(io);
     run(io, write_text(closed.local.stream(), "part of a message"));
@@ -266,7 +267,7 @@ TEST_CASE("a half-closed stream signals eof to the peer and can still read") {
     CHECK(text == "still here");
 }
 
-TEST_CASE("a connection is idle only if it is open and has no unread data", "[R130]") {
+TEST_CASE("a connection is idle only if it is open and has no unread data") {
     asio::io_context io;
     ConnectedPair pair(io);
     CHECK(pair.local.stream().is_idle());
@@ -302,7 +303,7 @@ TEST_CASE("a dual-stack socket reports an IPv4 peer with its IPv4 address") {
     net::TcpAcceptor acceptor(io);
     error_code unsupported;
     acceptor.open(tcp::v6(), unsupported);
-    if (unsupported) return;
+    if (unsupported) return test::skip("IPv6 is not available");
     acceptor.set_option(asio::ip::v6_only(false));
     acceptor.bind(tcp::endpoint(tcp::v6(), 0));
     acceptor.listen();

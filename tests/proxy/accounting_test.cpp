@@ -175,7 +175,7 @@ TEST_CASE("a body that exceeds the remaining spool space gets 503 until the spac
     CHECK(reaches(proxy, async::Resource::files, 0));
 }
 
-TEST_CASE("a small body moves to a temporary file when memory is short, and its key is still found", "[R8]") {
+TEST_CASE("a small body moves to a temporary file when memory is short, and its key is still found") {
     const auto body = fmt::format(R"({{"padding":"{}","id":"deep"}})", std::string(900'000, 'x'));
     ScriptedPeer upstream([&](RawSocket& socket) {
         if (socket.read_message().body == body) socket.send(created);

@@ -24,7 +24,7 @@ void long_write_timeout(config::Config& config) { config.server.timeouts.write_i
 
 }  // namespace
 
-TEST_CASE("an early rejection of a large keyed request is relayed immediately", "[R62][R128]") {
+TEST_CASE("an early rejection of a large keyed request is relayed immediately") {
     const auto body_bytes = GENERATE(as<std::size_t>(), proxy::max_memory_body_bytes, large_body_bytes);
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
@@ -41,7 +41,7 @@ TEST_CASE("an early rejection of a large keyed request is relayed immediately", 
     CHECK(upstream.connections() == 1);
 }
 
-TEST_CASE("an upstream that starts its response early still receives the complete body", "[R62]") {
+TEST_CASE("an upstream that starts its response early still receives the complete body") {
     const auto body_bytes = GENERATE(as<std::size_t>(), proxy::max_memory_body_bytes, large_body_bytes);
     Gate finished;
     ScriptedPeer upstream([&](RawSocket& proxy) {
@@ -66,7 +66,7 @@ TEST_CASE("an upstream that starts its response early still receives the complet
     upstream.finish();
 }
 
-TEST_CASE("an upstream reset during a large keyed upload leaves the outcome unknown", "[R62]") {
+TEST_CASE("an upstream reset during a large keyed upload leaves the outcome unknown") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.read(100'000);
@@ -81,7 +81,7 @@ TEST_CASE("an upstream reset during a large keyed upload leaves the outcome unkn
     CHECK(upstream.connections() == 1);
 }
 
-TEST_CASE("shutdown during a large keyed upload releases all resources", "[R148]") {
+TEST_CASE("shutdown during a large keyed upload releases all resources") {
     Gate arrived;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();

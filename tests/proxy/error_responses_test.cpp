@@ -42,7 +42,7 @@ std::string cross_origin_request(std::string_view origin) {
 
 }  // namespace
 
-TEST_CASE("an error response does not reveal store error details", "[R101]") {
+TEST_CASE("an error response does not reveal store error details") {
     test::RefusingPort closed_port;
     ProxyUnderTest proxy(closed_port.port());
     proxy.store().fail_always(sensitive_store_error());
@@ -56,7 +56,7 @@ TEST_CASE("an error response does not reveal store error details", "[R101]") {
     }
 }
 
-TEST_CASE("a store outage is reported in the route's custom error format", "[R95][R101]") {
+TEST_CASE("a store outage is reported in the route's custom error format") {
     test::RefusingPort closed_port;
     ProxyUnderTest proxy(closed_port.port(), [](config::Config& config) {
         config.routes[0].policy->errors = {{core::ProblemKind::store_unavailable,
@@ -73,7 +73,7 @@ TEST_CASE("a store outage is reported in the route's custom error format", "[R95
     CHECK(body.at("d").as_string() == core::explanation(core::ProblemKind::store_unavailable));
 }
 
-TEST_CASE("an error response has CORS headers only for an allowed origin", "[R100]") {
+TEST_CASE("an error response has CORS headers only for an allowed origin") {
     test::RefusingPort closed_port;
     const ProxyUnderTest proxy(closed_port.port(), with_cors({"https://shop.example"}));
     const auto response = proxy.send(cross_origin_request("https://shop.example"));
@@ -86,7 +86,7 @@ TEST_CASE("an error response has CORS headers only for an allowed origin", "[R10
     CHECK(proxy.send(cross_origin_request("https://other.example")).head.find("Access-Control") == std::string::npos);
 }
 
-TEST_CASE("a framing error response has the CORS headers of the matched route", "[R100]") {
+TEST_CASE("a framing error response has the CORS headers of the matched route") {
     test::RefusingPort closed_port;
     const ProxyUnderTest proxy(closed_port.port(), with_cors({"*"}));
     const auto response = proxy.send(
@@ -97,7 +97,7 @@ TEST_CASE("a framing error response has the CORS headers of the matched route", 
     CHECK(other_route.head.find("Access-Control") == std::string::npos);
 }
 
-TEST_CASE("a CORS preflight is handled without the store or the upstream", "[R2][R100]") {
+TEST_CASE("a CORS preflight is handled without the store or the upstream") {
     test::RefusingPort closed_port;
     ProxyUnderTest proxy(closed_port.port(), with_cors({"https://shop.example"}));
     proxy.store().fail_always(sensitive_store_error());

@@ -37,7 +37,7 @@ const std::string empty_response = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n
 
 }  // namespace
 
-TEST_CASE("interim responses are forwarded to HTTP/1.1 clients but not to HTTP/1.0 clients", "[R124]") {
+TEST_CASE("interim responses are forwarded to HTTP/1.1 clients but not to HTTP/1.0 clients") {
     ScriptedPeer upstream(
         respond_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 102 Processing\r\nConnection: x\r\nX: 1\r\n\r\n"
                      "HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" +
@@ -58,7 +58,7 @@ TEST_CASE("interim responses are forwarded to HTTP/1.1 clients but not to HTTP/1
     }
 }
 
-TEST_CASE("a client receives 100 Continue only once", "[R123][R124]") {
+TEST_CASE("a client receives 100 Continue only once") {
     std::string request;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         request = proxy.read_message().head;
@@ -98,7 +98,7 @@ TEST_CASE("a pass-through route forwards trailers in both directions except to H
     CHECK(http10_client.read_all().ends_with("\r\n\r\nok"));
 }
 
-TEST_CASE("a close-delimited response reaches HTTP/1.1 and HTTP/1.0 clients in full", "[R127]") {
+TEST_CASE("a close-delimited response reaches HTTP/1.1 and HTTP/1.0 clients in full") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send("HTTP/1.0 200 OK\r\n\r\nold but ");
@@ -126,7 +126,7 @@ TEST_CASE("a close-delimited response reaches HTTP/1.1 and HTTP/1.0 clients in f
     CHECK(http10_client.read_all().ends_with("\r\n\r\nold but whole"));
 }
 
-TEST_CASE("a HEAD response to an HTTP/1.0 client has no Transfer-Encoding", "[R127]") {
+TEST_CASE("a HEAD response to an HTTP/1.0 client has no Transfer-Encoding") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
@@ -138,7 +138,7 @@ TEST_CASE("a HEAD response to an HTTP/1.0 client has no Transfer-Encoding", "[R1
     CHECK(client.read_all().find("Transfer-Encoding") == std::string::npos);
 }
 
-TEST_CASE("a stalled request body gets 408 and the connection is closed", "[R131]") {
+TEST_CASE("a stalled request body gets 408 and the connection is closed") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.wait_end();
@@ -155,7 +155,7 @@ TEST_CASE("a stalled request body gets 408 and the connection is closed", "[R131
     }
 }
 
-TEST_CASE("an oversized chunked body gets 413 and the connection is closed", "[R131]") {
+TEST_CASE("an oversized chunked body gets 413 and the connection is closed") {
     ScriptedPeer upstream([](RawSocket& proxy) { proxy.wait_end(); });
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) { config.server.limits.request_body = 10; });
     auto client = proxy.connect();
@@ -165,7 +165,7 @@ TEST_CASE("an oversized chunked body gets 413 and the connection is closed", "[R
     CHECK(has_line(response.head, "Connection: close"));
 }
 
-TEST_CASE("an error response closes the connection if much of the request body is unread", "[R128]") {
+TEST_CASE("an error response closes the connection if much of the request body is unread") {
     test::RefusingPort closed_port;
     const ProxyUnderTest proxy(closed_port.port());
     auto client = proxy.connect();
@@ -178,7 +178,7 @@ TEST_CASE("an error response closes the connection if much of the request body i
     CHECK_FALSE(has_line(small.read_message().head, "Connection: close"));
 }
 
-TEST_CASE("a client disconnect during a download closes the upstream connection", "[R64]") {
+TEST_CASE("a client disconnect during a download closes the upstream connection") {
     Gate disconnected;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();
@@ -200,7 +200,7 @@ TEST_CASE("a client disconnect during a download closes the upstream connection"
     upstream.finish();
 }
 
-TEST_CASE("a client disconnect during an upload closes the upstream connection", "[R65]") {
+TEST_CASE("a client disconnect during an upload closes the upstream connection") {
     Gate arrived;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_until("some");
@@ -215,7 +215,7 @@ TEST_CASE("a client disconnect during an upload closes the upstream connection",
     upstream.finish();
 }
 
-TEST_CASE("a client that stops reading gets a connection reset instead of a normal close", "[R147]") {
+TEST_CASE("a client that stops reading gets a connection reset instead of a normal close") {
     Gate arrived;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();
@@ -237,7 +237,7 @@ TEST_CASE("a client that stops reading gets a connection reset instead of a norm
     CHECK(client.wait_end() == RawSocket::End::reset);
 }
 
-TEST_CASE("an upstream connection is not reused close to its Keep-Alive timeout", "[R130]") {
+TEST_CASE("an upstream connection is not reused close to its Keep-Alive timeout") {
     ScriptedPeer upstream(respond_with("HTTP/1.1 200 OK\r\nKeep-Alive: timeout=1, max=9\r\nContent-Length: 0\r\n\r\n"));
     ProxyUnderTest proxy(upstream.port());
     for (int i = 0; i < 2; ++i) CHECK(status_code(proxy.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").head) == 200);
@@ -251,7 +251,7 @@ TEST_CASE("an upstream connection is not reused close to its Keep-Alive timeout"
     CHECK(long_keep_alive.connections() == 1);
 }
 
-TEST_CASE("a server that closes the connection without a response is ejected", "[R61]") {
+TEST_CASE("a server that closes the connection without a response is ejected") {
     const std::string request = GENERATE(std::string("GET / HTTP/1.1\r\nHost: a\r\n\r\n"), test::pay("k"));
     ScriptedPeer bad([](RawSocket& proxy) {
         proxy.read_head();
@@ -269,7 +269,7 @@ TEST_CASE("a server that closes the connection without a response is ejected", "
     CHECK(bad.connections() == 1);
 }
 
-TEST_CASE("a truncated request body does not count as a server failure", "[R65]") {
+TEST_CASE("a truncated request body does not count as a server failure") {
     Gate arrived;
     std::vector<ScriptedPeer::Script> scripts{[&](RawSocket& proxy) {
                                                   proxy.read_until("some");
@@ -296,7 +296,7 @@ TEST_CASE("a truncated request body does not count as a server failure", "[R65]"
     CHECK(statuses == std::vector<int>{200, 200, 418, 418});
 }
 
-TEST_CASE("a long series of interim responses is forwarded", "[R124][R62]") {
+TEST_CASE("a long series of interim responses is forwarded") {
     std::string response;
     for (int i = 0; i < 100; ++i) response += "HTTP/1.1 102 Processing\r\n\r\n";
     ScriptedPeer upstream(respond_with(response + empty_response));
@@ -309,7 +309,7 @@ TEST_CASE("a long series of interim responses is forwarded", "[R124][R62]") {
     }
 }
 
-TEST_CASE("a 204 response to HEAD or GET has no framing headers", "[R76]") {
+TEST_CASE("a 204 response to HEAD or GET has no framing headers") {
     ScriptedPeer upstream(respond_with("HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n"));
     ProxyUnderTest proxy(upstream.port());
     for (const std::string method : {"HEAD", "GET"}) {
@@ -322,7 +322,7 @@ TEST_CASE("a 204 response to HEAD or GET has no framing headers", "[R76]") {
     }
 }
 
-TEST_CASE("a truncated 200 response is counted as an upstream failure", "[R147]") {
+TEST_CASE("a truncated 200 response is counted as an upstream failure") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_message();
         proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf");

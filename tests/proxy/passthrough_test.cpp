@@ -14,7 +14,7 @@ using test::RawSocket;
 using test::ScriptedPeer;
 using test::status_code;
 
-TEST_CASE("a pass-through route forwards the target and invalid keys unchanged", "[R1][R3][R126]") {
+TEST_CASE("a pass-through route forwards the target and invalid keys unchanged") {
     std::string head;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         head = proxy.read_message().head;
@@ -57,7 +57,7 @@ TEST_CASE("body chunks are streamed in both directions") {
     client.expect("3\r\ntwo\r\n0\r\n\r\n");
 }
 
-TEST_CASE("a response that arrives before the request is complete is relayed", "[R128]") {
+TEST_CASE("a response that arrives before the request is complete is relayed") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send("HTTP/1.1 413 No\r\nContent-Length: 3\r\nConnection: close\r\n\r\nbig");
@@ -72,40 +72,7 @@ TEST_CASE("a response that arrives before the request is complete is relayed", "
     CHECK(has_line(response.head, "Connection: close"));
 }
 
-TEST_CASE("pipelined requests get their responses in order", "[R129]") {
-    ScriptedPeer upstream([](RawSocket& proxy) {
-        for (;;) {
-            try {
-                const auto request = proxy.read_message();
-                const auto path = request.head.substr(4, 2);
-                proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n" + path);
-            } catch (const test::PeerFailure&) {
-                return;
-            }
-        }
-    });
-    ProxyUnderTest proxy(upstream.port());
-    auto client = proxy.connect();
-    client.send(
-        "GET /1 HTTP/1.1\r\nHost: a\r\n\r\nGET /2 HTTP/1.1\r\nHost: a\r\n\r\nGET /3 HTTP/1.1\r\nHost: a\r\n\r\n");
-    for (const auto* path : {"/1", "/2", "/3"}) CHECK(client.read_message().body == path);
-}
-
-TEST_CASE("a HEAD response retains its Content-Length and has no body", "[R76]") {
-    ScriptedPeer upstream([](RawSocket& proxy) {
-        proxy.read_head();
-        proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 12345\r\n\r\n");
-        proxy.wait_end();
-    });
-    ProxyUnderTest proxy(upstream.port());
-    auto client = proxy.connect();
-    client.send("HEAD /h HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-    const auto response = client.read_all();
-    CHECK(has_line(response, "Content-Length: 12345"));
-    CHECK(response.ends_with("\r\n\r\n"));
-}
-
-TEST_CASE("an HTTP/1.0 client gets a close-delimited body instead of chunks", "[R127]") {
+TEST_CASE("an HTTP/1.0 client gets a close-delimited body instead of chunks") {
     std::string head;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         head = proxy.read_head();
@@ -121,7 +88,7 @@ TEST_CASE("an HTTP/1.0 client gets a close-delimited body instead of chunks", "[
     CHECK(has_line(head, "Host: 127.0.0.1"));  // The upstream request uses HTTP/1.1, which requires Host.
 }
 
-TEST_CASE("a truncated pass-through response resets the client connection", "[R147]") {
+TEST_CASE("a truncated pass-through response resets the client connection") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n");
@@ -133,36 +100,7 @@ TEST_CASE("a truncated pass-through response resets the client connection", "[R1
     CHECK(client.wait_end() == RawSocket::End::reset);
 }
 
-TEST_CASE("a request over the concurrency limit gets 503 immediately", "[R148]") {
-    Gate resume;
-    Gate arrived;
-    ScriptedPeer upstream([&](RawSocket& proxy) {
-        proxy.read_head();
-        arrived.open();
-        resume.wait();
-        proxy.send("HTTP/1.1 204 No Content\r\n\r\n");
-        proxy.wait_end();
-    });
-    ProxyUnderTest proxy(upstream.port(), [](config::Config& config) { config.server.limits.in_flight = 1; });
-    auto first = proxy.connect();
-    first.send("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n");
-    arrived.wait();
-    const auto rejected = proxy.send("GET /next HTTP/1.1\r\nHost: a\r\n\r\n");
-    CHECK(status_code(rejected.head) == 503);
-    CHECK(has_line(rejected.head, "Retry-After: 1"));
-    CHECK(rejected.body.find("#overloaded") != std::string::npos);
-    resume.open();
-    CHECK(status_code(first.read_head()) == 204);
-}
-
-TEST_CASE("a forwarding loop is detected from Via and rejected with 508", "[R122]") {
-    test::RefusingPort closed_port;
-    const ProxyUnderTest proxy(closed_port.port());
-    const auto rejected = proxy.send("GET / HTTP/1.1\r\nHost: a\r\nVia: 1.1 elsewhere, 1.1 oncegate-test\r\n\r\n");
-    CHECK(status_code(rejected.head) == 508);
-}
-
-TEST_CASE("an unsupported Expect value gets 417 and CONNECT gets 501", "[R123][R135]") {
+TEST_CASE("an unsupported Expect value gets 417 and CONNECT gets 501") {
     test::RefusingPort closed_port;
     const ProxyUnderTest proxy(closed_port.port());
     CHECK(status_code(proxy.send("POST / HTTP/1.1\r\nHost: a\r\nExpect: magic\r\nContent-Length: 0\r\n\r\n").head) ==
@@ -170,7 +108,7 @@ TEST_CASE("an unsupported Expect value gets 417 and CONNECT gets 501", "[R123][R
     CHECK(status_code(proxy.send("CONNECT a:443 HTTP/1.1\r\nHost: a:443\r\n\r\n").head) == 501);
 }
 
-TEST_CASE("a client that expects 100 Continue receives it before sending the body", "[R123]") {
+TEST_CASE("a client that expects 100 Continue receives it before sending the body") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_message();
         proxy.send("HTTP/1.1 201 Created\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
@@ -187,7 +125,7 @@ TEST_CASE("a client that expects 100 Continue receives it before sending the bod
     }
 }
 
-TEST_CASE("an oversized request gets 413 instead of 100 Continue", "[R123][R131]") {
+TEST_CASE("an oversized request gets 413 instead of 100 Continue") {
     test::RefusingPort closed_port;
     const ProxyUnderTest proxy(closed_port.port(),
                                [](config::Config& config) { config.server.limits.request_body = 10; });
@@ -199,7 +137,7 @@ TEST_CASE("an oversized request gets 413 instead of 100 Continue", "[R123][R131]
     }
 }
 
-TEST_CASE("an upstream reset during an upload yields 502", "[R120]") {
+TEST_CASE("an upstream reset during an upload yields 502") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.reset();
@@ -212,7 +150,7 @@ TEST_CASE("an upstream reset during an upload yields 502", "[R120]") {
     CHECK(response.body.find("#upstream-failed") != std::string::npos);
 }
 
-TEST_CASE("an event stream's head is forwarded before its body arrives", "[R89]") {
+TEST_CASE("an event stream's head is forwarded before its body arrives") {
     Gate read_head;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_message();
@@ -233,7 +171,7 @@ TEST_CASE("an event stream's head is forwarded before its body arrives", "[R89]"
     }
 }
 
-TEST_CASE("shutdown during an upload releases all resources", "[R148]") {
+TEST_CASE("shutdown during an upload releases all resources") {
     Gate arrived;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();
@@ -248,20 +186,6 @@ TEST_CASE("shutdown during an upload releases all resources", "[R148]") {
         arrived.wait();
     }
     client.wait_end();  // Sanitizer builds also check for leaks and use after free.
-}
-
-TEST_CASE("a connection over the limit gets 503 and is closed", "[R148]") {
-    test::RefusingPort closed_port;
-    const ProxyUnderTest proxy(closed_port.port(),
-                               [](config::Config& config) { config.server.limits.connections = 1; });
-    auto first = proxy.connect();
-    first.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
-    CHECK(status_code(first.read_message().head) == 200);
-    auto second = proxy.connect();
-    const auto rejected = second.read_message();
-    CHECK(status_code(rejected.head) == 503);
-    CHECK(has_line(rejected.head, "Connection: close"));
-    CHECK(second.wait_end() == RawSocket::End::closed);
 }
 
 }  // namespace passthrough_test

@@ -33,7 +33,7 @@ ProxyUnderTest::Adjust with_retries(unsigned retries) {
 
 }  // namespace
 
-TEST_CASE("a safe request is retried after a connection failure if the route enables retries", "[R60]") {
+TEST_CASE("a safe request is retried after a connection failure if the route enables retries") {
     for (const std::string method : {"GET", "HEAD", "OPTIONS"}) {
         ScriptedPeer upstream({close_after_head, respond_ok});
         ProxyUnderTest proxy(upstream.port(), with_retries(1));
@@ -44,14 +44,14 @@ TEST_CASE("a safe request is retried after a connection failure if the route ena
     }
 }
 
-TEST_CASE("requests are not retried by default", "[R60]") {
+TEST_CASE("requests are not retried by default") {
     ScriptedPeer upstream({close_after_head, respond_ok});
     ProxyUnderTest proxy(upstream.port());
     CHECK(status_code(proxy.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").head) == 502);
     CHECK(upstream.connections() == 1);
 }
 
-TEST_CASE("retries stop at the configured limit", "[R60]") {
+TEST_CASE("retries stop at the configured limit") {
     ScriptedPeer upstream(close_after_head);
     ProxyUnderTest proxy(upstream.port(), with_retries(2));
     const auto response = proxy.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
@@ -60,7 +60,7 @@ TEST_CASE("retries stop at the configured limit", "[R60]") {
     CHECK(upstream.connections() == 3);
 }
 
-TEST_CASE("a safe request is retried after a response timeout", "[R60]") {
+TEST_CASE("a safe request is retried after a response timeout") {
     ScriptedPeer upstream({[](RawSocket& proxy) {
                                proxy.read_head();
                                proxy.wait_end();
@@ -73,9 +73,10 @@ TEST_CASE("a safe request is retried after a response timeout", "[R60]") {
     CHECK(status_code(proxy.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").head) == 200);
 }
 
-TEST_CASE("a request with an unsafe method or a body is never retried", "[R60]") {
+TEST_CASE("a request with an unsafe method or a body is never retried") {
     const std::string requests[] = {"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n",
                                     "DELETE / HTTP/1.1\r\nHost: a\r\n\r\n",
+                                    "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n",
                                     "PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx",
                                     "GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx",
                                     "POST /pay HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nContent-Length: 0\r\n\r\n"};
@@ -86,12 +87,14 @@ TEST_CASE("a request with an unsafe method or a body is never retried", "[R60]")
                                },
                                respond_ok});
         ProxyUnderTest proxy(upstream.port(), with_retries(5));
-        CHECK(status_code(proxy.send(request).head) == 502);
+        const auto response = proxy.send(request);
+        CHECK(status_code(response.head) == 502);
+        CHECK(response.body.find("#upstream-failed") != std::string::npos);
         CHECK(upstream.connections() == 1);
     }
 }
 
-TEST_CASE("a request is not retried after its response has started", "[R60]") {
+TEST_CASE("a request is not retried after its response has started") {
     SECTION("an interim response was forwarded") {
         ScriptedPeer upstream({[](RawSocket& proxy) {
                                    proxy.read_head();

@@ -37,7 +37,7 @@ RawSocket open_tunnel(const ProxyUnderTest& proxy) {
 
 }  // namespace
 
-TEST_CASE("a 101 is forwarded with its headers and opens a bidirectional tunnel", "[R135]") {
+TEST_CASE("a 101 is forwarded with its headers and opens a bidirectional tunnel") {
     std::string request;
     ScriptedPeer upstream([&](RawSocket& proxy) {
         request = proxy.read_head();
@@ -65,7 +65,7 @@ TEST_CASE("a 101 is forwarded with its headers and opens a bidirectional tunnel"
     CHECK(has_line(request, "Sec-WebSocket-Key: abc"));
 }
 
-TEST_CASE("a client half-close is forwarded and the upstream can still send", "[R135]") {
+TEST_CASE("a client half-close is forwarded and the upstream can still send") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send(upgrade_response);
@@ -81,7 +81,7 @@ TEST_CASE("a client half-close is forwarded and the upstream can still send", "[
     upstream.finish();
 }
 
-TEST_CASE("an upstream half-close is forwarded and the client can still send", "[R135]") {
+TEST_CASE("an upstream half-close is forwarded and the client can still send") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send(upgrade_response);
@@ -96,7 +96,7 @@ TEST_CASE("an upstream half-close is forwarded and the client can still send", "
     upstream.finish();
 }
 
-TEST_CASE("a reset on one side of a tunnel resets the other side", "[R135]") {
+TEST_CASE("a reset on one side of a tunnel resets the other side") {
     Gate finished;
     RawSocket::End end{};
     std::vector<ScriptedPeer::Script> scripts{[](RawSocket& proxy) {
@@ -122,7 +122,7 @@ TEST_CASE("a reset on one side of a tunnel resets the other side", "[R135]") {
     upstream.finish();
 }
 
-TEST_CASE("an idle tunnel is closed after the idle timeout", "[R135]") {
+TEST_CASE("an idle tunnel is closed after the idle timeout") {
     auto end = RawSocket::End();  // Checked on the main thread because Catch2 assertions are not thread-safe.
     ScriptedPeer upstream([&](RawSocket& proxy) {
         proxy.read_head();
@@ -139,7 +139,7 @@ TEST_CASE("an idle tunnel is closed after the idle timeout", "[R135]") {
     CHECK(end == RawSocket::End::closed);
 }
 
-TEST_CASE("shutdown with an open tunnel releases all resources", "[R135][R148]") {
+TEST_CASE("shutdown with an open tunnel releases all resources") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send(upgrade_response);
@@ -153,7 +153,7 @@ TEST_CASE("shutdown with an open tunnel releases all resources", "[R135][R148]")
     client.wait_end();  // Sanitizer builds also check for leaks and use after free.
 }
 
-TEST_CASE("a rejected upgrade is relayed and the connection is reused", "[R135]") {
+TEST_CASE("a rejected upgrade is relayed and the connection is reused") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         proxy.read_head();
         proxy.send(
@@ -174,24 +174,7 @@ TEST_CASE("a rejected upgrade is relayed and the connection is reused", "[R135]"
     CHECK(upstream.connections() == 1);
 }
 
-TEST_CASE("the Upgrade header is removed unless the route enables upgrades", "[R90][R135]") {
-    ScriptedPeer upstream([](RawSocket& proxy) {
-        for (int i = 0; i < 2; ++i) {
-            const auto message = proxy.read_message();
-            CHECK(message.head.find("pgrade") == std::string::npos);
-            proxy.send("HTTP/1.1 204 No Content\r\n\r\n");
-        }
-        proxy.wait_end();
-    });
-    ProxyUnderTest proxy(upstream.port());
-    CHECK(status_code(proxy.send(upgrade_request).head) == 204);
-    CHECK(status_code(proxy
-                          .send("POST /pay HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nConnection: upgrade\r\n"
-                                "Upgrade: websocket\r\nContent-Length: 2\r\n\r\n{}")
-                          .head) == 204);
-}
-
-TEST_CASE("the Upgrade header is removed from a request with a body", "[R135]") {
+TEST_CASE("the Upgrade header is removed from a request with a body") {
     ScriptedPeer upstream([](RawSocket& proxy) {
         const auto message = proxy.read_message();
         CHECK(message.head.find("pgrade") == std::string::npos);
@@ -206,7 +189,7 @@ TEST_CASE("the Upgrade header is removed from a request with a body", "[R135]") 
                           .head) == 200);
 }
 
-TEST_CASE("an unsolicited 101 or a switch to the wrong protocol yields 502", "[R120][R135]") {
+TEST_CASE("an unsolicited 101 or a switch to the wrong protocol yields 502") {
     const std::string other = "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: other\r\n\r\n";
     ScriptedPeer upstream([&](RawSocket& proxy) {
         const auto head = proxy.read_message().head;

@@ -54,7 +54,7 @@ void find_fault(const Fault& fault) {
     FAIL_CHECK(fault.name << " was not found");
 }
 
-TEST_CASE("the invariants hold and all work is finished for fixed seeds", "[R62][R63][R66][R68]") {
+TEST_CASE("the invariants hold and all work is finished for fixed seeds") {
     run_campaign(1, [](std::uint64_t count) { return count < ONCEGATE_SIMULATION_SEEDS; });
 }
 

@@ -197,7 +197,7 @@ TEST_CASE("reachable() is initially false and then reports whether the last call
     CHECK(client.store->reachable());
 }
 
-TEST_CASE("a failed background command does not mark the store as unreachable", "[R70]") {
+TEST_CASE("a failed background command does not mark the store as unreachable") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     limits.operation_timeout = 300ms;
@@ -257,7 +257,7 @@ TEST_CASE("the size of a command counts towards the queue limit") {
     CHECK(result.error().kind == StoreError::Kind::overloaded);
 }
 
-TEST_CASE("the timeout applies to both queued and running commands", "[R70]") {
+TEST_CASE("the timeout applies to both queued and running commands") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     limits.operation_timeout = 500ms;
@@ -389,7 +389,7 @@ TEST_CASE("calls for a record that stays locked do not report an outage") {
     require_claimed(client.claim(make_claim(make_id(0))));
 }
 
-TEST_CASE("the timeout applies to both queued and running operations", "[R70]") {
+TEST_CASE("the timeout applies to both queued and running operations") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     // Short enough to wait for, but long enough for the claims that must succeed to finish on a busy machine.
@@ -426,7 +426,7 @@ TEST_CASE("the timeout applies to both queued and running operations", "[R70]") 
     CHECK(database.records() == 3);
 }
 
-TEST_CASE("releasing a key runs after an earlier claim of that key even if the claim timed out", "[R57]") {
+TEST_CASE("releasing a key runs after an earlier claim of that key even if the claim timed out") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     limits.operation_timeout = 500ms;

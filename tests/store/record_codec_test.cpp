@@ -29,7 +29,7 @@ core::Fingerprint sample_fingerprint() {
     return fingerprint;
 }
 
-TEST_CASE("a decoded response head preserves the order and case of its headers", "[R74]") {
+TEST_CASE("a decoded response head preserves the order and case of its headers") {
     const auto response = response_with({{"Set-Cookie", "a=1"},
                                          {"content-type", "text/plain"},
                                          {"set-cookie", "b=2"},
@@ -42,7 +42,7 @@ TEST_CASE("a decoded response head preserves the order and case of its headers",
     CHECK(decoded->fields == response.fields);
 }
 
-TEST_CASE("an encrypted response head round-trips without a plaintext status or headers", "[R94]") {
+TEST_CASE("an encrypted response head round-trips without a plaintext status or headers") {
     core::StoredResponse response;
     response.sealed_head = all_byte_values();
     const auto decoded = decode_head(encode_head(response));
@@ -53,7 +53,7 @@ TEST_CASE("an encrypted response head round-trips without a plaintext status or 
     CHECK_FALSE(decode_head("\x05\x01"));
 }
 
-TEST_CASE("a response head without a reason phrase or headers round-trips", "[R74]") {
+TEST_CASE("a response head without a reason phrase or headers round-trips") {
     core::StoredResponse response;
     response.status = 599;
     const auto decoded = decode_head(encode_head(response));
@@ -75,7 +75,7 @@ TEST_CASE("the storage format of a response's status and headers does not change
     CHECK(encode_head(response) == std::string(expected, sizeof expected - 1));
 }
 
-TEST_CASE("the span context is flagged and precedes the status", "[R74]") {
+TEST_CASE("the span context is flagged and precedes the status") {
     auto response = response_with({{"A", "b"}});
     const auto untraced = encode_head(response);
     response.span = http::SpanContext("4bf92f3577b34da6a3ce929d0e0e4736", {});  // not stored without a span ID
@@ -178,7 +178,7 @@ TEST_CASE("a stored request head keeps its verified signature scheme apart from 
     for (std::size_t size = 0; size < bytes.size(); ++size) CHECK_FALSE(decode_request_head(bytes.substr(0, size)));
 }
 
-TEST_CASE("a fingerprint round-trips", "[R51]") {
+TEST_CASE("a fingerprint round-trips") {
     const auto fingerprint = sample_fingerprint();
     CHECK(decode_fingerprint(encode_fingerprint(fingerprint)) == fingerprint);
     CHECK(decode_fingerprint(encode_fingerprint(core::Fingerprint())) == core::Fingerprint());
@@ -192,7 +192,7 @@ TEST_CASE("bound credentials round-trip and cannot be cut off") {
     CHECK_FALSE(decode_fingerprint(bytes.substr(0, bytes.size() - 3)));
 }
 
-TEST_CASE("fingerprints that differ in any part have different encodings", "[R41][R51]") {
+TEST_CASE("fingerprints that differ in any part have different encodings") {
     const auto original = encode_fingerprint(sample_fingerprint());
     auto other = sample_fingerprint();
     SECTION("spec") { other.spec += ' '; }

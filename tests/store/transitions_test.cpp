@@ -41,7 +41,7 @@ struct StateCase {
     std::optional<State> effective;
 };
 
-TEST_CASE("a record's effective state is computed from its stored state and the current time", "[R66][R105][R106]") {
+TEST_CASE("a record's effective state is computed from its stored state and the current time") {
     const StateCase cases[] = {
         {State::in_flight, lease_until - 1, State::in_flight},
         {State::in_flight, lease_until, State::unknown},
@@ -71,7 +71,7 @@ TEST_CASE("a record's effective state is computed from its stored state and the 
     }
 }
 
-TEST_CASE("a lease that extends beyond the TTL keeps the record in flight", "[R107]") {
+TEST_CASE("a lease that extends beyond the TTL keeps the record in flight") {
     auto row = make_row(State::in_flight);
     row.lease_until_ms = tombstone_until + 1;
     CHECK(effective_state(row, expires) == State::in_flight);
@@ -80,7 +80,7 @@ TEST_CASE("a lease that extends beyond the TTL keeps the record in flight", "[R1
     CHECK(decide_removal(row, tombstone_until) == Removal::keep);
 }
 
-TEST_CASE("a claim replaces a record only after expiry or by a permitted takeover", "[R56][R63][R68][R106]") {
+TEST_CASE("a claim replaces a record only after expiry or by a permitted takeover") {
     const auto stored =
         GENERATE(State::in_flight, State::unknown, State::completed, State::not_replayable, State::tombstone);
     const auto now = GENERATE(created, lease_until, expires, unknown_expires, tombstone_until, unknown_tombstone_until);
@@ -117,7 +117,7 @@ TEST_CASE("a claim counts as a repeat of an earlier claim only while the same ow
     CHECK(decide_claim(&done, make_claim(1), "same", created) == ClaimDecision::existing);
 }
 
-TEST_CASE("a takeover preserves the creation time and a claim after expiry resets it", "[R63][R104]") {
+TEST_CASE("a takeover preserves the creation time and a claim after expiry resets it") {
     auto claim = make_claim(9);
     claim.lease = milliseconds(500);
     claim.ttl = milliseconds(10'000);
@@ -144,7 +144,7 @@ TEST_CASE("a takeover preserves the creation time and a claim after expiry reset
     CHECK(purge_at(recreated) == tombstone_until + 11'500);
 }
 
-TEST_CASE("a write requires an unfinished record with a matching owner and attempt", "[R68]") {
+TEST_CASE("a write requires an unfinished record with a matching owner and attempt") {
     const auto stored =
         GENERATE(State::in_flight, State::unknown, State::completed, State::not_replayable, State::tombstone);
     const auto row = make_row(stored);
@@ -176,7 +176,7 @@ TEST_CASE("a write requires an unfinished record with a matching owner and attem
     CHECK(transition_for(PutChunk{wrong_token, 0, {}}, &row) == Transition::stale);
 }
 
-TEST_CASE("transition_for treats attempt 0 as any attempt of the owner", "[R68]") {
+TEST_CASE("transition_for treats attempt 0 as any attempt of the owner") {
     auto row = make_row(State::in_flight);
     row.attempt = 7;
     FencingToken token;
@@ -189,7 +189,7 @@ TEST_CASE("transition_for treats attempt 0 as any attempt of the owner", "[R68]"
     CHECK(transition_for(MarkUnknown{token, {}}, &row) == Transition::stale);
 }
 
-TEST_CASE("an expired record becomes a tombstone and is removed after the tombstone period", "[R107]") {
+TEST_CASE("an expired record becomes a tombstone and is removed after the tombstone period") {
     CHECK(decide_removal(make_row(State::completed), expires - 1) == Removal::keep);
     CHECK(decide_removal(make_row(State::completed), expires) == Removal::make_tombstone);
     CHECK(decide_removal(make_row(State::completed), tombstone_until) == Removal::remove);

@@ -25,7 +25,7 @@ class AccessCase(SystemCase):
 
 
 class JwtAuthentication(AccessCase):
-    """[R36] Tests `scope: jwt:CLAIM`."""
+    """Tests `scope: jwt:CLAIM`."""
 
     def setUp(self):
         self.signer = RsaSigner(self.directory)
@@ -44,7 +44,7 @@ class JwtAuthentication(AccessCase):
         self.assertIn(expected_text, challenge)
 
     def test_retry_with_refreshed_token_is_replayed(self):
-        """[R36] The two requests have different tokens for the same subject."""
+        """The two requests have different tokens for the same subject."""
         proxy = self.proxy(self.token_config)
         first = proxy.post('"k"', BODY, fields=bearer(self.token(jti="one")))
         retry = proxy.post('"k"', BODY, fields=bearer(self.token(jti="two", exp=int(time.time()) + 7200)))
@@ -64,7 +64,7 @@ class JwtAuthentication(AccessCase):
             self.assert_token_rejected(proxy.post(jti, fields=bearer(token.replace("=", ""))), "signature")
 
     def test_each_subject_has_a_separate_scope(self):
-        """[R34] A request with the same key but a different subject is forwarded."""
+        """A request with the same key but a different subject is forwarded."""
         proxy = self.proxy(self.token_config)
         proxy.post('"k"', BODY, fields=bearer(self.token()))
         other = proxy.post('"k"', BODY, fields=bearer(self.token(sub="bob")))
@@ -91,7 +91,7 @@ class JwtAuthentication(AccessCase):
         self.assertEqual(proxy.post('"k"', BODY, fields=bearer(self.token())).replayed, False)
 
     def test_missing_token_returns_principal_missing(self):
-        """[R37] Requests without a bearer token or a subject must not share an empty scope."""
+        """Requests without a bearer token or a subject must not share an empty scope."""
         proxy = self.proxy(self.token_config)
         self.assert_problem(proxy.post('"k"', BODY), "principal-missing")
         self.assert_problem(proxy.post('"k"', BODY, fields=[("Authorization", "Basic YTpi")]), "principal-missing")
@@ -138,7 +138,7 @@ class JwtAuthentication(AccessCase):
 
 
 class ExternalAuthorization(AccessCase):
-    """[R35][R38] Tests `authorize` and `scope: auth:HEADER`."""
+    """Tests `authorize` and `scope: auth:HEADER`."""
 
     def setUp(self):
         self.app = self.upstream()
@@ -193,7 +193,7 @@ class ExternalAuthorization(AccessCase):
         self.assertEqual((self.app.hits(), self.auth_service.hits()), (2, 3))
 
     def test_tenant_scope_comes_from_authorization_response(self):
-        """[R34][R35] Each tenant has a separate scope. The client's X-Tenant header is ignored."""
+        """Each tenant has a separate scope. The client's X-Tenant header is ignored."""
         proxy = self.start_proxy(policy={"scope": ["route", "auth:X-Tenant"]})
         proxy.post('"k"', BODY)
         self.assertTrue(proxy.post('"k"', BODY, fields=[("X-Tenant", "zebra")]).replayed)
@@ -309,7 +309,7 @@ class ExternalAuthorization(AccessCase):
         self.assertEqual((rejected.status, rejected.body, self.auth_service.hits()), (403, b"revoked", 3))
 
     def test_identity_change_while_waiting_returns_409(self):
-        """[R34][R35] A response must not be sent to, or recorded for, a different tenant."""
+        """A response must not be sent to, or recorded for, a different tenant."""
         proxy = self.start_proxy_with_wait(forward=["X-Tenant"], policy={"scope": ["route", "auth:X-Tenant"]})
         acme, zebra = (response_bytes(200, b"", [("X-Tenant", tenant)]) for tenant in ("acme", "zebra"))
         for key, status in (('"completed"', 201), ('"released"', 503)):

@@ -85,7 +85,7 @@ class AdminSecurity(SystemCase):
         self.assert_unchanged()
 
     def test_resolve_strips_framing_and_hop_by_hop_headers(self):
-        """[R76][R75] The proxy generates the framing when it replays a supplied response."""
+        """The proxy generates the framing when it replays a supplied response."""
         headers = [["Content-Length", "3"], ["Transfer-Encoding", "chunked"], ["Connection", "X-Hop"], ["X-Hop", "1"],
                    ["Keep-Alive", "9"], ["Idempotency-Outcome", "free"], ["X-Kept", " tab\there "]]
         payload = {**REASON, "status": 200, "headers": headers, "body_text": "whole"}
@@ -126,7 +126,7 @@ class AdminSecurity(SystemCase):
             self.assertEqual(connection.receive().status, 200)
 
     def test_open_connections_do_not_delay_shutdown(self):
-        """[R148] The proxy exits despite an idle connection and a partially sent request."""
+        """The proxy exits despite an idle connection and a partially sent request."""
         with Connection(self.oncegate.admin_port) as idle, Connection(self.oncegate.admin_port) as slow:
             self.assertEqual(idle.request("GET", "/healthz").status, 200)
             slow.send(f"POST /v1/records/{self.record}/release HTTP/1.1\r\nHost: 127.0.0.1\r\n"
@@ -152,7 +152,7 @@ class AdminSecurity(SystemCase):
         self.assert_unchanged()
 
     def test_keys_show_does_not_print_control_characters(self):
-        """[R67] A recorded response must not inject escape sequences into the operator's terminal."""
+        """A recorded response must not inject escape sequences into the operator's terminal."""
         payload = {
             **REASON, "status": 200, "headers": [["X-A", "\u009b2J"]],
             "body": base64.b64encode(b"\x1b[2Jvisible text\n").decode()}

@@ -16,7 +16,7 @@ JETTY_JARS = ":".join(f"/usr/share/java/{name}.jar" for name in (
 
 class Jetty(SystemCase):
     def test_a_crash_during_the_response_is_an_unknown_outcome(self):
-        """[R87] If a request has `Connection: close`, Jetty ends the body by closing the connection."""
+        """If a request has `Connection: close`, Jetty ends the body by closing the connection."""
         server = PortPrintingServer(["java", "-cp", JETTY_JARS, f"{APPS}/JettyPayments.java"])
         self.addCleanup(server.stop)
         proxy = self.proxy(self.config(server, upstreams={"app": {"handoff": "fresh"}}))
@@ -33,7 +33,7 @@ class Jetty(SystemCase):
 
 class Go(SystemCase):
     def test_no_key_is_blocked_when_requests_arrive_at_the_idle_timeout(self):
-        """[R61] Each client has its own pool, and pauses for about as long as the server keeps an idle connection."""
+        """Each client has its own pool, and pauses for about as long as the server keeps an idle connection."""
         server = GoServer(self.directory, "idle_timeout.go")
         self.addCleanup(server.stop)
         clients, rounds = 40, 21

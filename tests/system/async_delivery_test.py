@@ -55,8 +55,7 @@ def delivery_count(proxies, result):
 @on_both_stores
 class AsyncDelivery(SystemCase):
     def test_message_is_acknowledged_before_delivery(self):
-        """[R57] The sender gets 202 once the message is stored. A duplicate also gets 202, and a different body gets
-        422."""
+        """The sender gets 202 once the message is stored. A duplicate also gets 202, and a different body gets 422."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(200, b""),
                                           policy={**ASYNC_POLICY, "accepted": {"status": 202, "body": '{"ok":true}'}})
@@ -73,7 +72,7 @@ class AsyncDelivery(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_releasing_queued_message_requires_explicit_state(self):
-        """[R57] The sender will not retry an acknowledged message, so the operator must confirm its deletion."""
+        """The sender will not retry an acknowledged message, so the operator must confirm its deletion."""
         upstream, proxy = self.setup_pair(
             policy={**ASYNC_POLICY, "completer": {"after": "1s", "attempts": 100, "backoff": "30m..30m"}})
         upstream.respond_with(response_bytes(503, b"", [("Retry-After", "0")]))
@@ -91,7 +90,7 @@ class AsyncDelivery(SystemCase):
         self.assertEqual(proxy.keys("show", record["id"]).returncode, 1)
 
     def test_redeliver_all_resends_dead_letters(self):
-        """[R67] One command requeues all dead letters of a route and writes an audit entry for each."""
+        """One command requeues all dead letters of a route and writes an audit entry for each."""
         upstream, proxy = self.setup_pair(
             policy={**ASYNC_POLICY, "completer": {"after": "1s", "attempts": 1, "backoff": "1s..1s"}})
         upstream.respond_with(response_bytes(503, b"", [("Retry-After", "0")]))
@@ -110,7 +109,7 @@ class AsyncDelivery(SystemCase):
         self.assertEqual(proxy.stderr_text().count('"action":"redeliver"'), 5)
 
     def test_redelivering_unknown_outcome_requires_allow_duplicate(self):
-        """[R62][R67] With `unknown_outcome: hold`, `redeliver --all` skips messages that may have been executed."""
+        """With `unknown_outcome: hold`, `redeliver --all` skips messages that may have been executed."""
         upstream, proxy = self.setup_pair(policy={**ASYNC_POLICY, "unknown_outcome": "hold"})
         upstream.respond_once(CLOSE)
         self.assertEqual(proxy.post('"unknown"', b"{}").status, 202)
@@ -133,7 +132,7 @@ class AsyncDelivery(SystemCase):
         self.assert_metric(proxy, 2, "oncegate_deliveries_total", route="pay", result="delivered")
 
     def test_message_survives_temporarily_missing_route(self):
-        """[R57] If a reload misspells the route name, the message is rescheduled, even after many failed attempts."""
+        """If a reload misspells the route name, the message is rescheduled, even after many failed attempts."""
         completer = {"after": "1s", "attempts": 1000, "backoff": "1ms..20ms"}
         upstream, proxy = self.setup_pair(policy={**ASYNC_POLICY, "completer": completer})
         correct_config = self.config(upstream, {**ASYNC_POLICY, "completer": completer})
@@ -160,7 +159,7 @@ class AsyncDelivery(SystemCase):
         self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="delivered")
 
     def test_delivery_respects_retry_after(self):
-        """[R63] Retry-After sets the minimum delay before the next attempt."""
+        """Retry-After sets the minimum delay before the next attempt."""
         times = []
 
         def fail_once(_):
@@ -174,7 +173,7 @@ class AsyncDelivery(SystemCase):
         self.assertGreaterEqual(times[1] - times[0], 1)
 
     def test_acknowledged_messages_survive_crashes(self):
-        """[R57][R72] The proxy is killed during five bursts. Every message that received 202 is delivered."""
+        """The proxy is killed during five bursts. Every message that received 202 is delivered."""
         receiver = Receiver()
         upstream, proxy = self.setup_pair(receiver, policy=SHORT_LEASE)
         acknowledged = []
@@ -206,7 +205,7 @@ class AsyncDelivery(SystemCase):
         return response is not None and response.status == 202
 
     def test_hold_does_not_resend_delivery_interrupted_by_crash(self):
-        """[R57][R62] The interrupted message is sent only once, whereas a message rejected with 503 is retried."""
+        """The interrupted message is sent only once, whereas a message rejected with 503 is retried."""
         upstream, proxy = self.setup_pair(
             Gate(), policy={
                 **SHORT_LEASE, "unknown_outcome": "hold",
@@ -238,8 +237,7 @@ class AsyncDelivery(SystemCase):
 
 class MultipleInstances(OnPostgres, SystemCase):
     def test_instances_do_not_duplicate_deliveries(self):
-        """[R56] The upstream receives each message exactly twice: it rejects the first attempt and accepts the
-        second."""
+        """The upstream receives each message exactly twice: it rejects the first attempt and accepts the second."""
         receiver = Receiver(reject_first=True)
         config = self.config(self.upstream(receiver), ASYNC_POLICY)
         proxies = [self.proxy(config) for _ in range(2)]
@@ -252,7 +250,7 @@ class MultipleInstances(OnPostgres, SystemCase):
         wait_until(lambda: delivery_count(proxies, "delivered") == len(keys), "all deliveries are counted")
 
     def test_surviving_instance_takes_over_deliveries(self):
-        """[R66] One instance is killed during its deliveries, and the other resends the messages."""
+        """One instance is killed during its deliveries, and the other resends the messages."""
         gate = Gate()
         upstream = self.upstream(gate, response_bytes(200, b""))
         config = self.config(upstream, SHORT_LEASE)

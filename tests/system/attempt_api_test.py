@@ -32,7 +32,7 @@ class AttemptApiCase(SystemCase):
 @on_both_stores
 class AttemptApi(AttemptApiCase):
     def test_response_recorded_by_upstream_is_replayed(self):
-        """[R68][R79] The retry receives the recorded response even though the original upstream connection failed."""
+        """The retry receives the recorded response even though the original upstream connection failed."""
         upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
         token = self.interrupted_attempt(proxy, upstream)
         self.assertEqual(proxy.admin_request("GET", f"/v1/attempts/{token}").json(),
@@ -49,7 +49,7 @@ class AttemptApi(AttemptApiCase):
         self.assertEqual(self.put(proxy, token, "checkpoint", {"name": "late", "state": None}).status, 409)
 
     def test_concurrent_identical_puts_all_succeed(self):
-        """[R68] Recording a response is idempotent, even if the PUT races with its own retries."""
+        """Recording a response is idempotent, even if the PUT races with its own retries."""
         upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
         token = self.interrupted_attempt(proxy, upstream)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
@@ -57,7 +57,7 @@ class AttemptApi(AttemptApiCase):
         self.assertEqual(statuses, [200] * 8)
 
     def test_superseded_attempt_is_rejected(self):
-        """[R68] After a takeover, the old token gets 409 and the response of the new attempt is recorded."""
+        """After a takeover, the old token gets 409 and the response of the new attempt is recorded."""
         upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
         first = self.interrupted_attempt(proxy, upstream)
         gate = Gate()
@@ -97,7 +97,7 @@ class AttemptApi(AttemptApiCase):
         self.assertEqual((record["recovery_point"]["name"], record["attempt"]), ("charged", 2))
 
     def test_checkpoint_prevents_release_after_503(self):
-        """[R62] The upstream saves a checkpoint after charging a card and then returns 503. A 503 normally deletes the
+        """The upstream saves a checkpoint after charging a card and then returns 503. A 503 normally deletes the
         record, but here the record must remain, so that a later attempt can resume without charging again."""
         for rule, retry_status in (("retry", 201), ("hold", 409)):
             with self.subTest(rule):
@@ -131,7 +131,7 @@ class AttemptApi(AttemptApiCase):
                     self.assertEqual(client.receive().status, retry_status)
 
     def test_503_without_checkpoint_releases_the_key(self):
-        """[R61] The key can then be used for a different request."""
+        """The key can then be used for a different request."""
         upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
         upstream.respond_once(response_bytes(503, b"", [("Retry-After", "0")]))
         self.assertEqual(proxy.post('"k"', BODY).status, 503)

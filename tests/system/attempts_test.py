@@ -17,7 +17,7 @@ TOKEN_POLICY = {"expose_token": True, "unknown_outcome": "retry"}
 
 class Tokens(SystemCase):
     def test_each_attempt_has_a_unique_token(self):
-        """[R63] Tokens are opaque. Idempotency-Attempt is sent starting with the second attempt."""
+        """Tokens are opaque. Idempotency-Attempt is sent starting with the second attempt."""
         upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
         for _ in range(2):
             upstream.respond_once(CLOSE)
@@ -33,7 +33,7 @@ class Tokens(SystemCase):
         self.assertEqual(upstream.hits(), 4)
 
     def test_released_key_restarts_attempt_count(self):
-        """[R92] A request that reuses a released key is a first attempt with a new token."""
+        """A request that reuses a released key is a first attempt with a new token."""
         upstream, proxy = self.setup_pair(policy=TOKEN_POLICY)
         upstream.respond_once(response_bytes(429, b"later"))
         proxy.post('"k"', BODY)
@@ -43,7 +43,7 @@ class Tokens(SystemCase):
         self.assertEqual((first.all("Idempotency-Attempt"), second.all("Idempotency-Attempt")), ([], []))
 
     def test_client_attempt_headers_are_removed(self):
-        """[R10] The headers are removed regardless of `expose_token`. Idempotency-Key is forwarded unchanged."""
+        """The headers are removed regardless of `expose_token`. Idempotency-Key is forwarded unchanged."""
         forged = [("Idempotency-Token", "forged"), ("Idempotency-Attempt", "9")]
         for exposed in (True, False):
             upstream, proxy = self.setup_pair(policy={"expose_token": exposed})
@@ -57,7 +57,7 @@ class Tokens(SystemCase):
 
 class Waiters(SystemCase):
     def test_waiters_are_limited_per_key(self):
-        """[R58][R59] The first duplicate above the limit is rejected immediately. Other keys are unaffected."""
+        """The first duplicate above the limit is rejected immediately. Other keys are unaffected."""
         gate = Gate()
         upstream, proxy = self.setup_pair(policy={"in_flight": {"action": "wait", "wait": "15s"}})
         upstream.respond_once(gate, response_bytes(201, b"first"))
@@ -81,7 +81,7 @@ class Waiters(SystemCase):
         self.assertEqual(upstream.hits('"k"'), 1)
 
     def test_timed_out_waiter_releases_its_slot(self):
-        """[R59] The next duplicate waits for the full timeout instead of being rejected immediately."""
+        """The next duplicate waits for the full timeout instead of being rejected immediately."""
         gate = Gate()
         upstream, proxy = self.setup_pair(policy={"in_flight": {"action": "wait", "wait": "300ms"}})
         upstream.respond_once(gate, response_bytes(201, b"first"))
@@ -103,7 +103,7 @@ class Waiters(SystemCase):
 
 class OptionalKey(SystemCase):
     def test_keyless_requests_are_forwarded_and_counted(self):
-        """[R4][R5] A key is still validated and deduplicated if it is present."""
+        """A key is still validated and deduplicated if it is present."""
         upstream, proxy = self.setup_pair(policy={"key": {"required": False}})
         for _ in range(3):
             self.assertEqual(proxy.request("POST", "/pay", [("Content-Type", "application/json")], BODY).status, 201)

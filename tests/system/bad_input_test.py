@@ -39,24 +39,24 @@ class InvalidInput(SystemCase):
                 self.assert_rejected(data)
 
     def test_invalid_framing(self):
-        """[R114][R115][R116] Requests with ambiguous or unsupported framing are rejected."""
+        """Requests with ambiguous or unsupported framing are rejected."""
         self.assert_all_rejected(INVALID_FRAMING)
 
     def test_invalid_heads(self):
-        """[R118][R119][R135] Requests with a malformed request line or header are rejected."""
+        """Requests with a malformed request line or header are rejected."""
         self.assert_all_rejected(INVALID_HEADS)
 
     def test_invalid_bodies(self):
-        """[R117] Requests with a malformed chunked body are rejected."""
+        """Requests with a malformed chunked body are rejected."""
         self.assert_all_rejected(INVALID_BODIES)
 
     def test_invalid_heads_and_framing_on_passthrough_route(self):
-        """[R114][R115][R116][R118][R119] Pass-through routes apply the same validation as keyed routes."""
+        """Pass-through routes apply the same validation as keyed routes."""
         self.assert_all_rejected({
             name: data.replace(b" /pay ", b" /other ") for name, data in (INVALID_FRAMING | INVALID_HEADS).items()})
 
     def test_invalid_bodies_on_passthrough_route(self):
-        """[R117] A malformed streamed body closes the connection, with or without an error response."""
+        """A malformed streamed body closes the connection, with or without an error response."""
         for name, data in INVALID_BODIES.items():
             with self.subTest(name), self.oncegate.connect() as connection:
                 connection.send_ignoring_errors(data.replace(b" /pay ", b" /other "))
@@ -66,26 +66,26 @@ class InvalidInput(SystemCase):
                 self.assertTrue(connection.closed_by_peer(), "connection stays open after bad framing")
 
     def test_smuggled_request_is_never_read(self):
-        """[R114][R116] Bytes that follow a rejected message are not parsed as a request."""
+        """Bytes that follow a rejected message are not parsed as a request."""
         smuggled = b"POST /hidden HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n"
         for framing in (b"Transfer-Encoding: gzip", b"Transfer-Encoding: xchunked",
                         b"Content-Length: 0\r\nContent-Length: 5"):
             self.assert_rejected(post(framing, body=smuggled))
 
     def test_connection_closes_immediately_after_rejection(self):
-        """[R128] The proxy shuts down its sending side after the response and lingers only to read."""
+        """The proxy shuts down its sending side after the response and lingers only to read."""
         for data in (INVALID_FRAMING["both framings"], INVALID_HEADS["no Host"], INVALID_BODIES["bad chunk size"]):
             start = time.monotonic()
             self.assert_rejected(data)
             self.assertLess(time.monotonic() - start, 1.5)
 
     def test_malformed_request_returns_400(self):
-        """[R114] The problem type is bad-request."""
+        """The problem type is bad-request."""
         self.assert_problem(self.assert_rejected(INVALID_FRAMING["both framings"]), "bad-request")
         self.assert_problem(self.assert_rejected(INVALID_HEADS["no Host"]), "bad-request")
 
     def test_random_garbage(self):
-        """[R119] For random bytes and mutated requests, the proxy responds or disconnects before the timeout."""
+        """For random bytes and mutated requests, the proxy responds or disconnects before the timeout."""
         rng = random.Random(20)
         valid = request_bytes("POST", "/pay", keyed('"g"'), b'{"amount":1}')
         for number in range(300):

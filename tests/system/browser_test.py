@@ -105,13 +105,13 @@ class ShopCase(SystemCase):
 
 class Origins(ShopCase):
     def test_same_origin(self):
-        """[R134] Django has SECURE_SSL_REDIRECT, and redirects forever unless it receives the scheme from nginx."""
+        """Django has SECURE_SSL_REDIRECT, and redirects forever unless it receives the scheme from nginx."""
         self.open_page(self.api)
         self.order_and_retry()
         self.assertNotIn("trusted_proxies", self.oncegate.stderr_text())
 
     def test_across_origins(self):
-        """[R100] django-cors-headers does not allow the key header by default."""
+        """django-cors-headers does not allow the key header by default."""
         self.open_page(self.storefront)
         key, first = self.order_and_retry()
 

@@ -13,7 +13,7 @@ from harness.upstream import CLOSE
 @on_both_stores
 class ByteExact(SystemCase):
     def test_first_response_and_replay_match_upstream_response(self):
-        """[R74][R75][R76][R78][R79][R80][R81][R82][R85][R88] Covers every response in RESPONSES."""
+        """Covers every response in RESPONSES."""
         upstream, proxy = self.setup_pair()
         for number, (name, (steps, body)) in enumerate(RESPONSES.items()):
             with self.subTest(name):
@@ -50,7 +50,7 @@ class ByteExact(SystemCase):
             self.assertEqual(response.get("Content-Length"), str(len(response.body)))
 
     def test_replay_has_a_content_length(self):
-        """[R76] A chunked response is replayed with Content-Length, and the connection remains usable."""
+        """A chunked response is replayed with Content-Length, and the connection remains usable."""
         _, proxy = self.setup_pair(chunked(HEAD, b"abc", b"def"))
         proxy.post('"k"')
         with proxy.connect() as connection:
@@ -59,7 +59,7 @@ class ByteExact(SystemCase):
                 self.assertEqual((replay.get("Content-Length"), replay.body), ("6", b"abcdef"))
 
     def test_hop_by_hop_fields_are_neither_delivered_nor_stored(self):
-        """[R75][R121] Covers the standard hop-by-hop headers and those listed in Connection."""
+        """Covers the standard hop-by-hop headers and those listed in Connection."""
         hop_by_hop = [("Connection", "keep-alive, X-Private"), ("X-Private", "1"), ("Keep-Alive", "timeout=9"),
                       ("Upgrade", "x/1"), ("Proxy-Connection", "keep-alive"), ("Proxy-Authenticate", "Basic"),
                       ("Trailer", "X-T"), ("TE", "trailers")]
@@ -73,7 +73,7 @@ class ByteExact(SystemCase):
                 self.assertEqual(response.all(name), [], name)
 
     def test_interim_responses_are_forwarded_once_and_never_stored(self):
-        """[R77][R124] Only the first request receives the 103 response."""
+        """Only the first request receives the 103 response."""
         early_hints = b"HTTP/1.1 103 Early Hints\r\nLink: </style.css>; rel=preload\r\n\r\n"
         _, proxy = self.setup_pair(early_hints, response_bytes(201, b"ok"))
         first, replay = proxy.post('"k"'), proxy.post('"k"')
@@ -83,7 +83,7 @@ class ByteExact(SystemCase):
         self.assert_replay_of(first, replay)
 
     def test_interim_responses_are_not_sent_to_http_1_0(self):
-        """[R124][R127] An HTTP/1.0 client gets the final response only, unchunked, and the connection closes."""
+        """An HTTP/1.0 client gets the final response only, unchunked, and the connection closes."""
         _, proxy = self.setup_pair(b"HTTP/1.1 103 Early Hints\r\n\r\n", chunked(HEAD, b"abc"))
         with Connection(proxy.port) as connection:
             connection.send(b"POST /pay HTTP/1.0\r\nIdempotency-Key: \"k\"\r\nContent-Length: 2\r\n\r\n{}")
@@ -93,8 +93,8 @@ class ByteExact(SystemCase):
             self.assertTrue(connection.closed_by_peer())
 
     def test_large_bodies(self):
-        """[R74][R85] Covers sizes from the inline limit (256 KiB) to 5 MiB, each with Content-Length, chunked and
-        close-delimited framing."""
+        """Covers sizes from the inline limit (256 KiB) to 5 MiB, each with Content-Length, chunked and close-delimited
+        framing."""
         upstream, proxy = self.setup_pair()
         for size in (256 << 10, (256 << 10) + 1, 300_000, 5 << 20):
             body = random.Random(size).randbytes(size)
@@ -110,7 +110,7 @@ class ByteExact(SystemCase):
                     self.assertEqual(upstream.hits(key), 1)
 
     def test_replay_after_a_restart(self):
-        """[R74] A new process replays small and large responses from the store."""
+        """A new process replays small and large responses from the store."""
         upstream, proxy = self.setup_pair()
         first = {}
         for size in (0, 1, 1000, 1 << 20):
@@ -125,7 +125,7 @@ class ByteExact(SystemCase):
             self.assert_replay_of(original, proxy.post(f'"size-{size}"'))
 
     def test_response_over_body_limit_is_not_replayable(self):
-        """[R86][R89] The first client receives the full response, and retries are not forwarded."""
+        """The first client receives the full response, and retries are not forwarded."""
         body = random.Random(1).randbytes(300_000)
         policy = {"record": {"body_limit": "64KiB"}}
         upstream, proxy = self.setup_pair(policy=policy)
@@ -144,8 +144,7 @@ class ByteExact(SystemCase):
         self.assertTrue(proxy.post('"exactly"').replayed)
 
     def test_request_is_forwarded_unchanged(self):
-        """[R10][R85][R126][R133][R150] The proxy preserves the target, the body, and the order and case of end-to-end
-        headers."""
+        """The proxy preserves the target, the body, and the order and case of end-to-end headers."""
         upstream, proxy = self.setup_pair()
         fields = [("x-lower", "1"), ("Authorization", "Bearer abc"), ("X-Name", b"caf\xe9"), ("Cookie", "a=1"),
                   ("Idempotency-Key", '"k";p=1'), ("X-Repeat", "1"), ("Content-Type", "application/json"),
@@ -158,7 +157,7 @@ class ByteExact(SystemCase):
         self.assertEqual([pair for pair in request.pairs() if pair in sent], sent)
 
     def test_mixed_framing_on_one_connection(self):
-        """[R74] First responses and replays with different framing alternate on a keep-alive connection."""
+        """First responses and replays with different framing alternate on a keep-alive connection."""
         upstream, proxy = self.setup_pair()
         with proxy.connect() as connection:
             for steps, body in [RESPONSES[name] for name in ("chunked", "204", "empty body", "close-delimited", "204")]:

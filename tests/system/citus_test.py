@@ -36,7 +36,7 @@ class Placement(CitusCase):
                          [f"{name}|127.0.0.1|{port}|{DATABASE}" for name, port in sorted(placed.items())])
 
     def test_each_key_reaches_one_worker_without_the_coordinator_or_two_phase_commit(self):
-        """[R56] The servers log each statement with its parameters, which include the record ID."""
+        """The servers log each statement with its parameters, which include the record ID."""
         first, second = self.start_proxy(), self.start_proxy()
         for worker in self.cluster.workers:
             for proxy in (first, second):
@@ -159,7 +159,7 @@ class SqlFunctions(CitusCase):
         return self.server.requests[-1]
 
     def test_complete_records_the_response_at_commit(self):
-        """[R68] The client gets the committed response, although the upstream's connection fails."""
+        """The client gets the committed response, although the upstream's connection fails."""
         gate = Gate()
         self.server.respond_once(gate, CLOSE)
         with self.oncegate.connect() as client:
@@ -194,7 +194,7 @@ class SqlFunctions(CitusCase):
         self.pay(f"complete('{token}', 201, '{{}}', 'paid')")
 
     def test_complete_stores_a_large_response(self):
-        """[R68] The body spans several chunks."""
+        """The body spans several chunks."""
         token = self.interrupted_attempt().get("Idempotency-Token")
         self.pay(f"complete('{token}', 201, '{{}}', repeat('0123456789', 70000)::bytea)")
         response = self.oncegate.post('"k"', BODY)
@@ -202,7 +202,7 @@ class SqlFunctions(CitusCase):
         self.assertTrue(response.body == b"0123456789" * 70000, "the replayed body differs")
 
     def test_checkpoint_reaches_the_next_attempt_and_old_token_is_rejected(self):
-        """[R68] After a takeover, the transaction of the first attempt fails with SQLSTATE OG001."""
+        """After a takeover, the transaction of the first attempt fails with SQLSTATE OG001."""
         first = self.interrupted_attempt().get("Idempotency-Token")
         self.pay(f"""checkpoint('{first}', 'charged', '{{"charge": 1}}')""")
         retry = self.interrupted_attempt()

@@ -12,7 +12,7 @@ from harness.waiting import wait_until
 @on_both_stores
 class ClientDisconnects(SystemCase):
     def test_disconnect_does_not_cancel_keyed_request(self):
-        """[R64] The response is recorded and replayed to the retry."""
+        """The response is recorded and replayed to the retry."""
         for disconnect in ("close", "reset", "shutdown_send"):
             with self.subTest(disconnect):
                 gate = Gate()
@@ -28,7 +28,7 @@ class ClientDisconnects(SystemCase):
                 self.assertEqual(upstream.hits(), 1)
 
     def test_large_response_is_recorded_after_disconnect(self):
-        """[R64] The client disconnects before the upstream has sent the whole response."""
+        """The client disconnects before the upstream has sent the whole response."""
         body = bytes(range(256)) * (32 << 10)
         gate = Gate()
         upstream, proxy = self.setup_pair(
@@ -44,7 +44,7 @@ class ClientDisconnects(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_truncated_request_body(self):
-        """[R65] An incomplete request is not forwarded and creates no record."""
+        """An incomplete request is not forwarded and creates no record."""
         upstream, proxy = self.setup_pair()
         prefixes = [
             request_bytes("POST", "/pay", keyed('"k"'), b'{"amount":100}')[:-1],
@@ -61,7 +61,7 @@ class ClientDisconnects(SystemCase):
         self.assertEqual((response.status, response.replayed), (201, False))
 
     def test_many_concurrent_disconnects(self):
-        """[R64] The responses to 100 abandoned requests are all recorded."""
+        """The responses to 100 abandoned requests are all recorded."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, lambda request: response_bytes(201, request.body))
         for number in range(100):

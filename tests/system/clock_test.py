@@ -36,7 +36,7 @@ class ClockSkew(OnPostgres, SystemCase):
         self.assertEqual(len(hours), 3, hours)
 
     def test_unexpired_record_is_replayed_on_every_host(self):
-        """[R73][R104] The clock skew exceeds the TTL, but no host treats the record as expired."""
+        """The clock skew exceeds the TTL, but no host treats the record as expired."""
         upstream = self.upstream()
         hosts = self.start_instances(upstream, {"lease": "1s", "ttl": "30m"})
         for number, owner in enumerate(hosts):
@@ -47,7 +47,7 @@ class ClockSkew(OnPostgres, SystemCase):
         self.assertEqual(sum(1 for request in upstream.requests if request.method == "POST"), 3)
 
     def test_record_expires_on_every_host(self):
-        """[R73][R105] A record expires after its TTL regardless of which hosts write and read it."""
+        """A record expires after its TTL regardless of which hosts write and read it."""
         upstream = self.upstream()
         hosts = self.start_instances(upstream, {"lease": "1s", "ttl": "1s"})
         for number, owner in enumerate(hosts):
@@ -58,7 +58,7 @@ class ClockSkew(OnPostgres, SystemCase):
             self.assertEqual(upstream.hits(f'"{number}"'), 2)
 
     def test_lease_is_valid_on_every_host(self):
-        """[R66][R73] A host that is one hour ahead does not treat a one-minute lease as expired."""
+        """A host that is one hour ahead does not treat a one-minute lease as expired."""
         upstream = self.upstream()
         hosts = self.start_instances(upstream)
         before = upstream.hits()

@@ -16,7 +16,7 @@ FAST_COMPLETER = {
 @on_both_stores
 class Completer(SystemCase):
     def test_request_is_resent_after_crash(self):
-        """[R57][R63][R66] The restarted proxy resends the request, and a later client retry receives the response."""
+        """The restarted proxy resends the request, and a later client retry receives the response."""
         upstream, proxy = self.setup_pair(Gate(), policy=FAST_COMPLETER)
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay?a=1", keyed('"k"', [("X-Custom", "1")]), BODY))
@@ -35,7 +35,7 @@ class Completer(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_request_becomes_dead_letter_after_max_attempts(self):
-        """[R63] The completer stops after three attempts, but a client retry is still forwarded."""
+        """The completer stops after three attempts, but a client retry is still forwarded."""
         upstream, proxy = self.setup_pair(CLOSE, policy=FAST_COMPLETER)
         self.assert_problem(proxy.post('"k"', BODY), "upstream-failed")
         wait_until(lambda: proxy.metric("oncegate_deliveries_total", route="pay", result="undelivered") == 1,

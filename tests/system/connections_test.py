@@ -29,7 +29,7 @@ class Connections(SystemCase):
             self.assertTrue(connection.closed_by_peer())
 
     def test_http_1_0(self):
-        """[R127] An HTTP/1.0 connection closes after the response unless the client requests keep-alive."""
+        """An HTTP/1.0 connection closes after the response unless the client requests keep-alive."""
         _, proxy = self.setup_pair()
         with proxy.connect() as connection:
             connection.send(b"GET /x HTTP/1.0\r\n\r\n")
@@ -41,7 +41,7 @@ class Connections(SystemCase):
                 self.assertEqual(connection.receive().get("Connection").lower(), "keep-alive")
 
     def test_pipelining(self):
-        """[R129] Responses arrive in request order, and the key of each request is handled separately."""
+        """Responses arrive in request order, and the key of each request is handled separately."""
         upstream, proxy = self.setup_pair(lambda request: response_bytes(201, request.body))
         requests = [("/pay", keyed('"a"'), b"one"), ("/pay", keyed('"a"'), b"one"), ("/plain", (), b"two"),
                     ("/pay", keyed('"a"'), b"three"), ("/pay", (), b"four"), ("/pay", keyed('"b"'), b"five")]
@@ -56,7 +56,7 @@ class Connections(SystemCase):
         self.assertEqual([request.body for request in upstream.requests], [b"one", b"two", b"five"])
 
     def test_bodyless_responses_keep_connection_in_sync(self):
-        """[R76][R136] HEAD, 204, 304 and a GET with a body do not affect the framing of the next message."""
+        """HEAD, 204, 304 and a GET with a body do not affect the framing of the next message."""
         upstream, proxy = self.setup_pair()
         with proxy.connect() as connection:
             upstream.respond_with(b"HTTP/1.1 200 OK\r\nContent-Length: 12345\r\n\r\n")
@@ -72,7 +72,7 @@ class Connections(SystemCase):
         self.assertEqual(upstream.hits(), 4)
 
     def test_extra_bytes_after_response_are_discarded(self):
-        """[R130] Unsolicited upstream data must not become the response to the next request."""
+        """Unsolicited upstream data must not become the response to the next request."""
         stray = response_bytes(200, b"stray")
         upstream, proxy = self.setup_pair(response_bytes(200, b"expected") + stray)
         for _ in range(5):
@@ -90,12 +90,17 @@ class Connections(SystemCase):
                 self.assertEqual(proxy.post(f'"{number}"').status, 201)
 
     def test_connection_limit(self):
-        """[R148] Connections above `limits.connections` receive 503 overloaded until a slot is free."""
+        """Connections above `limits.connections` receive 503 overloaded until a slot is free."""
         _, proxy = self.setup_pair(server={"limits": {"connections": 3}})
         connections = [proxy.connect() for _ in range(3)]
         for connection in connections:
             self.addCleanup(connection.close)
             self.assertEqual(connection.request("GET", "/x").status, 201)
+        with proxy.connect() as excess:
+            rejected = excess.receive()
+            self.assert_problem(rejected, "overloaded")
+            self.assertEqual(rejected.get("Connection"), "close")
+            self.assertTrue(excess.closed_by_peer())
         self.assert_problem(proxy.request("GET", "/x"), "overloaded")
         connections[0].close()
         wait_until(lambda: proxy.request("GET", "/x").status == 201, "a connection slot is free")
@@ -108,7 +113,7 @@ class Connections(SystemCase):
             connection.close()
 
     def test_ipv6_listener(self):
-        """[R134] The proxy can bind to `[::1]`. IPv6 addresses in Forwarded are bracketed and quoted."""
+        """The proxy can bind to `[::1]`. IPv6 addresses in Forwarded are bracketed and quoted."""
         port = free_port()
         upstream, _ = self.setup_pair(server={"listeners": [{"bind": f"[::1]:{port}"}]})
         with socket.create_connection(("::1", port), timeout=DEFAULT_TIMEOUT) as client:
@@ -117,15 +122,17 @@ class Connections(SystemCase):
         self.assertIn('for="[::1]"', upstream.requests[0].get("Forwarded"))
 
     def test_overload(self):
-        """[R148] Requests above `limits.in_flight` receive 503 overloaded with Retry-After until the load drops."""
+        """Requests above `limits.in_flight` receive 503 overloaded with Retry-After until the load drops."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201), server={"limits": {"in_flight": 2}})
         connections = [proxy.connect() for _ in range(2)]
-        for number, connection in enumerate(connections):
+        for target, connection in zip(("/pay", "/plain"), connections):
             self.addCleanup(connection.close)
-            connection.send(request_bytes("POST", "/pay", keyed(f'"{number}"'), BODY))
+            connection.send(request_bytes("POST", target, keyed('"k"'), BODY))
         upstream.wait_for(2)
-        self.assert_problem(proxy.post('"more"'), "overloaded")
+        for rejected in (proxy.post('"more"'), proxy.request("GET", "/x")):
+            self.assert_problem(rejected, "overloaded")
+            self.assertEqual(rejected.get("Retry-After"), "1")
         gate.set()
         self.assertEqual([connection.receive().status for connection in connections], [201, 201])
         wait_until(lambda: proxy.post('"more"').status == 201, "requests are accepted again")
@@ -134,8 +141,7 @@ class Connections(SystemCase):
 
 class LingeringClose(SystemCase):
     def test_trailing_crlf_does_not_truncate_final_response(self):
-        """[R128] Old clients send an extra CRLF after the body. Closing with these bytes unread would reset the
-        connection."""
+        """Old clients send an extra CRLF after the body. Closing with these bytes unread would reset the connection."""
         body = bytes(8 * MIB)
         for number, head in enumerate((b"POST /plain HTTP/1.1\r\nConnection: close", b"POST /plain HTTP/1.0",
                                        b"POST /pay HTTP/1.1\r\nConnection: close\r\nIdempotency-Key: k")):
@@ -161,7 +167,7 @@ class SharedPool(SystemCase):
         return self.app, self.proxy(config)
 
     def test_slow_uploads_do_not_hold_upstream_connections(self):
-        """[R148] The proxy acquires a connection only after a small body is complete or a large body has started."""
+        """The proxy acquires a connection only after a small body is complete or a large body has started."""
         upstream, proxy = self.setup_small_pool(1)
         prefixes = (b"Content-Length: 1000\r\n\r\nx", b"Content-Length: 1000000\r\n\r\n",
                     b"Transfer-Encoding: chunked\r\n\r\n5\r\n", b"Content-Length: 5\r\nExpect: 100-continue\r\n\r\n")
@@ -177,8 +183,8 @@ class SharedPool(SystemCase):
         self.assertEqual(upstream.requests[-1].body, b"hello")
 
     def test_client_disconnect_frees_upstream_connection(self):
-        """[R64] When a client disconnects, the proxy frees its upstream connection. A client that sends Connection:
-        close and shuts down only its sending side has not disconnected, and still gets its response."""
+        """When a client disconnects, the proxy frees its upstream connection. A client that sends Connection: close and
+        shuts down only its sending side has not disconnected, and still gets its response."""
         upstream, proxy = self.setup_small_pool(2)
         gate = Gate()
         for _ in range(2):
@@ -198,7 +204,7 @@ class SharedPool(SystemCase):
 
 class ConnectionLimit(SystemCase):
     def test_rejected_connections_do_not_count_towards_limit(self):
-        """[R148] `limits.connections` counts only admitted connections."""
+        """`limits.connections` counts only admitted connections."""
         proxy = self.proxy(self.config(self.upstream(), server={"threads": 1, "limits": {"connections": 2}}))
         admitted = [proxy.connect() for _ in range(2)]
         for connection in admitted:
@@ -216,7 +222,7 @@ class ConnectionLimit(SystemCase):
             connection.close()
 
     def test_every_excess_connection_receives_503(self):
-        """[R148] In a large burst, connections wait for their error response instead of being dropped."""
+        """In a large burst, connections wait for their error response instead of being dropped."""
         _, proxy = self.setup_pair(server={"limits": {"connections": 1}})
         admitted = proxy.connect()
         self.addCleanup(admitted.close)
@@ -236,7 +242,7 @@ class Fairness(SystemCase):
                 self.assertEqual(client.request("GET", target).status, 201)
 
     def test_pipelining_flood_does_not_starve_other_clients(self):
-        """[R129] The proxy responds to these requests itself, so it never pauses for upstream I/O."""
+        """The proxy responds to these requests itself, so it never pauses for upstream I/O."""
         _, proxy = self.setup_pair(server={"threads": 1})
         flood, stop = proxy.connect(), threading.Event()
         self.addCleanup(flood.close)
@@ -262,7 +268,7 @@ class Fairness(SystemCase):
                 thread.join()
 
     def test_tiny_chunks_are_coalesced(self):
-        """[R117] Covers one-byte chunks in a response, a pass-through request and a buffered keyed request."""
+        """Covers one-byte chunks in a response, a pass-through request and a buffered keyed request."""
         size = 300_000
         chunks = b"1\r\nx\r\n" * size + b"0\r\n\r\n"
         upstream, proxy = self.setup_pair(server={"threads": 1})
@@ -284,7 +290,7 @@ class Fairness(SystemCase):
                 self.assertEqual(upstream.requests[-1].body, b"x" * (MIB + size))
 
     def test_endless_interim_responses(self):
-        """[R124] Interim responses are relayed until `timeouts.response` expires and do not block other clients."""
+        """Interim responses are relayed until `timeouts.response` expires and do not block other clients."""
         def endless(_):
             return b"HTTP/1.1 102 Processing\r\n\r\n" * 1000
 

@@ -1,4 +1,4 @@
-"""[R67] Tests the figures of the admin console, and handles an incident through the console in a real browser."""
+"""Tests the figures of the admin console, and handles an incident through the console in a real browser."""
 
 import json
 import os

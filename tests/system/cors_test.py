@@ -50,7 +50,7 @@ class CorsCase(SystemCase):
 
 class Preflights(CorsCase):
     def test_allowed_origin(self):
-        """[R2][R100] The proxy responds to the preflight itself and allows the Idempotency-Key header."""
+        """The proxy responds to the preflight itself and allows the Idempotency-Key header."""
         upstream, proxy = self.setup_cors(cors={"allow_headers": ["Authorization"], "max_age": "10m"})
         response = proxy.request("OPTIONS", "/pay", preflight_headers(SHOP))
         self.assertEqual((response.status, response.body, response.get("Content-Length")), (204, b"", None))
@@ -64,7 +64,7 @@ class Preflights(CorsCase):
         self.assertEqual((entry["route"], entry["status"], entry["key_hash"]), ("pay", 204, ""))
 
     def test_disallowed_origin(self):
-        """[R100] The response has no Access-Control-Allow-* headers."""
+        """The response has no Access-Control-Allow-* headers."""
         upstream, proxy = self.setup_cors()
         for origin in ("https://evil.example", "null", "https://SHOP.example", "https://shop.example/"):
             with self.subTest(origin):
@@ -75,20 +75,20 @@ class Preflights(CorsCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_wildcard_origin(self):
-        """[R100] `allow_origins: ["*"]` allows every origin."""
+        """`allow_origins: ["*"]` allows every origin."""
         _, proxy = self.setup_cors(cors={"allow_origins": ["*"]})
         response = proxy.request("OPTIONS", "/pay", preflight_headers("https://any.example"))
         self.assertEqual(response.get("Access-Control-Allow-Origin"), "*")
 
     def test_credentials(self):
-        """[R100] With `allow_credentials`, responses name the specific origin."""
+        """With `allow_credentials`, responses name the specific origin."""
         _, proxy = self.setup_cors(cors={"allow_credentials": True})
         for response in (proxy.request("OPTIONS", "/pay", preflight_headers(SHOP)),
                          proxy.post('"k"', fields=[("Origin", SHOP)])):
             self.assertEqual((response.get(ALLOW_HEADERS[0]), response.get(ALLOW_HEADERS[3])), (SHOP, "true"))
 
     def test_preflight_ignores_idempotency_key(self):
-        """[R2] A preflight with a key does not create a record."""
+        """A preflight with a key does not create a record."""
         upstream, proxy = self.setup_cors()
         for _ in range(3):
             self.assertEqual(
@@ -97,7 +97,7 @@ class Preflights(CorsCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_other_options_requests_are_forwarded(self):
-        """[R2] The proxy handles only preflights that match a route with a `cors` section."""
+        """The proxy handles only preflights that match a route with a `cors` section."""
         upstream, proxy = self.setup_cors(response_bytes(200, b"upstream"))
         responses = [
             proxy.request("OPTIONS", "/pay"),
@@ -108,7 +108,7 @@ class Preflights(CorsCase):
         self.assertEqual(upstream.hits(), 4)
 
     def test_preflight_skips_external_authorization(self):
-        """[R2][R100] If the actual request is denied, the response has CORS headers."""
+        """If the actual request is denied, the response has CORS headers."""
         service = self.upstream(response_bytes(403, b"no"))
         self.use_new_store()
         config = self.config(self.upstream())
@@ -123,7 +123,7 @@ class Preflights(CorsCase):
         self.assert_readable_by(rejected, SHOP)
 
     def test_connection_is_reusable_after_preflight(self):
-        """[R100] The actual request follows on the same connection."""
+        """The actual request follows on the same connection."""
         _, proxy = self.setup_cors()
         with proxy.connect() as connection:
             self.assertEqual(connection.request("OPTIONS", "/pay", preflight_headers(SHOP)).status, 204)
@@ -134,7 +134,7 @@ class Preflights(CorsCase):
 
 class Responses(CorsCase):
     def test_replay_uses_origin_of_current_request(self):
-        """[R100] CORS headers are generated for each request and replace those of the upstream."""
+        """CORS headers are generated for each request and replace those of the upstream."""
         upstream_headers = [("Vary", "Accept"), ("Access-Control-Allow-Origin", "*"),
                             ("Access-Control-Expose-Headers", "X-Upstream"), ("X-Upstream", "1")]
         upstream, proxy = self.setup_cors(response_bytes(201, b"{}", upstream_headers),
@@ -152,7 +152,7 @@ class Responses(CorsCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_large_response_has_cors_headers(self):
-        """[R100] Covers a streamed response and its replay from stored chunks."""
+        """Covers a streamed response and its replay from stored chunks."""
         body = b"x" * (1 << 20)
         _, proxy = self.setup_cors(response_bytes(201, body))
         for replayed in (False, True):
@@ -161,7 +161,7 @@ class Responses(CorsCase):
             self.assert_readable_by(response, SHOP)
 
     def test_cors_on_passthrough_route(self):
-        """[R100] CORS is configured per route and does not require an idempotency policy."""
+        """CORS is configured per route and does not require an idempotency policy."""
         self.use_new_store()
         upstream = self.upstream(response_bytes(200, b"{}"))
         config = self.config(upstream)
@@ -173,7 +173,7 @@ class Responses(CorsCase):
         self.assertIsNone(proxy.post('"k"', fields=[("Origin", SHOP)]).get("Access-Control-Allow-Origin"))
 
     def test_interim_responses_have_no_cors_headers(self):
-        """[R100] The proxy adds CORS headers only to the final response."""
+        """The proxy adds CORS headers only to the final response."""
         early_hints = b"HTTP/1.1 103 Early Hints\r\nLink: </a>; rel=preload\r\n\r\n"
         _, proxy = self.setup_cors(early_hints + response_bytes(201, b"{}"))
         response = proxy.request("PUT", "/pay", [("Origin", SHOP)], b"{}")  # PUT does not match the CORS route.
@@ -184,7 +184,7 @@ class Responses(CorsCase):
             self.assertIsNone(head.get("Access-Control-Allow-Origin"))
 
     def test_proxy_errors_have_cors_headers(self):
-        """[R100] A script can read the problem document and Retry-After."""
+        """A script can read the problem document and Retry-After."""
         gate = Gate()
         upstream, proxy = self.setup_cors(response_bytes(201, b"{}"), server={"limits": {"request_body": "1KiB"}})
         origin = [("Origin", SHOP)]
@@ -212,7 +212,7 @@ class Responses(CorsCase):
                                      set(split_list(response.get("Access-Control-Expose-Headers"))))
 
     def test_overload_error_has_cors_headers(self):
-        """[R100] The headers are added even though the request is rejected before the route handles it."""
+        """The headers are added even though the request is rejected before the route handles it."""
         gate = Gate()
         upstream, proxy = self.setup_cors(gate, response_bytes(201, b"{}"), server={"limits": {"in_flight": 1}})
         self.addCleanup(gate.set)
@@ -261,7 +261,7 @@ class WithoutCorsSection(CorsCase):
         return [request.method for request in upstream.requests]
 
     def test_key_headers_are_allowed_for_the_origins_of_the_application(self):
-        """[R100] The application refuses a preflight that lists a header that it does not know."""
+        """The application refuses a preflight that lists a header that it does not know."""
         sources = {"any": ["header:Idempotency-Key", "header:X-Request-Key"]}
         _, proxy = self.setup_pair(application(), policy={"key": {"from": sources}})
         for requested, allowed in (("content-type,idempotency-key", "idempotency-key"),
@@ -277,7 +277,7 @@ class WithoutCorsSection(CorsCase):
         self.assertEqual(self.preflight(proxy, headers="idempotency-key,x-requested-with").status, 403)
 
     def test_errors_are_readable_on_an_instance_that_has_not_seen_the_preflight(self):
-        """[R100] The proxy sends one preflight for each origin, without the client's credentials."""
+        """The proxy sends one preflight for each origin, without the client's credentials."""
         upstream, proxy = self.setup_pair(application())
         secrets = [("Cookie", "session=secret"), ("Authorization", "Bearer secret"), ("X-Api-Key", "secret")]
         self.assertEqual(self.post(proxy, fields=secrets).status, 201)
@@ -298,7 +298,7 @@ class WithoutCorsSection(CorsCase):
             self.assert_allows(self.post(proxy, origin, key=""), None)
 
     def test_application_that_needs_a_list_of_headers_or_refuses_every_list(self):
-        """[R100] The first application copies the list into its response, and fails without one."""
+        """The first application copies the list into its response, and fails without one."""
         for needs_list in (True, False):
             def respond(request, needs_list=needs_list):
                 names = request.get("Access-Control-Request-Headers")
@@ -313,18 +313,16 @@ class WithoutCorsSection(CorsCase):
             self.assert_allows(self.post(proxy, BACK_OFFICE, key=""), BACK_OFFICE, None)
 
     def test_wildcard_is_never_combined_with_credentials(self):
-        """[R100]"""
         _, proxy = self.setup_pair(response_bytes(200, b"", [(ALLOW_HEADERS[0], "*"), (ALLOW_HEADERS[3], "true")]))
         self.assert_allows(self.post(proxy, key=""), "*", None)
 
     def test_preflight_error_grants_nothing(self):
-        """[R100] A browser ignores the CORS headers of a preflight response whose status is not 2xx."""
+        """A browser ignores the CORS headers of a preflight response whose status is not 2xx."""
         _, proxy = self.setup_pair(response_bytes(401, b"", [(ALLOW_HEADERS[0], SHOP)]))
         self.assertIsNone(self.preflight(proxy).get(ALLOW_HEADERS[2]))
         self.assert_allows(self.post(proxy, key=""), None)
 
     def test_replay_follows_the_origin_of_the_retry(self):
-        """[R100]"""
         _, proxy = self.setup_pair(application())
         for number, first_fields in enumerate(([("Origin", SHOP)], [("Origin", EVIL)], [])):
             key = KEY[:-1] + str(number)
@@ -338,7 +336,7 @@ class WithoutCorsSection(CorsCase):
                                  set(split_list(replay.get("Access-Control-Expose-Headers"))))
 
     def test_replay_does_not_reveal_a_response_that_the_application_withheld(self):
-        """[R100] The application allows every preflight, and checks the origin only in the actual request."""
+        """The application allows every preflight, and checks the origin only in the actual request."""
         _, proxy = self.setup_pair(application((SHOP, EVIL, BACK_OFFICE), shares_with=(SHOP,)))
         for origin in (EVIL, EVIL, BACK_OFFICE):
             response = self.post(proxy, origin)
@@ -347,7 +345,7 @@ class WithoutCorsSection(CorsCase):
             self.assertNotIn(b"oncegate", response.raw.lower())
 
     def test_late_response_is_readable_only_if_the_application_shared_it(self):
-        """[R100] The page can read the 504 in both cases."""
+        """The page can read the 504 in both cases."""
         respond = application((SHOP, EVIL), shares_with=(SHOP,))
         upstream, proxy = self.setup_pair(respond, upstreams={"app": {"timeouts": {"response": "500ms"}}})
         for key, origin, allowed in (("a", SHOP, SHOP), ("b", EVIL, None)):
@@ -360,7 +358,7 @@ class WithoutCorsSection(CorsCase):
             self.assert_allows(self.post(proxy, origin, key), allowed)
 
     def test_overload_error_uses_the_cached_preflight_response(self):
-        """[R100] A request that exceeds a limit causes no preflight."""
+        """A request that exceeds a limit causes no preflight."""
         upstream, proxy = self.setup_pair(application(), server={"threads": 1, "limits": {"in_flight": 1}})
         self.preflight(proxy)
         proxy.access_log(1)
@@ -374,7 +372,7 @@ class WithoutCorsSection(CorsCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_request_proceeds_if_the_preflight_stalls(self):
-        """[R100] The application's own CORS headers still reach the page."""
+        """The application's own CORS headers still reach the page."""
         upstream, proxy = self.setup_pair(application())
         upstream.respond_once(Gate())
         response = self.post(proxy)
@@ -382,7 +380,7 @@ class WithoutCorsSection(CorsCase):
         self.assert_allows(response, SHOP)
 
     def test_last_preflight_response_applies_while_the_application_is_down(self):
-        """[R100] It applies only to the same origin and URL."""
+        """It applies only to the same origin and URL."""
         upstream, proxy = self.setup_pair(application())
         self.preflight(proxy)
         upstream.stop()
@@ -397,7 +395,7 @@ class WithoutCorsSection(CorsCase):
             self.assert_allows(unknown, None)
 
     def test_other_requests_cause_no_preflight(self):
-        """[R100] These are requests from the same origin, without an origin, from a form, and without a key."""
+        """These are requests from the same origin, without an origin, from a form, and without a key."""
         upstream, proxy = self.setup_pair(application(), policy={"key": {"required": False}})
         responses = [self.post(proxy, "http://api.example.com", "a"), proxy.post("b"),
                      self.post(proxy, key="c", fields=[("Sec-Fetch-Site", "same-origin")]),
@@ -408,7 +406,7 @@ class WithoutCorsSection(CorsCase):
         self.assertEqual({response.get("Access-Control-Expose-Headers") for response in responses}, {"X-Order"})
 
     def test_preflight_needs_no_route_of_its_own_unless_the_route_authorizes(self):
-        """[R100] No request reaches a protected upstream without authorization."""
+        """No request reaches a protected upstream without authorization."""
         upstream, service = self.upstream(application()), self.upstream(response_bytes(403))
         config = self.config(upstream)
         del config["routes"][1]
@@ -494,7 +492,7 @@ class Browser(CorsCase):
         self.addCleanup(stop_browser)
 
     def test_cross_origin_fetch(self):
-        """[R100] The page can send a key and read Idempotent-Replayed and errors, but not unexposed headers."""
+        """The page can send a key and read Idempotent-Replayed and errors, but not unexposed headers."""
         port = []
         page_server = PageServer(lambda: port[0])
         self.addCleanup(page_server.server_close)

@@ -1,4 +1,4 @@
-"""[R62] Tests what follows a crash: the warning, and recovery without an operator. --long runs 20 crashes, not 2."""
+"""Tests what follows a crash: the warning, and recovery without an operator. --long runs 20 crashes, not 2."""
 
 import collections
 import contextlib

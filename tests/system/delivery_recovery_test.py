@@ -34,7 +34,7 @@ class DeliveryCase(SystemCase):
 @on_both_stores
 class Recovery(DeliveryCase):
     def test_resent_dead_letter_is_delivered_with_its_new_headers(self):
-        """[R57] The new copy is also used for later attempts, because the first signature may have expired."""
+        """The new copy is also used for later attempts, because the first signature may have expired."""
         for policy, failure in ((RETRY, CLOSE), (HOLD, response_bytes(503, b"", [("Retry-After", "0")]))):
             policy = {**policy, "completer": {"attempts": 1}, "credentials": {"ignore": ["header:X-Signature"]}}
             upstream, proxy = self.setup_pair(failure, policy=policy)
@@ -47,7 +47,7 @@ class Recovery(DeliveryCase):
             self.assertEqual([request.get("X-Signature") for request in upstream.requests], ["old", "new", "new"])
 
     def test_key_from_a_synchronous_route_is_acknowledged_only_if_it_is_queued(self):
-        """[R57][R62] A record that predates `delivery: async` has no stored request."""
+        """A record that predates `delivery: async` has no stored request."""
         gate = Gate()
         upstream, proxy = self.setup_pair()
         upstream.respond_once(gate, CLOSE)
@@ -64,7 +64,7 @@ class Recovery(DeliveryCase):
         self.assert_deliveries(proxy, "delivered")
 
     def test_delivery_resumes_after_one_lease(self):
-        """[R66] The proxy is killed during the first attempt, and again during a dequeued attempt."""
+        """The proxy is killed during the first attempt, and again during a dequeued attempt."""
         upstream, proxy = self.setup_pair(Gate(), policy={**RETRY, **ORDER, "lease": "1s"})
         self.send(proxy, 1)
         upstream.wait_for(1)
@@ -190,7 +190,7 @@ class TwoInstances(OnPostgres, DeliveryCase):
         self.assertEqual(versions(upstream), [2])
 
     def test_concurrent_resends_cause_one_attempt(self):
-        """[R62] Once that attempt may have been executed, further resends only cause a warning."""
+        """Once that attempt may have been executed, further resends only cause a warning."""
         upstream = self.upstream(CLOSE)
         upstream.respond_once(response_bytes(400))
         proxies = [self.proxy(self.config(upstream, HOLD)) for _ in range(2)]
@@ -280,7 +280,7 @@ class SlowDatabaseLink(OnPostgres, DeliveryCase):
 
 class NumericIds(SystemCase):
     def test_numeric_ids_are_deduplicated_exactly(self):
-        """[R8] The two large IDs are equal as floating-point numbers."""
+        """The two large IDs are equal as floating-point numbers."""
         upstream, proxy = self.setup_pair(policy={"preset": "webhook", "key": {"from": "json:/update_id"}})
         for number in (7001, 2**64, 2**64 + 1) * 2:
             self.assertLess(proxy.post(None, b'{"update_id":%d}' % number).status, 300)

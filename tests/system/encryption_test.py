@@ -80,7 +80,7 @@ class EncryptionCase(SystemCase):
 
 class EncryptedStore(EncryptionCase):
     def test_store_contains_no_plaintext(self):
-        """[R94][R74] Responses are encrypted in the database and replayed byte for byte."""
+        """Responses are encrypted in the database and replayed byte for byte."""
         upstream, proxy = self.setup_with_keys(KEY_1)
         first = self.record_small_and_large(upstream, proxy)
         self.assertNotIn(SECRET, self.dump_store())
@@ -104,8 +104,8 @@ class EncryptedStore(EncryptionCase):
         self.assertEqual((listed["request"], listed["labels"]), (None, {}))
 
     def test_enabling_and_disabling_encryption(self):
-        """[R94] Plaintext records remain readable after encryption is enabled. Encrypted records are unreadable while
-        it is disabled."""
+        """Plaintext records remain readable after encryption is enabled. Encrypted records are unreadable while it is
+        disabled."""
         upstream, proxy = self.setup_with_keys()
         first = self.record_small_and_large(upstream, proxy)
         self.assertGreater(self.dump_store().count(SECRET), 1000)
@@ -121,7 +121,7 @@ class EncryptedStore(EncryptionCase):
         self.assertEqual(upstream.hits(), 3)
 
     def test_key_rotation(self):
-        """[R94] The first key in the file encrypts, and any listed key can decrypt. Covers both restart and SIGHUP."""
+        """The first key in the file encrypts, and any listed key can decrypt. Covers both restart and SIGHUP."""
         upstream, proxy = self.setup_with_keys(KEY_1)
         first = self.record_small_and_large(upstream, proxy)
         self.restart(proxy, KEY_2, KEY_1)
@@ -137,8 +137,7 @@ class EncryptedStore(EncryptionCase):
         self.assertEqual(upstream.hits(), 3)
 
     def test_wrong_key_returns_503(self):
-        """[R94][R70] The key has the right ID but the wrong value. The retry is not forwarded, even with `store_down:
-        pass`."""
+        """The key has the right ID but the wrong value. The retry is not forwarded, even with `store_down: pass`."""
         upstream, proxy = self.setup_with_keys(KEY_1, store_down="pass")
         first = self.record_small_and_large(upstream, proxy)
         self.restart(proxy, WRONG_KEY_1)
@@ -152,7 +151,7 @@ class EncryptedStore(EncryptionCase):
         self.assertEqual(upstream.hits(), 3)
 
     def test_key_rotation_during_response(self):
-        """[R94] A response whose chunks use two different keys is replayed intact, including to a waiting duplicate."""
+        """A response whose chunks use two different keys is replayed intact, including to a waiting duplicate."""
         gate = Gate()
         upstream, proxy = self.setup_with_keys(KEY_1, in_flight={"action": "wait", "wait": "20s"})
         head = b"HTTP/1.1 201 Created\r\nContent-Length: %d\r\nX-Card: %s\r\n\r\n" % (len(LARGE), SECRET)
@@ -197,7 +196,7 @@ class KeyFiles(EncryptionCase):
     """Tests key file validation and reloading. Neither depends on the store, so only SQLite is used."""
 
     def test_invalid_key_file_is_rejected(self):
-        """[R94] `check` and `serve` report the line number without revealing the key."""
+        """`check` and `serve` report the line number without revealing the key."""
         upstream = self.upstream()
         config = self.config(upstream,
                              store={"encryption_key_file": self.write_key_file(KEY_1, "k2:" + make_key(9)[:20])})
@@ -211,7 +210,7 @@ class KeyFiles(EncryptionCase):
         self.assertNotIn(make_key(9)[:10], proxy.stderr_text() + result.stderr)
 
     def test_failed_reload_keeps_current_keys(self):
-        """[R94] A reload fails if the file is invalid or the setting is removed, which requires a restart."""
+        """A reload fails if the file is invalid or the setting is removed, which requires a restart."""
         upstream, proxy = self.setup_with_keys(KEY_1)
         first = self.record_small_and_large(upstream, proxy)
         self.write_key_file("k1")
@@ -224,7 +223,7 @@ class KeyFiles(EncryptionCase):
         self.assert_replays(first, proxy)
 
     def test_replaced_key_file_is_reloaded_automatically(self):
-        """[R94] As with certificates, no SIGHUP is needed."""
+        """As with certificates, no SIGHUP is needed."""
         upstream, proxy = self.setup_with_keys(KEY_1)
         reloads_before = proxy.reloads("success")
         self.write_key_file(KEY_2, KEY_1)

@@ -46,7 +46,7 @@ class Multipart(EquivalenceCase):
                        "-H", f"Idempotency-Key: {key}", *arguments, self.url))
 
     def test_curl(self):
-        """[R46] Covers bodies in memory and in a temporary file."""
+        """Covers bodies in memory and in a temporary file."""
         self.start()
         file = pathlib.Path(self.directory, "upload")
         for subtype in ("form-data", "mixed", "related"):
@@ -113,7 +113,7 @@ class Compression(EquivalenceCase):
             self.assertLess(self.oncegate.memory_peak_bytes() - memory, 48 << 20)
 
     def test_optional_key_in_the_body_is_not_bypassed(self):
-        """[R8] The key is read from a compressed body. A body that cannot be decompressed is rejected."""
+        """The key is read from a compressed body. A body that cannot be decompressed is rejected."""
         for source, content_type, body in (("json:/id", JSON, BODY), ("form:id", FORM, b"id=a&b=")):
             with self.subTest(source):
                 self.start(key={"from": source, "syntax": "bare", "required": False})

@@ -33,7 +33,7 @@ class Templates(SystemCase):
         self.assertIn('rel="describedby"', response.get("Link"))
 
     def test_template_applies_only_to_listed_errors(self):
-        """[R95][R143] Errors without a template are sent as problem documents."""
+        """Errors without a template are sent as problem documents."""
         upstream, proxy = self.setup_pair(policy=template_policy("key-missing", "key-reused"))
         self.assert_templated(proxy.request("POST", "/pay", (), b"{}"), "key-missing", 400)
         proxy.post('"k"')
@@ -42,7 +42,7 @@ class Templates(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_default_content_type(self):
-        """[R143] Templates default to JSON, and placeholders expand without surrounding quotes."""
+        """Templates default to JSON, and placeholders expand without surrounding quotes."""
         body = ('{"error": {"type": "invalid_request_error", "code": "{code}", "message": "{detail}"}, '
                 '"status": {status}}')
         _, proxy = self.setup_pair(policy={"errors": {"key-missing": {"body": body}}})
@@ -51,7 +51,7 @@ class Templates(SystemCase):
         self.assertEqual(response.json()["error"]["code"], "key-missing")
 
     def test_xml_template(self):
-        """[R95] Values are escaped according to the template's content type."""
+        """Values are escaped according to the template's content type."""
         policy = {"errors": {"key-invalid": {"content_type": "text/xml", "body": "<e status='{status}'>{detail}</e>"}}}
         _, proxy = self.setup_pair(policy={**policy, "key": {"syntax": "string"}})
         response = proxy.post("bare")
@@ -60,7 +60,7 @@ class Templates(SystemCase):
         self.assertIn('"', element.text)  # The detail contains a quoted example, which requires escaping.
 
     def test_template_preserves_retry_after(self):
-        """[R58] A template changes only the body and its content type."""
+        """A template changes only the body and its content type."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"{}"), policy=template_policy("in-flight"))
         self.addCleanup(gate.set)
@@ -75,8 +75,7 @@ class Templates(SystemCase):
         self.assertEqual(rejected.get("Retry-After"), "1")
 
     def test_template_applies_to_upstream_failures(self):
-        """[R95] The template is used for all requests on the route, including methods that the policy does not
-        cover."""
+        """The template is used for all requests on the route, including methods that the policy does not cover."""
         self.use_new_store()
         upstream = self.upstream(CLOSE)
         config = self.config(upstream, template_policy("upstream-failed"))
@@ -87,7 +86,7 @@ class Templates(SystemCase):
         self.assert_problem(proxy.request("GET", "/elsewhere"), "upstream-failed")
 
     def test_recorded_failure_uses_template(self):
-        """[R95] With `unknown_outcome: fail`, the templated error is recorded and replayed."""
+        """With `unknown_outcome: fail`, the templated error is recorded and replayed."""
         upstream, proxy = self.setup_pair(CLOSE,
                                           policy={**template_policy("upstream-failed"), "unknown_outcome": "fail"})
         first, retry = proxy.post('"k"'), proxy.post('"k"')
@@ -96,7 +95,7 @@ class Templates(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_template_applies_to_limit_errors(self):
-        """[R95] The template is used even though limits are checked before the policy runs."""
+        """The template is used even though limits are checked before the policy runs."""
         gate = Gate()
         limits = {"request_body": "1KiB", "in_flight": 1}
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"{}"),
@@ -135,7 +134,7 @@ class Templates(SystemCase):
 
 class ProblemDocuments(SystemCase):
     def test_proxy_and_upstream_errors_are_distinguishable(self):
-        """[R98] The problem type identifies a proxy error. Upstream errors are relayed unchanged."""
+        """The problem type identifies a proxy error. Upstream errors are relayed unchanged."""
         upstream_body = b'{"type":"https://upstream.example/conflict","title":"Conflict","status":409}'
         upstream, proxy = self.setup_pair(
             response_bytes(422, upstream_body, [("Content-Type", "application/problem+json")]))
@@ -143,10 +142,10 @@ class ProblemDocuments(SystemCase):
         self.assertEqual((first.status, first.body), (422, upstream_body))
         self.assertIsNone(first.get("Link"))
         self.assert_problem(proxy_error, "key-reused")
-        self.assertIn("/.well-known/idempotency#", proxy_error.json()["type"])
+        self.assertEqual(proxy_error.json()["type"], "http://api.example.com/.well-known/idempotency#key-reused")
 
     def test_documentation_url(self):
-        """[R95][R96] The route's `documentation` URL is used for the problem type and the Link header."""
+        """The route's `documentation` URL is used for the problem type and the Link header."""
         page = "https://docs.example/idempotency"
         _, proxy = self.setup_pair(policy={"documentation": page})
         rejected = proxy.request("POST", "/pay", (), b"{}")
@@ -156,7 +155,7 @@ class ProblemDocuments(SystemCase):
         self.assertEqual(policy_page["routes"][0]["documentation"], page)
 
     def test_errors_do_not_leak_internal_details(self):
-        """[R101] Errors contain no upstream addresses, store messages or recorded data."""
+        """Errors contain no upstream addresses, store messages or recorded data."""
         secret = b"stored-secret-" * 100
         upstream = self.upstream(response_bytes(201, secret, [("X-Secret", "stored-secret")]))
         config = self.config(upstream, {"record": {"body_limit": "100B"}})
@@ -181,7 +180,7 @@ class ProblemDocuments(SystemCase):
                     self.assertNotIn(word, text.replace("api.example.com", ""))
 
     def test_expired_key_never_returns_410(self):
-        """[R102] Webhook senders treat 410 as a signal to disable the endpoint permanently."""
+        """Webhook senders treat 410 as a signal to disable the endpoint permanently."""
         for rule, status in (("execute", 201), ("reject", 412)):
             with self.subTest(rule):
                 policy = {"ttl": "1s", "lease": "1s", "after_ttl": rule, "tombstone": "1h"}

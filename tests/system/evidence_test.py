@@ -40,7 +40,6 @@ class EvidenceCase(SystemCase):
 
 class Application(EvidenceCase):
     def test_the_timeout_of_a_running_express_handler_is_an_unknown_outcome(self):
-        """[R91]"""
         proxy = self.proxy_to(NodeServer("express_timeout.mjs"))
         for status in (503, 408):
             statuses = [proxy.request("POST", f"/pay?status={status}", keyed(f"k{status}"), b"{}").summary()
@@ -50,13 +49,12 @@ class Application(EvidenceCase):
         wait_until(lambda: "add Retry-After to it" in proxy.stderr_text(), "a warning names the remedy")
 
     def test_express_does_not_look_prompt_when_it_discards_a_large_body_after_its_timeout(self):
-        """[R91] The body does not fit in the socket buffers, so its end is sent just before the response."""
+        """The body does not fit in the socket buffers, so its end is sent just before the response."""
         proxy = self.proxy_to(NodeServer("express_timeout.mjs"))
         statuses = [proxy.post("k", b"x" * (8 << 20)).summary() for _ in range(2)]
         self.assertEqual(statuses, [(503, None), (409, "outcome-unknown")])
 
     def test_a_slow_503_releases_the_key_with_retry_after_or_an_explicit_list(self):
-        """[R91]"""
         for fields, policy in (([("Retry-After", "1")], {}), ([], {"record": {"free_statuses": [503]}}),
                                ([], {"preset": "stripe-v1"})):
             with self.subTest(fields=fields, policy=policy):
@@ -65,14 +63,14 @@ class Application(EvidenceCase):
                 self.assertEqual([proxy.post("k").status for _ in range(2)], [503, 201])
 
     def test_a_prompt_503_releases_the_key(self):
-        """[R91] A busy machine can delay a response, so the test needs only one that is prompt."""
+        """A busy machine can delay a response, so the test needs only one that is prompt."""
         upstream, proxy = self.setup_pair(response_bytes(503))
         for size in (2, 2 << 20):
             keys = (f"k{size}-{number}" for number in range(10))
             self.assertTrue(any([proxy.post(key, b"x" * size).status for _ in range(2)] == [503, 503] for key in keys))
 
     def test_a_pause_of_the_proxy_does_not_count_as_response_time(self):
-        """[R91] A busy machine can delay a response, so the test needs only one that is prompt."""
+        """A busy machine can delay a response, so the test needs only one that is prompt."""
         upstream, proxy = self.setup_pair()
 
         def retry_after_paused_attempt(key, response_seconds):
@@ -93,7 +91,6 @@ class Application(EvidenceCase):
         self.assertTrue(any(retry_after_paused_attempt(f"k{number}", 0.02).status == 201 for number in range(5)))
 
     def test_a_503_after_the_proxy_has_timed_out_leaves_the_outcome_unknown(self):
-        """[R62]"""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(503), upstreams={"app": {"timeouts": {"response": "50ms"}}})
         self.assert_problem(proxy.post("k"), "upstream-timeout")
@@ -107,7 +104,7 @@ class Application(EvidenceCase):
         self.assert_unknown(proxy, upstream, "k")
 
     def test_a_restarting_upstream_does_not_shorten_not_done_after(self):
-        """[R62] The request waits longer than `not_done_after` for the upstream, and is then interrupted."""
+        """The request waits longer than `not_done_after` for the upstream, and is then interrupted."""
         port = free_port()
         policy = {"unknown_outcome": "ask", "ask": {"get": "/status/{key}", "not_done_after": "2s"}}
         proxy = self.proxy(self.config(types.SimpleNamespace(port=port), policy,
@@ -124,7 +121,7 @@ class Application(EvidenceCase):
 
 class DefaultGateways(EvidenceCase):
     def test_the_503_of_varnish_after_a_crash_is_an_unknown_outcome(self):
-        """[R91] The response is immediate and has Retry-After."""
+        """The response is immediate and has Retry-After."""
         upstream = self.upstream(CLOSE)
         proxy = self.proxy_to(Varnish(self.directory, upstream.port))
         wait_until(lambda: proxy.request("GET", "/").status == 503 and upstream.hits(), "Varnish is ready")
@@ -133,7 +130,7 @@ class DefaultGateways(EvidenceCase):
         self.assertEqual([proxy.post("refused").status for _ in range(2)], [503, 503])
 
     def test_the_503_of_haproxy_without_a_server_releases_the_key(self):
-        """[R91] HAProxy responds after a second, without Retry-After."""
+        """HAProxy responds after a second, without Retry-After."""
         port = free_port()
         gateway = Haproxy(self.directory, f"listen app\n bind 127.0.0.1:{{port}}\n retries 1\n server a 127.0.0.1:{port}")
         proxy = self.proxy_to(gateway)

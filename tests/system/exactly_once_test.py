@@ -59,26 +59,26 @@ CREATED_OR_IN_FLIGHT = {(201, None), (409, "in-flight")}
 @on_both_stores
 class HundredParallelRequests(ConcurrencyCase):
     def test_concurrent_duplicates_execute_once(self):
-        """[R56] Sends 50 rounds of 100 identical concurrent requests."""
+        """Sends 50 rounds of 100 identical concurrent requests."""
         upstream, proxy = self.setup_pair()
         self.run_rounds(upstream, [proxy], CREATED_OR_IN_FLIGHT, ROUNDS)
 
     def test_all_waiters_receive_recorded_response(self):
-        """[R56][R59] With `in_flight.action: wait`, no duplicate is rejected."""
+        """With `in_flight.action: wait`, no duplicate is rejected."""
         upstream, proxy = self.setup_pair(policy={"in_flight": {"action": "wait", "wait": "15s"}})
         self.run_rounds(upstream, [proxy], {(201, None)}, 10)
 
 
 class HundredParallelRequestsOnTwoInstances(OnPostgres, ConcurrencyCase):
     def test_concurrent_duplicates_execute_once_across_instances(self):
-        """[R56] The requests are split evenly between two instances that share a database."""
+        """The requests are split evenly between two instances that share a database."""
         upstream = self.upstream()
         config = self.config(upstream)
         proxies = [self.proxy(config, name) for name in ("one", "two")]
         self.run_rounds(upstream, proxies, CREATED_OR_IN_FLIGHT, ROUNDS)
 
     def test_waiters_on_both_instances_receive_recorded_response(self):
-        """[R56][R59] `in_flight.action: wait` works across instances."""
+        """`in_flight.action: wait` works across instances."""
         upstream = self.upstream()
         config = self.config(upstream, {"in_flight": {"action": "wait", "wait": "15s"}})
         proxies = [self.proxy(config, name) for name in ("one", "two")]

@@ -1,5 +1,5 @@
-"""[R57][R66][R68] Runs the payment services in deploy/examples while killing processes at random. The services record
-each response themselves, through SQL or the attempt API."""
+"""Runs the payment services in deploy/examples while killing processes at random. The services record each response
+themselves, through SQL or the attempt API."""
 
 import os
 import subprocess

@@ -77,7 +77,7 @@ class FingerprintCase(SystemCase):
 
 class Json(FingerprintCase):
     def test_formatting_is_ignored(self):
-        """[R47] Whitespace, member order, escapes and number notation are ignored. Any other change is a mismatch."""
+        """Whitespace, member order, escapes and number notation are ignored. Any other change is a mismatch."""
         self.start(body="json")
         for body in EQUIVALENT_JSON:
             with self.subTest(body):
@@ -87,7 +87,7 @@ class Json(FingerprintCase):
                 self.assert_mismatch(ORIGINAL, body)
 
     def test_numbers(self):
-        """[R48] Numbers are compared as exact decimals, not as doubles."""
+        """Numbers are compared as exact decimals, not as doubles."""
         self.start(body="json")
         for original, other in EQUAL_NUMBERS:
             with self.subTest(f"{original} = {other}"):
@@ -97,7 +97,7 @@ class Json(FingerprintCase):
                 self.assert_mismatch(b'{"n":%s}' % original.encode(), b'{"n":%s}' % other.encode())
 
     def test_ambiguous_json_is_compared_as_bytes(self):
-        """[R49] Identical bytes match, but an extra space causes a mismatch."""
+        """Identical bytes match, but an extra space causes a mismatch."""
         self.start(body="json")
         for original, other in AMBIGUOUS_JSON:
             with self.subTest(original[:40]):
@@ -105,7 +105,7 @@ class Json(FingerprintCase):
                 self.assert_mismatch(original, other)
 
     def test_large_numbers_and_objects_do_not_time_out(self):
-        """[R48][R49] Covers 400-digit numbers, nine-digit exponents and an object with 50,000 members."""
+        """Covers 400-digit numbers, nine-digit exponents and an object with 50,000 members."""
         self.start(body="json")
         digits = b"7" * 400
         self.assert_match(b'{"n":%s}' % digits, b'{"n":%s.0}' % digits)
@@ -115,7 +115,7 @@ class Json(FingerprintCase):
         self.assert_match(b"{" + b",".join(members) + b"}", b"{" + b",".join(reversed(members)) + b"}")
 
     def test_size_and_depth_limits(self):
-        """[R49] A body over 1 MiB is compared as bytes and forwarded in full. 100 nesting levels are still parsed."""
+        """A body over 1 MiB is compared as bytes and forwarded in full. 100 nesting levels are still parsed."""
         self.start(body="json")
         large = b'{"padding":"%s","n":1}' % (b"x" * (3 << 20))
         self.assert_match(large, large)
@@ -125,14 +125,14 @@ class Json(FingerprintCase):
         self.assert_match(deep, b" " + deep)
 
     def test_bodies_are_compared_as_bytes_by_default(self):
-        """[R42] Reformatted JSON is a mismatch unless `body: json` is set."""
+        """Reformatted JSON is a mismatch unless `body: json` is set."""
         self.start()
         self.assert_mismatch(ORIGINAL, EQUIVALENT_JSON[0])
 
 
 class Members(FingerprintCase):
     def test_ignored_members(self):
-        """[R47] Members listed in `ignore` may differ or be missing. Their siblings must still match."""
+        """Members listed in `ignore` may differ or be missing. Their siblings must still match."""
         self.start(body="json", ignore=["/metadata/sent_at", "/items/0/trace", "/a~1b"])
         original = b'{"x":1,"metadata":{"sent_at":"1","by":"me"},"items":[{"trace":"t1","n":1}],"a/b":1}'
         self.assert_match(original, b'{"x":1,"metadata":{"by":"me"},"items":[{"n":1,"trace":"t2"}]}')
@@ -140,7 +140,7 @@ class Members(FingerprintCase):
         self.assert_mismatch(original, original.replace(b'"n":1', b'"n":2'))
 
     def test_included_members(self):
-        """[R50] `include: json:/pointer` compares only the listed members. A missing member differs from null."""
+        """`include: json:/pointer` compares only the listed members. A missing member differs from null."""
         self.start(include=["method", "json:/amount", "json:/to/iban"])
         original = b'{"amount":100,"to":{"iban":"DE02"},"sent":1}'
         self.assert_match(original, b'{"sent":2,"to":{"iban":"DE02","name":"x"},"amount":1e2}')
@@ -156,7 +156,7 @@ class Forms(FingerprintCase):
     PARTS = [("amount", "100"), ("receipt", "r.png", "image/png", b"\x89PNG\r\n\x1a\n\0--x\r\n")]
 
     def test_multipart_boundary_is_ignored(self):
-        """[R46] Bodies that differ only in their boundary match with `body: auto` but not with `body: bytes`."""
+        """Bodies that differ only in their boundary match with `body: auto` but not with `body: bytes`."""
         original, other = (multipart(boundary, *self.PARTS) for boundary in ("----WebKitFormBoundaryA1", "0123456789"))
         self.start(body="auto")
         self.assert_match(original, other)
@@ -164,7 +164,7 @@ class Forms(FingerprintCase):
         self.assertEqual(self.post_pair(original, other)[1].summary(), (422, "key-reused"))
 
     def test_different_parts_do_not_match(self):
-        """[R46] The comparison covers values, names, file names, content types, and the order and number of parts."""
+        """The comparison covers values, names, file names, content types, and the order and number of parts."""
         self.start(body="auto")
         original = multipart("b1", *self.PARTS)
         amount, receipt = self.PARTS
@@ -176,7 +176,7 @@ class Forms(FingerprintCase):
                 self.assert_mismatch(original, multipart("b2", *parts))
 
     def test_escapes(self):
-        """[R46] URL-encoded names and values are decoded before comparison."""
+        """URL-encoded names and values are decoded before comparison."""
         self.start(body="auto")
         original = (FORM, b"a=1+b&c=%2B%7e&empty=")
         self.assert_match(original, (FORM, b"%61=1%20b&c=%2b~&empty"))
@@ -186,7 +186,7 @@ class Forms(FingerprintCase):
                 self.assert_mismatch(original, (FORM, other))
 
     def test_non_form_body_is_compared_as_bytes(self):
-        """[R46] Covers a JSON body and a truncated multipart body."""
+        """Covers a JSON body and a truncated multipart body."""
         self.start(body="auto")
         self.assert_match((JSON, b'{"a":1}'), (JSON, b'{"a":1}'))
         self.assert_mismatch((JSON, b'{"a":1}'), (JSON, b'{"a": 1}'))
@@ -197,7 +197,7 @@ class Forms(FingerprintCase):
 
 class Mismatches(FingerprintCase):
     def test_error_names_the_mismatched_component(self):
-        """[R41][R43][R44] The detail names the method, path, query, header or body without revealing its value."""
+        """The detail names the method, path, query, header or body without revealing its value."""
         self.start(include=["method", "path", "query", "header:Content-Type?", "header:X-Account?", "body"])
         self.post("k", b'{"secret":"s3cr3t"}', target="/pay/a?q=1")
         variants = {
@@ -214,7 +214,7 @@ class Mismatches(FingerprintCase):
                     self.assertNotIn(content, json.dumps(rejected.json()))
 
     def test_record_keeps_its_fingerprint_spec_after_reload(self):
-        """[R51] A retry is compared using the spec that was active when the record was created."""
+        """A retry is compared using the spec that was active when the record was created."""
         upstream = self.upstream()
         config = {body: self.config(upstream, {"fingerprint": {"body": body}}) for body in ("bytes", "json")}
         self.oncegate = self.proxy(config["bytes"])

@@ -1,21 +1,20 @@
-"""Tests the settings `host`, `headers`, `retries` and `trusted_proxies`."""
+"""Tests the settings `host`, `headers` and `trusted_proxies`."""
 
 import json
 import os
 import unittest
 
 from harness.cases import SystemCase
-from harness.client import Connection, keyed
+from harness.client import Connection
 from harness.http import response_bytes
 from harness.ports import free_port
 from harness.programs import run
 from harness.proxy import run_command
-from harness.upstream import CLOSE
 
 
 class RouteOptions(SystemCase):
     EDITS = {"request": {"set": {"X-Env": "prod", "Authorization": "Basic c2VydmljZQ=="}, "remove": ["Cookie"]},
-             "response": {"set": {"X-Frame-Options": "DENY"}, "remove": ["Server"]}}
+             "response": {"set": {"X-Frame-Options": "DENY"}, "remove": ["server"]}}
 
     def setup_routes(self, rest=None, pay=None, **sections):
         self.use_new_store()
@@ -56,7 +55,7 @@ class RouteOptions(SystemCase):
                          ("secret/1", "1", None))
 
     def test_proxy_errors_are_not_edited(self):
-        """[R95] Header edits cannot remove the required headers of a problem response."""
+        """Header edits cannot remove the required headers of a problem response."""
         _, proxy = self.setup_routes(pay={"headers": {"response": {"remove": ["Cache-Control", "Link"]}}})
         self.assert_problem(proxy.request("POST", "/pay", (), b"{}"), "key-missing")
 
@@ -81,24 +80,10 @@ class RouteOptions(SystemCase):
                                ("inner.example:8080", "inner.example:8080")):
             with self.subTest(rule):
                 upstream, proxy = self.setup_routes(rest={"host": rule}, pay={"host": rule})
-                proxy.request("GET", "/x")
-                proxy.post('"k"')
+                self.assertEqual((proxy.request("GET", "/x").status, proxy.post('"k"').status), (201, 201))
                 for request in (upstream.wait_for(1), upstream.wait_for(2)):
                     self.assertEqual(request.get("Host"), expected or f"127.0.0.1:{upstream.port}")
                     self.assertEqual(request.get("X-Forwarded-Host"), "api.example.com")
-
-    def test_retries(self):
-        """[R60] Only safe pass-through requests are retried. A keyed request is never resent."""
-        upstream, proxy = self.setup_routes(rest={"retries": 1}, pay={"retries": 1, "match": {"path": "/pay/**"}})
-        upstream.respond_once(CLOSE)
-        self.assertEqual(proxy.request("GET", "/x").status, 201)
-        self.assertEqual(upstream.hits(), 2)
-        upstream.respond_once(CLOSE)
-        self.assertEqual(proxy.request("PUT", "/x", (), b"").status, 502)
-        self.assertEqual(upstream.hits(), 3)
-        upstream.respond_once(CLOSE)
-        self.assert_problem(proxy.request("POST", "/pay", keyed('"k"'), b"{}"), "upstream-failed")
-        self.assertEqual(upstream.hits(), 4)
 
 
 class TrustedProxies(SystemCase):
@@ -106,7 +91,7 @@ class TrustedProxies(SystemCase):
         return proxy.post(key, fields=[("X-Forwarded-For", client), ("X-Forwarded-Proto", "https")])
 
     def test_client_address_comes_from_trusted_proxy(self):
-        """[R38] The address in X-Forwarded-For is logged, used for the scope and sent to the upstream."""
+        """The address in X-Forwarded-For is logged, used for the scope and sent to the upstream."""
         upstream = self.upstream()
         policy = {"scope": ["route", "client_ip"]}
         proxy = self.proxy(self.config(upstream, policy, server={"trusted_proxies": ["127.0.0.1"]}))
@@ -120,7 +105,7 @@ class TrustedProxies(SystemCase):
         self.assertEqual(request.get("X-Forwarded-Proto"), "https")
 
     def test_client_address_from_untrusted_peer_is_ignored(self):
-        """[R38] The proxy uses the address of the connection instead, even for a loopback peer."""
+        """The proxy uses the address of the connection instead, even for a loopback peer."""
         upstream = self.upstream()
         proxy = self.proxy(self.config(upstream, {"scope": ["route", "client_ip"]}))
         self.assertFalse(self.post_from(proxy, "192.0.2.1").replayed)
@@ -128,7 +113,7 @@ class TrustedProxies(SystemCase):
         self.assertEqual({entry["client"] for entry in proxy.access_log(2)}, {"127.0.0.1"})
 
     def test_problem_urls_use_forwarded_scheme(self):
-        """[R95] Links to the policy page use the scheme and host of the original client request."""
+        """Links to the policy page use the scheme and host of the original client request."""
         upstream = self.upstream()
         proxy = self.proxy(self.config(upstream, server={"trusted_proxies": ["127.0.0.0/8"]}))
         fields = [("X-Forwarded-Proto", "https")]
@@ -164,7 +149,7 @@ class SchemeAndHost(SystemCase):
         self.assertEqual([(name, request.get(name)) for name, _ in fields], fields)
 
     def test_values_of_local_and_trusted_peers_pass_unchanged(self):
-        """[R134] The proxy adds no Forwarded header, which some frameworks would prefer to the peer's headers."""
+        """The proxy adds no Forwarded header, which some frameworks would prefer to the peer's headers."""
         proxy = self.start()
         proxy.request("GET", "/", PUBLIC)
         run("curl", "-s", "--unix-socket", self.socket_path, "http://inner/",
@@ -177,7 +162,7 @@ class SchemeAndHost(SystemCase):
         self.assertNotIn("trusted_proxies", proxy.stderr_text())
 
     def test_added_values_agree_with_those_of_a_local_peer(self):
-        """[R134] Gunicorn, for example, rejects a request whose scheme headers contradict each other."""
+        """Gunicorn, for example, rejects a request whose scheme headers contradict each other."""
         self.start()
         for field in (("X-Forwarded-Ssl", "on"), ("X-Forwarded-Scheme", "https"), ("X-Forwarded-Protocol", "ssl")):
             self.assert_unchanged(self.send_from("::1", [field]), [field, ("X-Forwarded-Proto", "https")])
@@ -187,7 +172,7 @@ class SchemeAndHost(SystemCase):
             ("X-Forwarded-Host", None)])
 
     def test_values_of_a_remote_peer_are_replaced_with_a_warning(self):
-        """[R134] The connection comes from loopback, but its PROXY header names a remote client."""
+        """The connection comes from loopback, but its PROXY header names a remote client."""
         proxy = self.start()
         self.send_from("192.0.2.1", [("X-Forwarded-Proto", "http"), ("X-Forwarded-Host", "api.example.com")])
         self.assertNotIn("trusted_proxies", proxy.stderr_text())

@@ -11,7 +11,7 @@ BODY = b'{"amount":100}'
 
 class Forwarding(SystemCase):
     def test_forwarding_headers_are_added(self):
-        """[R122][R134] The proxy adds Via, X-Forwarded-* and Forwarded, and appends to existing lists."""
+        """The proxy adds Via, X-Forwarded-* and Forwarded, and appends to existing lists."""
         upstream, proxy = self.setup_pair()
         for target in ("/plain", "/pay"):
             chain = [("Via", "1.1 edge"), ("Forwarded", "for=192.0.2.1"), ("X-Forwarded-For", "192.0.2.1")]
@@ -25,7 +25,7 @@ class Forwarding(SystemCase):
             self.assertEqual(request.get("Host"), "api.example.com")
 
     def test_hop_by_hop_request_headers_are_removed(self):
-        """[R75][R90][R121] Covers the standard hop-by-hop headers and those listed in Connection."""
+        """Covers the standard hop-by-hop headers and those listed in Connection."""
         upstream, proxy = self.setup_pair()
         fields = [("Connection", "keep-alive, X-Hop, Upgrade"), ("X-Hop", "1"), ("Keep-Alive", "5"), ("TE", "trailers"),
                   ("Upgrade", "websocket"), ("Proxy-Authorization", "Basic x"), ("Proxy-Connection", "keep-alive"),
@@ -36,14 +36,15 @@ class Forwarding(SystemCase):
             self.assertEqual(request.get("X-End-To-End"), "1")
             for name in ("X-Hop", "Keep-Alive", "TE", "Upgrade", "Proxy-Authorization", "Proxy-Connection"):
                 self.assertEqual(request.all(name), [], name)
+            self.assertNotIn("upgrade", ", ".join(request.all("Connection")).lower())
 
     def test_forwarding_loop_is_rejected(self):
-        """[R122] The request's Via header already contains the proxy's pseudonym."""
+        """The request's Via header already contains the proxy's pseudonym."""
         upstream, proxy = self.setup_pair()
         proxy.request("GET", "/x")
         via = upstream.requests[0].get("Via")
-        response = proxy.request("GET", "/x", [("Via", via)])
-        self.assertIn(response.status, (400, 508))
+        for value in (via, f"1.1 elsewhere, {via}"):
+            self.assertEqual(proxy.request("GET", "/x", [("Via", value)]).status, 508)
         self.assertEqual(upstream.hits(), 1)
 
     def test_unmatched_request_returns_404(self):
@@ -55,8 +56,7 @@ class Forwarding(SystemCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_obfuscated_paths_do_not_bypass_the_policy(self):
-        """[R126] Routing uses the normalized path, but the target is forwarded unchanged. Ambiguous paths are
-        rejected."""
+        """Routing uses the normalized path, but the target is forwarded unchanged. Ambiguous paths are rejected."""
         upstream, proxy = self.setup_pair()
         for target in ("/p%61y", "/x/../pay", "/./pay", "//pay", "/x/%2e%2e/pay", "/pay/./y"):
             with self.subTest(target):
@@ -70,7 +70,7 @@ class Forwarding(SystemCase):
         self.assertEqual(upstream.requests[0].target, "/x/../pay//%7e")
 
     def test_absolute_form(self):
-        """[R118] The authority in an absolute-form target takes precedence over Host for routing."""
+        """The authority in an absolute-form target takes precedence over Host for routing."""
         upstream = self.upstream()
         config = self.config(upstream)
         config["routes"][0]["match"]["host"] = "api.example.com"
@@ -81,7 +81,7 @@ class Forwarding(SystemCase):
             self.assert_problem(connection.receive(), "key-missing")
 
     def test_max_forwards(self):
-        """[R125] The proxy responds to OPTIONS itself if Max-Forwards is 0, and decrements the value otherwise."""
+        """The proxy responds to OPTIONS itself if Max-Forwards is 0, and decrements the value otherwise."""
         upstream, proxy = self.setup_pair()
         self.assertEqual(proxy.request("OPTIONS", "/x", [("Max-Forwards", "0")]).status // 100, 2)
         self.assertEqual(upstream.hits(), 0)

@@ -37,7 +37,7 @@ class InFlightCase(SystemCase):
 @on_both_stores
 class Reject(InFlightCase):
     def test_duplicate_returns_409_with_retry_after(self):
-        """[R56][R58] The route's `retry_after` is rounded up to whole seconds."""
+        """The route's `retry_after` is rounded up to whole seconds."""
         upstream, proxy, first, gate = self.setup_in_flight({"in_flight": {"retry_after": "2500ms"}})
         rejected = proxy.post('"k"', BODY)
         self.assert_problem(rejected, "in-flight")
@@ -47,15 +47,18 @@ class Reject(InFlightCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_different_body_returns_422(self):
-        """[R53] A fingerprint mismatch takes precedence over 409 and does not affect the first request."""
+        """A fingerprint mismatch takes precedence over 409 and does not affect the first request."""
         upstream, proxy, first, gate = self.setup_in_flight()
+        duplicate = proxy.post('"k"', BODY)
+        self.assert_problem(duplicate, "in-flight")
+        self.assertEqual(duplicate.get("Retry-After"), "1")
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
         gate.set()
         self.assert_replay_of(first.receive(), proxy.post('"k"', BODY))
         self.assertEqual(upstream.hits(), 1)
 
     def test_other_keys_are_not_blocked(self):
-        """[R34] A request with a different key runs concurrently."""
+        """A request with a different key runs concurrently."""
         upstream, proxy, first, gate = self.setup_in_flight()
         upstream.respond_with(response_bytes(201, b"other"))
         self.assertEqual(proxy.post('"other"', BODY).body, b"other")
@@ -66,18 +69,19 @@ class Reject(InFlightCase):
 @on_both_stores
 class Wait(InFlightCase):
     def test_waiters_receive_first_response(self):
-        """[R59] The request is executed once, and every waiter receives an exact replay."""
+        """The request is executed once, and every waiter receives an exact replay."""
         upstream, proxy, first, gate = self.setup_in_flight(WAIT)
         waiters = [self.start_request(proxy) for _ in range(5)]
         self.wait_for_in_flight(proxy, 6)
         gate.set()
         original = first.receive()
+        self.assertEqual(original.body, b"first")
         for waiter in waiters:
             self.assert_replay_of(original, waiter.receive())
         self.assertEqual(upstream.hits(), 1)
 
     def test_wait_timeout_returns_409(self):
-        """[R59] The duplicate is rejected when `wait` expires, and the first request continues."""
+        """The duplicate is rejected when `wait` expires, and the first request continues."""
         upstream, proxy, first, gate = self.setup_in_flight({"in_flight": {"action": "wait", "wait": "300ms"}})
         self.assert_problem(proxy.post('"k"', BODY), "in-flight")
         gate.set()
@@ -85,7 +89,7 @@ class Wait(InFlightCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_one_waiter_claims_released_key(self):
-        """[R59][R92] After a 429 releases the key, one waiter is forwarded and the others receive its response."""
+        """After a 429 releases the key, one waiter is forwarded and the others receive its response."""
         gate = Gate()
         upstream, proxy = self.setup_pair(policy=WAIT)
         upstream.respond_once(gate, response_bytes(429, b"not now"))
@@ -97,13 +101,13 @@ class Wait(InFlightCase):
         gate.set()
         self.assertEqual(first.receive().status, 429)
         responses = [waiter.receive() for waiter in waiters]
-        self.assertEqual([response.body for response in responses], [b"second"] * 3)
+        self.assertEqual([(response.status, response.body) for response in responses], [(201, b"second")] * 3)
         self.assertEqual(sorted(response.replayed for response in responses), [False, True, True])
         self.assertEqual(upstream.hits(), 2)
         self.assertEqual(upstream.requests[1].all("Idempotency-Attempt"), [])
 
     def test_waiter_receives_outcome_unknown(self):
-        """[R59][R62] The waiter is not forwarded if the upstream drops the first request's connection."""
+        """The waiter is not forwarded if the upstream drops the first request's connection."""
         gate = Gate()
         upstream, proxy = self.setup_pair(policy=WAIT)
         upstream.respond_with(gate, CLOSE)
@@ -117,14 +121,14 @@ class Wait(InFlightCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_different_body_does_not_wait(self):
-        """[R53] A fingerprint mismatch returns 422 immediately, even with `in_flight.action: wait`."""
+        """A fingerprint mismatch returns 422 immediately, even with `in_flight.action: wait`."""
         _, proxy, first, gate = self.setup_in_flight(WAIT)
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
         gate.set()
         self.assertEqual(first.receive().status, 201)
 
     def test_waiter_disconnect_does_not_affect_other_requests(self):
-        """[R59] The first request completes, and the next retry receives a replay."""
+        """The first request completes, and the next retry receives a replay."""
         upstream, proxy, first, gate = self.setup_in_flight(WAIT)
         waiter = self.start_request(proxy)
         self.wait_for_in_flight(proxy, 2)
@@ -141,7 +145,7 @@ class TwoInstances(OnPostgres, InFlightCase):
         return upstream, self.proxy(config, "one"), self.proxy(config, "two")
 
     def test_rejected_by_the_other_instance(self):
-        """[R56][R53] The second instance returns 409 for a duplicate and 422 for a different body."""
+        """The second instance returns 409 for a duplicate and 422 for a different body."""
         gate = Gate()
         upstream, one, two = self.setup_instances(None, gate, response_bytes(201, b"first"))
         first = self.start_request(one)
@@ -153,7 +157,7 @@ class TwoInstances(OnPostgres, InFlightCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_waiter_on_the_other_instance(self):
-        """[R59] A duplicate waits for a request in another process and receives its response."""
+        """A duplicate waits for a request in another process and receives its response."""
         gate = Gate()
         upstream, one, two = self.setup_instances(WAIT, gate, response_bytes(201, b"first"))
         first = self.start_request(one)
@@ -167,7 +171,7 @@ class TwoInstances(OnPostgres, InFlightCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_waiter_claims_key_released_by_other_instance(self):
-        """[R59][R92] The waiter is forwarded after the first request fails with 503."""
+        """The waiter is forwarded after the first request fails with 503."""
         gate = Gate()
         upstream, one, two = self.setup_instances(WAIT)
         upstream.respond_once(gate, response_bytes(503, b"down", [("Retry-After", "0")]))
@@ -182,7 +186,7 @@ class TwoInstances(OnPostgres, InFlightCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_instance_crash_leaves_unknown_outcome(self):
-        """[R66] When the lease expires, the surviving instance reports an unknown outcome instead of forwarding."""
+        """When the lease expires, the surviving instance reports an unknown outcome instead of forwarding."""
         upstream, one, two = self.setup_instances({"lease": "1s"}, Gate())
         self.start_request(one)
         upstream.wait_for(1)
@@ -191,7 +195,7 @@ class TwoInstances(OnPostgres, InFlightCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_response_is_replayed_by_other_instance(self):
-        """[R74] Covers a small and a large body."""
+        """Covers a small and a large body."""
         upstream, one, two = self.setup_instances()
         for size in (10, 2 << 20):
             upstream.respond_with(response_bytes(201, b"x" * size))

@@ -87,7 +87,7 @@ class IncidentCase(RecordsCase):
 @on_both_stores
 class Incidents(IncidentCase):
     def test_three_interrupted_customers_are_told_apart_and_resolved(self):
-        """[R67] After `kill -9`, the reference in each customer's 409 leads to that customer's order."""
+        """After `kill -9`, the reference in each customer's 409 leads to that customer's order."""
         upstream, proxy = self.setup_pair(Gate(), policy={**LABELS, "lease": "1s"})
         paths = {"alice": "/pay/charges", "bob": "/pay/refunds", "carol": "/pay/payouts"}
         requests = {name: ("POST", f"{path}?token=secret", keyed(f"key-{name}", [("X-Account", name)]),
@@ -125,7 +125,7 @@ class Incidents(IncidentCase):
         self.assertEqual([upstream.hits(f"key-{name}") for name in paths], [1, 2, 1])
 
     def test_filters(self):
-        """[R67] Each filter selects its records, and several filters must all match."""
+        """Each filter selects its records, and several filters must all match."""
         upstream, proxy = self.setup_pair(policy=LABELS)
         self.send(proxy, "1")
         upstream.respond_with(CLOSE)
@@ -159,7 +159,7 @@ class Incidents(IncidentCase):
         self.assertEqual(orders(listed["records"]), ["4"])
 
     def test_precondition(self):
-        """[R67] A change fails with 412 if a member of `if` differs. `if` does not replace the confirmation."""
+        """A change fails with 412 if a member of `if` differs. `if` does not replace the confirmation."""
         _, proxy = self.setup_pair(CLOSE, policy=LABELS)
         self.send(proxy, "1")
         record = self.single_record(proxy)
@@ -177,7 +177,7 @@ class Incidents(IncidentCase):
         self.assertEqual(self.change(proxy, record, "release", state="completed", **unchanged).status, 200)
 
     def test_bulk_release_changes_only_the_previewed_records(self):
-        """[R67] The printed command ignores newer records. Completed records are selected only with --state."""
+        """The printed command ignores newer records. Completed records are selected only with --state."""
         upstream, proxy = self.setup_pair(policy=LABELS)
         self.send(proxy, "done")
         upstream.respond_with(CLOSE)
@@ -203,7 +203,7 @@ class Incidents(IncidentCase):
         self.assertEqual(orders(self.records(proxy)), ["newer", "other"])
 
     def test_confirmation_does_not_apply_to_another_set_of_the_same_size(self):
-        """[R67] After the dry run, one record is replaced by another, or has had another attempt."""
+        """After the dry run, one record is replaced by another, or has had another attempt."""
         _, proxy = self.setup_pair(CLOSE, policy=RETRY)
         for order in "12":
             self.send(proxy, order)
@@ -221,7 +221,7 @@ class Incidents(IncidentCase):
             self.assertEqual(orders(self.records(proxy, state="unknown")), ["2", "3"])
 
     def test_records_that_change_after_the_preview_are_skipped(self):
-        """[R67] While the prompt waits, clients retry and another operator releases a key that is then reused."""
+        """While the prompt waits, clients retry and another operator releases a key that is then reused."""
         upstream, proxy = self.setup_pair(CLOSE, policy=RETRY)
         for order in ("unchanged", "retried", "completed", "reused"):
             self.send(proxy, order)
@@ -256,7 +256,7 @@ class GroupCase(IncidentCase):
 @on_both_stores
 class Groups(GroupCase):
     def test_one_command_releases_one_group(self):
-        """[R67] Issue 48: a 503 that takes more than 250 ms blocks its key. Another cause occurs in the same period."""
+        """Issue 48: a 503 that takes more than 250 ms blocks its key. Another cause occurs in the same period."""
         def shed(_):
             deadline = time.monotonic() + 0.3
             wait_until(lambda: time.monotonic() > deadline, "the response is no longer prompt")
@@ -291,7 +291,7 @@ class Groups(GroupCase):
 
 class GroupBoundaries(GroupCase):
     def test_each_filter_selects_exactly_its_group(self):
-        """[R67] Only a gap of more than a minute ends a group. One reason can be the beginning of another."""
+        """Only a gap of more than a minute ends a group. One reason can be the beginning of another."""
         _, proxy = self.setup_pair(CLOSE, policy=LABELS)
         status = "the upstream returned status 503"
         rows = {"a": ("pay", status, 0, 1000), "b": ("pay", status, 60_000, 9000), "c": ("pay", status, 120_000, 200),
@@ -318,7 +318,7 @@ class GroupBoundaries(GroupCase):
 
 class Command(IncidentCase):
     def test_list_follows_cursors(self):
-        """[R67] A page has at most 1,000 records, and the command must combine pages without losing any."""
+        """A page has at most 1,000 records, and the command must combine pages without losing any."""
         _, proxy = self.setup_pair(policy=LABELS)
         self.send(proxy, "oldest")
         self.send(proxy, "filler")
@@ -341,7 +341,6 @@ class Command(IncidentCase):
         self.assertIn("order=oldest", proxy.keys("list", "--label", "order=oldest", "--limit", "1").stdout)
 
     def test_unknown_route_is_an_error_unless_it_has_records(self):
-        """[R67]"""
         upstream, proxy = self.setup_pair(CLOSE, policy=LABELS)
         self.assertEqual(proxy.keys("list", "--route", "pay").stderr, "No records match.\n")
         self.send(proxy, "1")
@@ -356,7 +355,7 @@ class Command(IncidentCase):
         self.assertEqual(self.keys_json(proxy, "list", "--route", "pay", "--state", "completed")["records"], [])
 
     def test_ambiguous_selections_change_nothing(self):
-        """[R67] In particular, --dry-run with a record ID must not release the record."""
+        """In particular, --dry-run with a record ID must not release the record."""
         _, proxy = self.setup_pair(CLOSE, policy=LABELS)
         self.send(proxy, "1")
         record = self.single_record(proxy)
@@ -366,7 +365,7 @@ class Command(IncidentCase):
         self.assertEqual(self.single_record(proxy), record)
 
     def test_bulk_change_stops_if_the_admin_api_is_unreachable(self):
-        """[R67] The summary accounts for every record."""
+        """The summary accounts for every record."""
         _, proxy = self.setup_pair(CLOSE, policy=LABELS)
         for order in "123":
             self.send(proxy, order)
@@ -375,7 +374,7 @@ class Command(IncidentCase):
             self.assertEqual(answer("3")[:2], (2, "0 of 3 records released, 0 skipped, 1 failed, 2 not attempted\n"))
 
     def test_labels_cannot_control_the_terminal(self):
-        """[R67] A client must not inject escape sequences, rows or a change of text direction."""
+        """A client must not inject escape sequences, rows or a change of text direction."""
         _, proxy = self.setup_pair(policy=LABELS)
         proxy.post("k", order_body("\x1b[2J\nforged\u009b2J\u202e café"))
         listed, shown = proxy.keys("list").stdout, proxy.keys("show", self.single_record(proxy)["id"]).stdout
@@ -385,7 +384,7 @@ class Command(IncidentCase):
             self.assertNotRegex(output, "[\x1b\u009b\u202e]")
 
     def test_resolve_rejects_malformed_json(self):
-        """[R67] JSON is defined by RFC 8259, and the suffix +json by RFC 6839."""
+        """JSON is defined by RFC 8259, and the suffix +json by RFC 6839."""
         # Each case needs an unknown outcome, and the throttle would refuse the later ones.
         _, proxy = self.setup_pair(CLOSE, policy=LABELS, upstreams={"app": {"throttle": False}})
         plain = {"Content-Type": "application/json"}

@@ -70,7 +70,7 @@ class RemoteKeys(SystemCase):
         self.assertEqual(response.get("Retry-After"), "1")
 
     def test_refreshed_token_is_replayed_only_to_its_subject(self):
-        """[R36] Each call to token() returns a new token."""
+        """Each call to token() returns a new token."""
         for jwt in ({"issuer": self.issuer}, {"keys": f"{self.issuer}/jwks"}):
             with self.subTest(jwt):
                 self.use_new_store()

@@ -53,7 +53,7 @@ class KeySourceCase(SystemCase):
 
 class Query(KeySourceCase):
     def test_query_parameter(self):
-        """[R7] The parameter is URL-decoded, and the target is forwarded unchanged."""
+        """The parameter is URL-decoded, and the target is forwarded unchanged."""
         upstream, proxy = self.setup_source("query:ClientToken")
         targets = ["/pay?ClientToken=a%2Bb&x=1", "/pay?x=2&ClientToken=%61%2bb", "/pay?ClientToken=a%2Bb"]
         self.assert_one_record(proxy, upstream, [([JSON], BODY, target) for target in targets])
@@ -62,7 +62,7 @@ class Query(KeySourceCase):
                                      [([JSON], BODY, f"/pay?ClientToken={token}") for token in ("A%2BB", "ab", "a-b")])
 
     def test_missing_or_invalid_parameter(self):
-        """[R4][R12][R24] A missing, empty, repeated or oversized key is rejected, as it is in a header."""
+        """A missing, empty, repeated or oversized key is rejected, as it is in a header."""
         upstream, proxy = self.setup_source("query:ClientToken")
         missing = ("/pay", "/pay?clienttoken=a", "/pay?x=ClientToken")
         self.assert_rejected(proxy, upstream, "key-missing", [([JSON], BODY, target) for target in missing])
@@ -72,7 +72,7 @@ class Query(KeySourceCase):
 
 class Json(KeySourceCase):
     def test_json_pointer_selects_key(self):
-        """[R8] Whitespace, member order and escapes do not affect the key."""
+        """Whitespace, member order and escapes do not affect the key."""
         upstream, proxy = self.setup_source("json:/event/id")
         bodies = (b'{"event":{"id":"evt_1"},"n":1}', b' { "n" : 2, "\\u0065vent" : { "x": [], "id" : "\\u0065vt_1" } }',
                   b'{"event":{"id":"evt\\u005f1"}}')
@@ -82,7 +82,7 @@ class Json(KeySourceCase):
         self.assert_separate_records(proxy, upstream, [([JSON], body) for body in others])
 
     def test_missing_or_unusable_member_returns_key_missing(self):
-        """[R8] A body that is not valid JSON also has no key."""
+        """A body that is not valid JSON also has no key."""
         upstream, proxy = self.setup_source("json:/id")
         for body in (b"{}", b'{"id":null}', b'{"id":true}', b'{"id":["a"]}', b'{"id":{}}', b'["id"]',
                      b'"id"', b"", b"id=a", b'{"id":"a"'):
@@ -91,7 +91,7 @@ class Json(KeySourceCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_invalid_keys_are_rejected(self):
-        """[R12][R24][R25][R142] Covers empty and oversized keys, control characters and duplicate members."""
+        """Covers empty and oversized keys, control characters and duplicate members."""
         upstream, proxy = self.setup_source("json:/id")
         bodies = (b'{"id":""}', b'{"id":"%s"}' % (b"k" * 256), b'{"id":"a\\tb"}', b'{"id":"a\\nb"}',
                   b'{"id":"a\\u0000b"}')
@@ -100,8 +100,7 @@ class Json(KeySourceCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_large_bodies(self):
-        """[R8][R42] The key is found at the end of a large body with either framing. Bodies over 1 MiB are not
-        parsed."""
+        """The key is found at the end of a large body with either framing. Bodies over 1 MiB are not parsed."""
         key = {"key": {"from": "json:/id", "syntax": "bare"}}
         upstream, proxy = self.setup_pair(policy=key)
         body = b'{"padding":"%s","id":"deep"}' % (b"x" * 900_000)
@@ -119,14 +118,14 @@ class Json(KeySourceCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_key_may_contain_unicode_commas_and_quotes(self):
-        """[R8] JSON escapes are decoded, but Unicode is not normalized."""
+        """JSON escapes are decoded, but Unicode is not normalized."""
         upstream, proxy = self.setup_source("json:/id")
         self.assert_one_record(proxy, upstream, [([JSON], '{"id":"caf\u00e9, \\"7\\""}'.encode()),
                                                  ([JSON], b'{"id":"caf\\u00e9, \\u00227\\u0022"}')])
         self.assert_separate_records(proxy, upstream, [([JSON], '{"id":"cafe\u0301, \\"7\\""}'.encode())])
 
     def test_request_without_optional_key_is_forwarded(self):
-        """[R5][R8] The inspected body is forwarded intact for every size and framing, and no record is created."""
+        """The inspected body is forwarded intact for every size and framing, and no record is created."""
         upstream, proxy = self.setup_source("json:/id", required=False)
         small, large = b'{"amount":100}', b'{"padding":"%s"}' % (b"x" * (3 << 20))
         for body in (small, large, b"", b"\0not json\xff"):
@@ -144,7 +143,7 @@ class Json(KeySourceCase):
 
 class Forms(KeySourceCase):
     def test_urlencoded_and_multipart(self):
-        """[R8] A form field yields the same key in both encodings."""
+        """A form field yields the same key in both encodings."""
         upstream, proxy = self.setup_source("form:ClientToken")
         self.assert_one_record(proxy, upstream, [
             ([FORM], b"Action=Run&ClientToken=a%2Bb+c"), ([FORM], b"ClientToken=a%2bb%20c&Action=Stop"),
@@ -155,7 +154,7 @@ class Forms(KeySourceCase):
                                                               ([FORM], b"ClientToken=a&ClientToken=b")])
 
     def test_optional_key_is_found_in_a_form_of_any_size(self):
-        """[R8] The limits of the fingerprint's parser do not hide the key."""
+        """The limits of the fingerprint's parser do not hide the key."""
         upstream, proxy = self.setup_source("form:token", required=False)
         for number, padding in enumerate((b"a=" + b"x" * (2 << 20), b"a=1&" * 20_000)):
             self.assert_one_record(proxy, upstream, [([FORM], b"token=%d&%s" % (number, padding)),
@@ -163,7 +162,7 @@ class Forms(KeySourceCase):
             self.assert_separate_records(proxy, upstream, [([FORM], padding)] * 2)
 
     def test_optional_key_that_cannot_be_read_is_rejected(self):
-        """[R8] The application may accept a form that the proxy cannot parse."""
+        """The application may accept a form that the proxy cannot parse."""
         upstream, proxy = self.setup_source("form:token", required=False)
         form, many = multipart(("token", "k")), [("a", "1")] * 1000
         self.assert_rejected(proxy, upstream, "key-invalid", [
@@ -180,7 +179,7 @@ class Forms(KeySourceCase):
             ([MULTIPART], multipart(*many, ("tokens", "token")))])
 
     def test_aws_client_token(self):
-        """[R7] The preset reads a key of up to 64 characters from the query string or the form."""
+        """The preset reads a key of up to 64 characters from the query string or the form."""
         upstream, proxy = self.setup_pair(
             policy={"preset": "aws-client-token", "key": None, "lease": None, "ttl": None, "fingerprint": "off"})
         parameters = "Action=RunInstances&ClientToken=550e8400"
@@ -190,7 +189,7 @@ class Forms(KeySourceCase):
 
 class MultipleSources(KeySourceCase):
     def test_alternatives(self):
-        """[R7][R34] The same value identifies the same record regardless of its source."""
+        """The same value identifies the same record regardless of its source."""
         upstream, proxy = self.setup_source({"any": ["header:X-Key", "query:key", "json:/id", "form:key"]})
         header, body = ("X-Key", "same"), b'{"id":"same"}'
         self.assert_one_record(proxy, upstream, [
@@ -198,8 +197,8 @@ class MultipleSources(KeySourceCase):
             ([header, JSON], body, "/pay?key=same"), ([header, FORM], b"key=same", "/pay?key=same")])
 
     def test_first_available_source_takes_precedence(self):
-        """[R7] The key comes from the first source in the `any` list that the request contains. Later sources are
-        ignored even if they differ, because a body member such as `id` may be unrelated to the key."""
+        """The key comes from the first source in the `any` list that the request contains. Later sources are ignored
+        even if they differ, because a body member such as `id` may be unrelated to the key."""
         upstream, proxy = self.setup_source({"any": ["header:X-Key", "query:key", "json:/id"]})
         header = ("X-Key", "one")
         self.assert_one_record(proxy, upstream, [([header, JSON], BODY, "/pay?key=two"),
@@ -208,7 +207,7 @@ class MultipleSources(KeySourceCase):
                                                  ([header, JSON], b'{"id":"two"}', "/pay?key=three")])
 
     def test_later_source_does_not_replace_a_key_that_cannot_be_read(self):
-        """[R8] The later source can differ between retries."""
+        """The later source can differ between retries."""
         upstream, proxy = self.setup_source({"any": ["json:/id", "header:X-Key"]}, required=False)
         fields, padding = [JSON, ("X-Key", "attempt-1")], b"x" * (2 << 20)
         for request in ((fields, b'{"id":"k","a":"%s"}' % padding), (fields, b'{"\\u0069d":"k","a":"%s"}' % padding),
@@ -219,7 +218,7 @@ class MultipleSources(KeySourceCase):
         self.assert_one_record(proxy, upstream, [(fields, b'{"paid":"\\u00e9 id: %s"}' % padding), (fields, b"{}")])
 
     def test_compound(self):
-        """[R54] A compound key requires all parts and preserves their order and boundaries."""
+        """A compound key requires all parts and preserves their order and boundaries."""
         upstream, proxy = self.setup_source({"all": ["header:X-Shop", "json:/order"]})
         parts = [("ab", "c"), ("a", "bc"), ("c", "ab"), ("abc", "x"), ("x", "abc")]
         requests = [([("X-Shop", shop), JSON], json.dumps({"order": order}).encode()) for shop, order in parts]
@@ -229,7 +228,7 @@ class MultipleSources(KeySourceCase):
                                                               ([JSON], b'{"order":"c"}')])
 
     def test_compound_among_alternatives(self):
-        """[R8] As in the cloudevents preset, the first complete alternative is used and partial ones are ignored."""
+        """As in the cloudevents preset, the first complete alternative is used and partial ones are ignored."""
         upstream, proxy = self.setup_source({
             "any": [{"all": ["header:ce-source", "header:ce-id"]}, {"all": ["json:/source", "json:/id"]}]})
         fields = [("ce-source", "/shop"), ("ce-id", "1"), JSON]
@@ -240,7 +239,7 @@ class MultipleSources(KeySourceCase):
 
 class ForwardedUnchanged(KeySourceCase):
     def test_key_extraction_does_not_modify_request(self):
-        """[R10][R42] The upstream receives the original target and body."""
+        """The upstream receives the original target and body."""
         upstream, proxy = self.setup_source({"any": ["json:/id", "form:id"]})
         cases = [(JSON, b'  {"id" : "1",\t"x":1e2}\r\n'), (FORM, b"id=%32&&x=+%2B"),
                  (MULTIPART, multipart(("id", "3")))]
@@ -253,7 +252,7 @@ class ForwardedUnchanged(KeySourceCase):
                                  (body, "/pay?q=%7E"))
 
     def test_response_is_replayed_for_key_in_body(self):
-        """[R74] The replay has the same headers and body as the first response."""
+        """The replay has the same headers and body as the first response."""
         upstream, proxy = self.setup_source("json:/id")
         upstream.respond_with(response_bytes(202, b"\0\xff", [("X-A", "1"), ("x-a", "2")]))
         first = self.send(proxy, [JSON], b'{"id":"1"}')

@@ -24,8 +24,7 @@ INVALID_BARE = ["a,b", 'a"b', "a\\b", b"caf\xe9", b"a\tb", "", "k" * 256]
 
 class Keys(SystemCase):
     def test_strict_syntax(self):
-        """[R4][R11][R15]-[R22][R24][R25] `syntax: string` accepts only Structured Field Strings. Rejected requests do
-        not reach the upstream."""
+        """`syntax: string` accepts only Structured Field Strings. Rejected requests do not reach the upstream."""
         upstream, proxy = self.setup_pair(policy={"key": {"syntax": "string"}})
         for value, equivalent in VALID_STRINGS.items():
             with self.subTest(value):
@@ -39,8 +38,8 @@ class Keys(SystemCase):
         self.assertEqual(upstream.hits(), len(VALID_STRINGS))
 
     def test_lenient_syntax(self):
-        """[R29]-[R31][R142] With `syntax: any`, bare and quoted keys are equivalent. A value that starts with a quote
-        is parsed strictly."""
+        """With `syntax: any`, bare and quoted keys are equivalent. A value that starts with a quote is parsed
+        strictly."""
         upstream, proxy = self.setup_pair()
         for value in VALID_BARE:
             with self.subTest(value):
@@ -54,7 +53,7 @@ class Keys(SystemCase):
         self.assertEqual((hits, upstream.hits()), (len(VALID_BARE), len(VALID_BARE)))
 
     def test_repeated_field_lines(self):
-        """[R12][R13][R14][R32] Two Idempotency-Key headers are rejected regardless of their values."""
+        """Two Idempotency-Key headers are rejected regardless of their values."""
         upstream, proxy = self.setup_pair()
         for pair in (('"a"', '"b"'), ('"a"', '"a"'), ('"a', 'b"'), ("a", "a")):
             fields = [("Idempotency-Key", pair[0]), ("X-Between", "1"), ("idempotency-key", pair[1])]
@@ -62,7 +61,7 @@ class Keys(SystemCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_missing_key(self):
-        """[R4][R5][R9] A request without a key gets 400 unless the key is optional. A key in a trailer is ignored."""
+        """A request without a key gets 400 unless the key is optional. A key in a trailer is ignored."""
         upstream, proxy = self.setup_pair()
         self.assert_problem(proxy.request("POST", "/pay", (), b"{}"), "key-missing")
         with proxy.connect() as connection:
@@ -77,7 +76,7 @@ class Keys(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_length_and_pattern(self):
-        """[R26][R27] The route's length limits and case-sensitive pattern are enforced."""
+        """The route's length limits and case-sensitive pattern are enforced."""
         upstream, proxy = self.setup_pair(policy={"key": {"min_length": 4, "max_length": 8, "pattern": "[a-z]+"}})
         for value in ('"abc"', '"abcdefghi"', '"abcd1"', '"ABCD"'):
             self.assert_problem(proxy.post(value), "key-invalid")
@@ -85,7 +84,7 @@ class Keys(SystemCase):
         self.assertEqual(proxy.post('"abcd"').status, 201)
 
     def test_custom_key_header(self):
-        """[R7][R10] The configured header is matched case-insensitively and forwarded unchanged."""
+        """The configured header is matched case-insensitively and forwarded unchanged."""
         upstream, proxy = self.setup_pair(policy={"key": {"from": "header:PayPal-Request-Id", "syntax": "bare"}})
         first = proxy.request("POST", "/pay", [("paypal-request-ID", "k1")], b"{}")
         self.assert_replay_of(first, proxy.request("POST", "/pay", [("PAYPAL-REQUEST-ID", "k1")], b"{}"))
@@ -93,7 +92,7 @@ class Keys(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_other_methods_and_routes_are_passed_through(self):
-        """[R1][R2][R3] The key header is forwarded without validation, and no record is created."""
+        """The key header is forwarded without validation, and no record is created."""
         upstream, proxy = self.setup_pair()
         for method, target in (("GET", "/pay"), ("OPTIONS", "/pay"), ("HEAD", "/pay"), ("PUT", "/pay"),
                                ("POST", "/free")):
@@ -103,7 +102,7 @@ class Keys(SystemCase):
         self.assertEqual(upstream.hits(), 10)
 
     def test_key_named_in_connection_is_still_enforced(self):
-        """[R121] Listing Idempotency-Key in Connection does not bypass deduplication."""
+        """Listing Idempotency-Key in Connection does not bypass deduplication."""
         upstream, proxy = self.setup_pair()
         fields = [("Connection", "Idempotency-Key, close")]
         responses = [proxy.post('"k"', fields=fields) for _ in range(2)]
@@ -116,7 +115,7 @@ class Keys(SystemCase):
 
 class Scope(SystemCase):
     def test_principal(self):
-        """[R34][R37] Each Authorization value has a separate scope. A request without the header is rejected."""
+        """Each Authorization value has a separate scope. A request without the header is rejected."""
         upstream, proxy = self.setup_pair(policy={"scope": ["route", "header:Authorization"]})
         alice, bob = [("Authorization", "Bearer alice")], [("Authorization", "Bearer bob")]
         first = proxy.post('"k"', fields=alice)
@@ -127,7 +126,7 @@ class Scope(SystemCase):
         self.assertEqual(upstream.requests[0].get("Authorization"), "Bearer alice")
 
     def test_optional_part(self):
-        """[R37] With `header:X-Tenant?`, requests without the header share a separate scope."""
+        """With `header:X-Tenant?`, requests without the header share a separate scope."""
         upstream, proxy = self.setup_pair(policy={"scope": ["header:X-Tenant?"]})
         self.assertFalse(proxy.post('"k"').replayed)
         self.assertFalse(proxy.post('"k"', fields=[("X-Tenant", "t")]).replayed)
@@ -138,7 +137,7 @@ class Scope(SystemCase):
 
 class Fingerprint(SystemCase):
     def test_different_request_with_same_key_returns_422(self):
-        """[R41][R43][R44][R52] Covers the body, query, path, method and content type. The record is unchanged."""
+        """Covers the body, query, path, method and content type. The record is unchanged."""
         upstream, proxy = self.setup_pair()
         first = proxy.post('"k"')
         others = [("POST", "/pay", b'{"amount":999}', "application/json"),
@@ -150,11 +149,12 @@ class Fingerprint(SystemCase):
             with self.subTest(f"{method} {target} {content_type}"):
                 fields = [("Idempotency-Key", '"k"'), ("Content-Type", content_type)]
                 self.assert_problem(proxy.request(method, target, fields, body), "key-reused")
+        self.assertIn("whose body differs", proxy.post('"k"', b'{"amount":999}').json()["detail"])
         self.assert_replay_of(first, proxy.post('"k"'))
         self.assertEqual(upstream.hits(), 1)
 
     def test_volatile_headers_and_framing_are_ignored(self):
-        """[R42][R45] A retry may have different framing, trace context, Date, User-Agent and ignored credentials."""
+        """A retry may have different framing, trace context, Date, User-Agent and ignored credentials."""
         upstream, proxy = self.setup_pair(policy={"credentials": {"ignore": ["header:Authorization"]}})
         first = proxy.post('"k"', fields=[("User-Agent", "a/1"), ("Authorization", "Bearer 1"),
                                           ("traceparent", "00-1")])
@@ -169,7 +169,7 @@ class Fingerprint(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_mismatch_status_and_fingerprint_off(self):
-        """[R55] `mismatch_status` does not change the problem type. `fingerprint: off` disables the comparison."""
+        """`mismatch_status` does not change the problem type. `fingerprint: off` disables the comparison."""
         _, proxy = self.setup_pair(policy={"fingerprint": {"mismatch_status": 409}})
         proxy.post('"k"')
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused", 409)
@@ -178,7 +178,7 @@ class Fingerprint(SystemCase):
         self.assert_replay_of(first, proxy.post('"k"', b"other"))
 
     def test_client_cannot_spoof_attempt_headers(self):
-        """[R81] The proxy removes Idempotency-Attempt, Idempotency-Token and Idempotency-Recovery-Point."""
+        """The proxy removes Idempotency-Attempt, Idempotency-Token and Idempotency-Recovery-Point."""
         upstream, proxy = self.setup_pair()
         forged = [("Idempotency-Attempt", "7"), ("Idempotency-Token", "x"), ("Idempotency-Recovery-Point", "y")]
         proxy.request("POST", "/pay", keyed('"k"', forged), b"{}")

@@ -47,7 +47,7 @@ class KilledAtEveryStep(SystemCase):
         return connection
 
     def test_before_the_claim(self):
-        """[R57][R65] The proxy is killed while reading the request body, so the retry is treated as a new request."""
+        """The proxy is killed while reading the request body, so the retry is treated as a new request."""
         upstream, proxy = self.setup_pair(policy=SHORT_LEASE)
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"early"'), BODY)[:-5])
@@ -60,7 +60,7 @@ class KilledAtEveryStep(SystemCase):
         self.assertEqual(upstream.hits('"early"'), 1)
 
     def test_after_the_claim_and_before_the_first_upstream_byte(self):
-        """[R57][R66] The proxy is killed while connecting to the upstream."""
+        """The proxy is killed while connecting to the upstream."""
         upstream = self.blackhole_listener()
         proxy = self.proxy(self.config(upstream, SHORT_LEASE, upstreams={"app": {"timeouts": {"connect": "60s"}}}))
         self.start_request(proxy, '"claimed"')
@@ -70,7 +70,7 @@ class KilledAtEveryStep(SystemCase):
         self.assert_outcome_unknown(proxy, None, '"claimed"', hits=0)
 
     def test_after_the_first_upstream_byte(self):
-        """[R57][R62][R66] The proxy is killed while the upstream is processing the request."""
+        """The proxy is killed while the upstream is processing the request."""
         upstream, proxy = self.setup_pair(Gate(), policy=SHORT_LEASE)
         self.start_request(proxy, '"working"')
         upstream.wait_for(1)
@@ -79,7 +79,7 @@ class KilledAtEveryStep(SystemCase):
         self.assert_outcome_unknown(proxy, upstream, '"working"', hits=1)
 
     def test_while_forwarding_the_request_body(self):
-        """[R62][R66] The proxy is killed when the upstream has received only part of the body."""
+        """The proxy is killed when the upstream has received only part of the body."""
         upstream, proxy = self.setup_pair(policy=SHORT_LEASE)
         upstream.before_body = Gate()
         body = b"x" * (24 << 20)
@@ -92,7 +92,7 @@ class KilledAtEveryStep(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_after_the_response_and_before_it_is_recorded(self):
-        """[R62][R72] The proxy is killed after the store write times out. The request is not executed again."""
+        """The proxy is killed after the store write times out. The request is not executed again."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), policy=SHORT_LEASE,
                                           store={"timeout": "2s"})
@@ -109,7 +109,7 @@ class KilledAtEveryStep(SystemCase):
         self.assert_replayed_or_unknown(proxy, upstream, '"responded"', b"done")
 
     def test_while_the_response_is_being_recorded(self):
-        """[R62][R72] The proxy is killed during the store write. The retry gets a replay or outcome-unknown."""
+        """The proxy is killed during the store write. The retry gets a replay or outcome-unknown."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), policy=SHORT_LEASE,
                                           store={"timeout": "10s"})
@@ -123,7 +123,7 @@ class KilledAtEveryStep(SystemCase):
         self.assert_replayed_or_unknown(proxy, upstream, '"recording"', b"done")
 
     def test_after_the_response_is_recorded(self):
-        """[R57][R74] The proxy is killed right after the client receives the response. The retry gets a replay."""
+        """The proxy is killed right after the client receives the response. The retry gets a replay."""
         upstream, proxy = self.setup_pair(response_bytes(201, b"done", [("X-Order", "7")]), policy=SHORT_LEASE)
         first = self.start_request(proxy, '"done"').receive()
         proxy.kill()
@@ -132,7 +132,7 @@ class KilledAtEveryStep(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_while_sending_the_response(self):
-        """[R62][R87] The client receives a truncated response, and the request is not executed again."""
+        """The client receives a truncated response, and the request is not executed again."""
         body = bytes(range(256)) * (96 << 10)  # 24 MiB exceeds the socket buffers.
         upstream, proxy = self.setup_pair(response_bytes(201, body), policy=SHORT_LEASE)
         connection = self.start_request(proxy, '"responding"')
@@ -144,7 +144,7 @@ class KilledAtEveryStep(SystemCase):
         self.assert_replayed_or_unknown(proxy, upstream, '"responding"', body)
 
     def test_during_a_replay(self):
-        """[R74] The proxy is killed during a replay. The next replay is complete."""
+        """The proxy is killed during a replay. The next replay is complete."""
         body = bytes(range(256)) * (96 << 10)
         upstream, proxy = self.setup_pair(response_bytes(201, body), policy=SHORT_LEASE)
         first = proxy.post('"replaying"', BODY)
@@ -156,7 +156,7 @@ class KilledAtEveryStep(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_retry_policy_takes_over_after_lease_expires(self):
-        """[R63][R66] With `unknown_outcome: retry`, the retry is forwarded with Idempotency-Attempt: 2."""
+        """With `unknown_outcome: retry`, the retry is forwarded with Idempotency-Attempt: 2."""
         upstream, proxy = self.setup_pair(Gate(), policy={**SHORT_LEASE, "unknown_outcome": "retry"})
         self.start_request(proxy, '"again"')
         upstream.wait_for(1)
@@ -171,7 +171,7 @@ class KilledAtEveryStep(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_fail_policy_records_failure_after_lease_expires(self):
-        """[R62][R66] With `unknown_outcome: fail`, retries receive the recorded error and are not forwarded."""
+        """With `unknown_outcome: fail`, retries receive the recorded error and are not forwarded."""
         upstream, proxy = self.setup_pair(Gate(), policy={**SHORT_LEASE, "unknown_outcome": "fail"})
         self.start_request(proxy, '"failed"')
         upstream.wait_for(1)
@@ -184,7 +184,7 @@ class KilledAtEveryStep(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_repeated_kills_under_load(self):
-        """[R56][R57][R62] Across ten kills, each key is executed at most once and has at most one response body."""
+        """Across ten kills, each key is executed at most once and has at most one response body."""
         numbers = itertools.count(1)
         upstream, proxy = self.setup_pair(lambda request: response_bytes(201, b"%d" % next(numbers)),
                                           policy=SHORT_LEASE)

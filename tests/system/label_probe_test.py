@@ -1,4 +1,4 @@
-"""[R62] Tests outcome probes that look up a label in an API that does not know idempotency keys."""
+"""Tests outcome probes that look up a label in an API that does not know idempotency keys."""
 
 import base64
 import gzip

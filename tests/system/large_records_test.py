@@ -49,7 +49,7 @@ class LargeRecords(SystemCase):
         return upstream, proxy, proxy.memory_bytes()
 
     def test_recorded_and_replayed_in_constant_memory(self):
-        """[R74][R84] A response much larger than the memory budget is replayed byte for byte."""
+        """A response much larger than the memory budget is replayed byte for byte."""
         steps, digest = self.make_response(RECORDED_SIZE)
         upstream, proxy, baseline = self.start_and_warm_up(steps, record={"body_limit": "2GiB"})
         first, actual = self.fetch(proxy, "big", RECORDED_SIZE)
@@ -61,7 +61,7 @@ class LargeRecords(SystemCase):
         self.assertEqual(len(upstream.requests), 2)  # The warm-up request and one execution.
 
     def test_response_over_body_limit_is_delivered_but_not_replayable(self):
-        """[R86] A response over `body_limit` is delivered with bounded memory, and a retry gets `not-replayable`."""
+        """A response over `body_limit` is delivered with bounded memory, and a retry gets `not-replayable`."""
         steps, digest = self.make_response(OVER_LIMIT_SIZE)
         upstream, proxy, baseline = self.start_and_warm_up(steps, record={"body_limit": "8MiB"})
         first, actual = self.fetch(proxy, "huge", OVER_LIMIT_SIZE)

@@ -186,7 +186,7 @@ class LargeTransfers(SystemCase):
             self.assert_constant_memory(proxy)
 
     def test_early_response_reaches_client_during_upload(self):
-        """[R128] The upstream returns 413 without reading the body."""
+        """The upstream returns 413 without reading the body."""
         _, proxy = self.bulk_pair()
         for framing, data in ((b"Content-Length: %d" % SIZE, BLOCK), (b"Transfer-Encoding: chunked", CHUNK)):
             with self.subTest(framing), proxy.connect() as connection:

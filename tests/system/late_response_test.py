@@ -42,7 +42,7 @@ class TimeoutCase(SystemCase):
 @on_both_stores
 class LateRecords(TimeoutCase):
     def test_late_response_is_replayed(self):
-        """[R68] The client's connection serves retries while the proxy waits for the response."""
+        """The client's connection serves retries while the proxy waits for the response."""
         upstream, proxy = self.setup_pair(upstreams={"app": TIMEOUT})
         for key, body in (('"small"', b"late"), ('"large"', LARGE_BODY)):
             with self.subTest(key), proxy.connect() as connection:
@@ -55,7 +55,6 @@ class LateRecords(TimeoutCase):
                 self.assertEqual(upstream.hits(key), 1)
 
     def test_late_response_does_not_replace_second_attempt(self):
-        """[R68]"""
         _, proxy, gate = self.time_out(LATE, policy={"unknown_outcome": "retry"})
         self.assertEqual(proxy.post('"k"').body, b"second")
         gate.set()
@@ -76,7 +75,6 @@ class LateRecords(TimeoutCase):
 
 class LateOutcomes(TimeoutCase):
     def test_late_response_does_not_replace_resolved_record(self):
-        """[R68]"""
         _, proxy, gate = self.time_out(LATE)
         record, = records(proxy, "unknown")
         resolution = {"reason": "checked", "status": 201, "body_text": "resolved"}
@@ -86,7 +84,6 @@ class LateOutcomes(TimeoutCase):
         self.assert_replayed(proxy, b"resolved")
 
     def test_recorded_failure_is_final(self):
-        """[R63]"""
         _, proxy, gate = self.time_out(LATE, policy={"unknown_outcome": "fail"})
         self.assertEqual(proxy.metric("oncegate_connections", side="upstream"), 0)
         gate.set()
@@ -94,7 +91,6 @@ class LateOutcomes(TimeoutCase):
         self.assertEqual((replay.status, replay.replayed), (504, True))
 
     def test_late_response_is_recorded_after_inconclusive_probe(self):
-        """[R68]"""
         ask = {"get": "/by-key/{key}", "not_done_after": "0s"}
         upstream, proxy, gate = self.time_out(LATE, policy={"unknown_outcome": "ask", "ask": ask})
         upstream.respond_with(response_bytes(500))
@@ -119,7 +115,6 @@ class LateOutcomes(TimeoutCase):
                 self.assert_problem(proxy.post('"k"'), "outcome-unknown")
 
     def test_truncated_late_response_is_not_recorded(self):
-        """[R87]"""
         _, proxy, gate = self.time_out(LATE[:-1], CLOSE)
         self.assertEqual(proxy.metric("oncegate_connections", side="upstream"), 1)
         gate.set()

@@ -21,7 +21,7 @@ BODY = b'{"amount":100}'
 @on_both_stores
 class Drain(SystemCase):
     def test_sigterm_lets_in_flight_request_finish(self):
-        """[R148] Readiness fails and idle connections close. The proxy records the response and exits with code 0."""
+        """Readiness fails and idle connections close. The proxy records the response and exits with code 0."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), server={"timeouts": {"drain": "15s"}})
         idle, busy = proxy.connect(), proxy.connect()
@@ -43,7 +43,7 @@ class Drain(SystemCase):
         self.assertEqual(upstream.hits('"k"'), 1)
 
     def test_lingering_close_does_not_delay_drain(self):
-        """[R128][R148] After the last response, the proxy waits only briefly for the client to close the connection."""
+        """After the last response, the proxy waits only briefly for the client to close the connection."""
         _, proxy = self.setup_pair(server={"timeouts": {"drain": "120s"}})
         with proxy.connect() as connection:
             self.assertEqual(connection.request("GET", "/x", [("Connection", "close")]).status, 201)
@@ -58,7 +58,7 @@ class Drain(SystemCase):
             self.assertEqual(proxy.wait(), 0)
 
     def test_drain_timeout_leaves_outcome_unknown(self):
-        """[R62][R148] The proxy abandons the request after `timeouts.drain` and exits with code 0."""
+        """The proxy abandons the request after `timeouts.drain` and exits with code 0."""
         upstream, proxy = self.setup_pair(Gate(), server={"timeouts": {"drain": "300ms"}}, policy={"lease": "1s"})
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
@@ -70,7 +70,7 @@ class Drain(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_waiting_duplicate_gets_409_when_drain_starts(self):
-        """[R59][R148] On shutdown, a waiting duplicate gets 409 while the original request runs to completion."""
+        """On shutdown, a waiting duplicate gets 409 while the original request runs to completion."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"),
                                           server={"timeouts": {"drain": "20s"}, "threads": 1},
@@ -89,7 +89,7 @@ class Drain(SystemCase):
         self.assertEqual(proxy.wait(), 0)
 
     def test_new_requests_are_rejected_during_drain(self):
-        """[R148] The client gets a 503 or a connection error instead of hanging."""
+        """The client gets a 503 or a connection error instead of hanging."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), server={"timeouts": {"drain": "15s"}})
         busy = proxy.connect()
@@ -109,7 +109,7 @@ class Drain(SystemCase):
         self.assertEqual(upstream.hits('"late"'), 0)
 
     def test_drain_records_response_for_disconnected_client(self):
-        """[R64] A response that arrives during shutdown is recorded even if the client has disconnected."""
+        """A response that arrives during shutdown is recorded even if the client has disconnected."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), server={"timeouts": {"drain": "15s"}})
         with proxy.connect() as connection:

@@ -18,7 +18,7 @@ MIN_GRACE_SECONDS = 10
 @on_both_stores
 class Lifetime(SystemCase):
     def test_key_is_reusable_after_ttl(self):
-        """[R104][R105][R106] An expired key is treated as new, whatever the payload, and its reuse is counted."""
+        """An expired key is treated as new, whatever the payload, and its reuse is counted."""
         upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "2s"})
         start = time.monotonic()
         proxy.post('"k"', BODY)
@@ -32,7 +32,7 @@ class Lifetime(SystemCase):
         wait_until(lambda: proxy.post('"k"', b"other").status == 201, "a different payload is accepted")
 
     def test_retry_shortly_after_ttl_is_counted_without_tombstone(self):
-        """[R106] The expired record is kept for a grace period, so the reuse of its key is detected by default."""
+        """The expired record is kept for a grace period, so the reuse of its key is detected by default."""
         upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s"})
         proxy.post('"k"', BODY)
         expired_at = time.monotonic() + 1
@@ -48,7 +48,7 @@ class Lifetime(SystemCase):
         self.assertEqual(proxy.metric("oncegate_expired_key_retries_total", route="pay"), 1)
 
     def test_after_ttl_reject_returns_412(self):
-        """[R102][R106] With `after_ttl: reject`, a request with an expired key is rejected regardless of its body."""
+        """With `after_ttl: reject`, a request with an expired key is rejected regardless of its body."""
         upstream, proxy = self.setup_pair(
             policy={"lease": "1s", "ttl": "1s", "after_ttl": "reject", "tombstone": "1h"})
         proxy.post('"k"', BODY)
@@ -59,7 +59,7 @@ class Lifetime(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_after_ttl_execute_forwards_and_logs_reuse(self):
-        """[R106] By default, a request with an expired key is forwarded, and the reuse is counted and logged."""
+        """By default, a request with an expired key is forwarded, and the reuse is counted and logged."""
         upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s", "tombstone": "1h"})
         proxy.post('"k"', BODY)
         wait_until(lambda: not proxy.post('"k"', BODY).replayed, "the key expires")
@@ -70,7 +70,7 @@ class Lifetime(SystemCase):
                       proxy.stderr_text())
 
     def test_lease_of_a_running_request_is_renewed(self):
-        """[R66] The record stays in flight for several lease periods and is then completed."""
+        """The record stays in flight for several lease periods and is then completed."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"slow"), policy={"lease": LEASE})
         with proxy.connect() as connection:
@@ -91,7 +91,7 @@ class Lifetime(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_in_flight_record_does_not_expire(self):
-        """[R104][R107] Duplicates get 409 even after the TTL has elapsed."""
+        """Duplicates get 409 even after the TTL has elapsed."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"slow"), policy={"lease": LEASE, "ttl": LEASE})
         with proxy.connect() as connection:
@@ -109,7 +109,7 @@ class Lifetime(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_expired_records_are_removed_in_the_background(self):
-        """[R107] The proxy deletes expired records after the grace period, without any further requests."""
+        """The proxy deletes expired records after the grace period, without any further requests."""
         _, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s"})
         start = time.monotonic()
         for number in range(50):

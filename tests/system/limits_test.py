@@ -14,7 +14,7 @@ from malformed import CHUNKED, KEY, post
 
 class Limits(SystemCase):
     def test_oversized_head_returns_431(self):
-        """[R131] A request whose headers exceed the `request_head` limit is rejected and never reaches the upstream."""
+        """A request whose headers exceed the `request_head` limit is rejected and never reaches the upstream."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_head": "8KiB"}})
         many = [("X-Field", "v" * 100)] * 100
         for fields in ([("X-Big", "v" * 9000)], many):
@@ -23,7 +23,7 @@ class Limits(SystemCase):
         self.assertEqual(proxy.post('"k"', fields=[("X-Fits", "v" * 6000)]).status, 201)
 
     def test_target_length_limit(self):
-        """[R131] A target of about 8000 bytes is accepted. A much longer target gets 414 or 431."""
+        """A target of about 8000 bytes is accepted. A much longer target gets 414 or 431."""
         upstream, proxy = self.setup_pair()
         self.assertEqual(proxy.post('"k"', target="/pay?" + "q" * 7990).status, 201)
         self.assertIn(proxy.post('"k2"', target="/pay?" + "q" * 40_000).status, (414, 431))
@@ -31,7 +31,7 @@ class Limits(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_oversized_body_returns_413(self):
-        """[R131] The limit also applies to chunked bodies, and no record is created."""
+        """The limit also applies to chunked bodies, and no record is created."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_body": "64KiB"}})
         big = b"x" * 65_537
         self.assert_problem(proxy.post('"k"', big), "body-too-large")
@@ -42,7 +42,7 @@ class Limits(SystemCase):
         self.assertEqual(proxy.post('"k"', big[1:]).status, 201)
 
     def test_client_receives_413_after_sending_entire_body(self):
-        """[R128] Most HTTP libraries read the response only after they have sent the whole request."""
+        """Most HTTP libraries read the response only after they have sent the whole request."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_body": "64KiB"}})
         size = 32 << 20
         for target in (b"/pay", b"/plain"):
@@ -55,7 +55,7 @@ class Limits(SystemCase):
         self.assertEqual(upstream.bytes_received, 0)
 
     def test_expect_continue(self):
-        """[R123] A valid head gets 100, an invalid head gets 413 or 400 without 100, and other expectations get 417."""
+        """A valid head gets 100, an invalid head gets 413 or 400 without 100, and other expectations get 417."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_body": "64KiB"}})
         expect = b"Expect: 100-continue"
         with proxy.connect() as connection:
@@ -81,7 +81,7 @@ class Limits(SystemCase):
         self.assertEqual(upstream.requests[0].all("Expect"), [])
 
     def test_stalled_request_times_out_and_is_not_forwarded(self):
-        """[R148] The proxy closes a connection that stalls before the request is complete and forwards nothing."""
+        """The proxy closes a connection that stalls before the request is complete and forwards nothing."""
         upstream, proxy = self.setup_pair(
             server={"timeouts": {"head": "300ms", "body_idle": "300ms", "keep_alive": "300ms"}})
         for partial in (b"POST /pay HTT", b"", post(b"Content-Length: 5", body=b"he")):

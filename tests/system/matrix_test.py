@@ -282,7 +282,7 @@ class Matrix(SystemCase):
         return (preset, scenario, str(last.status), last.problem() or "-", str(executions), "yes" if marked else "no")
 
     def test_presets_match_table(self):
-        """[R4][R5][R41][R55][R58][R59][R62][R63][R91][R109] Covers all rows except "expired"."""
+        """Covers all rows except "expired"."""
         self.start()
         for row in ROWS:
             if row[1] != "expired":
@@ -290,8 +290,8 @@ class Matrix(SystemCase):
                     self.assertEqual(self.outcome(*row[:2]), row)
 
     def test_expired_keys_match_table(self):
-        """[R102][R105][R106] Checks the "expired" rows of TABLE. The keys of all presets are created first, so that the
-        test waits for expiry only once."""
+        """Checks the "expired" rows of TABLE. The keys of all presets are created first, so that the test waits for
+        expiry only once."""
         self.start()
         keys = {preset: next(self.keys) for preset in PRESETS}
         for preset, key in keys.items():

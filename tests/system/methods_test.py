@@ -18,7 +18,7 @@ class Methods(SystemCase):
                  "idempotency": {"scope": ["route"], "key": {"syntax": "any"}}}]
 
     def test_policy_applies_to_listed_unsafe_methods(self):
-        """[R2][R6] Safe methods are passed through even if the route lists them."""
+        """Safe methods are passed through even if the route lists them."""
         upstream = self.upstream()
         proxy = self.proxy({**self.config(upstream), "routes": self.routes(ALL_METHODS)})
         for method in ALL_METHODS:
@@ -31,7 +31,7 @@ class Methods(SystemCase):
                 self.assertEqual(upstream.hits() - before, 2 if method in SAFE else 1)
 
     def test_same_key_with_different_method_is_rejected(self):
-        """[R6][R44] Reusing a key with another method returns `key-reused` and leaves the original record intact."""
+        """Reusing a key with another method returns `key-reused` and leaves the original record intact."""
         upstream = self.upstream()
         proxy = self.proxy({**self.config(upstream), "routes": self.routes(["PUT", "DELETE"])})
         first = proxy.request("PUT", "/pay/7", keyed('"k"'), BODY)
@@ -40,7 +40,7 @@ class Methods(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_method_in_wrong_case_is_rejected(self):
-        """[R1] Many servers treat `patch` as PATCH, so forwarding it would bypass the policy."""
+        """Many servers treat `patch` as PATCH, so forwarding it would bypass the policy."""
         upstream = self.upstream()
         fallback = {"name": "rest", "match": {"path": "/**"}, "upstream": "app"}
         proxy = self.proxy({**self.config(upstream), "routes": [*self.routes(["PATCH", "PURGE"]), fallback]})
@@ -53,7 +53,7 @@ class Methods(SystemCase):
         self.assertEqual(proxy.request("brew", "/pay", (), BODY).status, 201)
 
     def test_mode_off_forwards_every_request(self):
-        """[R1] Keys are not validated, nothing is recorded, and the policy page omits the route."""
+        """Keys are not validated, nothing is recorded, and the policy page omits the route."""
         upstream, proxy = self.setup_pair(policy={"mode": "off"})
         for key in ('"k"', '"k"', "a, b", ""):
             response = proxy.post(key, BODY)
@@ -65,7 +65,7 @@ class Methods(SystemCase):
 
 class Keys(SystemCase):
     def test_keyless_requests_are_counted(self):
-        """[R5] If the key is optional, requests without one are forwarded."""
+        """If the key is optional, requests without one are forwarded."""
         upstream, proxy = self.setup_pair(policy={"key": {"required": False}})
         for _ in range(3):
             self.assertEqual(proxy.request("POST", "/pay", (), BODY).status, 201)
@@ -73,7 +73,7 @@ class Keys(SystemCase):
         self.assertEqual((upstream.hits(), proxy.metric("oncegate_keyless_requests_total", route="pay")), (4, 3))
 
     def test_key_parameters_are_ignored(self):
-        """[R21][R23] The parser accepts 256 parameters of 64 characters each."""
+        """The parser accepts 256 parameters of 64 characters each."""
         upstream, proxy = self.setup_pair(policy={"key": {"syntax": "string"}})
         parameters = "".join(f";{'p' * 61}{number:03}" for number in range(256))
         first = proxy.post('"k"' + parameters, BODY)
@@ -82,13 +82,13 @@ class Keys(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_keys_are_case_sensitive(self):
-        """[R27] Keys that differ only in letter case have separate records."""
+        """Keys that differ only in letter case have separate records."""
         upstream, proxy = self.setup_pair()
         self.assertEqual([proxy.post(key, BODY).replayed for key in ('"abc"', '"ABC"', '"abc"')], [False, False, True])
         self.assertEqual(upstream.hits(), 2)
 
     def test_signature_and_trace_headers_do_not_affect_fingerprint(self):
-        """[R45] These headers can change on every retry."""
+        """These headers can change on every retry."""
         upstream, proxy = self.setup_pair(policy={"credentials": {"ignore": ["header:Authorization"]}})
         key = '"8e03978e-40d5-43e8-bc93-6894a57f9324"'  # With a guessable key, a signature may identify the caller.
         names = ("Date", "traceparent", "tracestate", "Authorization", "User-Agent", "webhook-timestamp",
@@ -101,7 +101,7 @@ class Keys(SystemCase):
 
 class Errors(SystemCase):
     def test_errors_are_problem_documents_regardless_of_accept(self):
-        """[R95][R96][R99] A missing, invalid or reused key returns a problem document even if Accept excludes JSON."""
+        """A missing, invalid or reused key returns a problem document even if Accept excludes JSON."""
         _, proxy = self.setup_pair(policy={"key": {"max_length": 10}})
         proxy.post('"k"', BODY)
         for accept in ("text/html", "application/xml;q=1, */*;q=0", "image/*"):
@@ -113,7 +113,7 @@ class Errors(SystemCase):
 
 class EventStreams(SystemCase):
     def test_events_are_streamed_and_replayed_as_one_response(self):
-        """[R76][R89] Recording must not delay individual events."""
+        """Recording must not delay individual events."""
         gates = [Gate(), Gate()]
         event = b"data: %d\n\n"
         chunk = b"A\r\n" + event + b"\r\n"
@@ -133,7 +133,7 @@ class EventStreams(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_stream_over_body_limit_is_delivered_but_not_replayable(self):
-        """[R86][R89] An event stream over `body_limit` is delivered in full, and a retry gets `not-replayable`."""
+        """An event stream over `body_limit` is delivered in full, and a retry gets `not-replayable`."""
         chunks = [b"3e8\r\n" + b"x" * 1000 + b"\r\n" for _ in range(100)]
         upstream, proxy = self.setup_pair(
             b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n",
@@ -143,7 +143,7 @@ class EventStreams(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_ordinary_response_is_recorded_before_delivery_ends(self):
-        """[R89] A retry sent immediately after the client receives the full response gets a replay."""
+        """A retry sent immediately after the client receives the full response gets a replay."""
         upstream, proxy = self.setup_pair(response_bytes(200, b"x" * 500_000))
         first = proxy.post('"k"', BODY)
         self.assert_replay_of(first, proxy.post('"k"', BODY))

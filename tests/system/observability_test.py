@@ -78,7 +78,7 @@ class AccessLog(SystemCase):
                                "outcome_unknown"])
 
     def test_keys_and_credentials_are_absent_from_logs_and_metrics(self):
-        """[R40] By default, idempotency keys and bearer tokens do not appear in logs or metrics."""
+        """By default, idempotency keys and bearer tokens do not appear in logs or metrics."""
         upstream, proxy = self.setup_pair(policy={"scope": ["route", "header:Authorization"]})
         credentials = [("Authorization", "Bearer token-2718281828")]
         for body in (b"{}", b"{}", b"other"):
@@ -91,7 +91,7 @@ class AccessLog(SystemCase):
         self.assertNotIn("2718281828", output)
 
     def test_plain_key_logging_can_be_enabled(self):
-        """[R40] With `log.keys: plain`, the access log contains the idempotency key in plain text."""
+        """With `log.keys: plain`, the access log contains the idempotency key in plain text."""
         _, proxy = self.setup_pair(log={"keys": "plain"})
         proxy.post(f'"{SECRET}"')
         proxy.access_log(1)
@@ -268,7 +268,7 @@ class AdminAndPolicyPage(SystemCase):
         self.assertEqual(upstream.wait_for(1).target, "/metrics")
 
     def test_policy_page_is_served_as_html_or_json(self):
-        """[R103] The page describes the routes and problem types without revealing upstream addresses."""
+        """The page describes the routes and problem types without revealing upstream addresses."""
         upstream, proxy = self.setup_pair(policy={"ttl": "90m"})
         html = proxy.request("GET", "/.well-known/idempotency", [("Accept", "text/html,*/*;q=0.8")])
         self.assertEqual(html.status, 200)
@@ -285,7 +285,7 @@ class AdminAndPolicyPage(SystemCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_problem_type_links_to_policy_page(self):
-        """[R95][R96] The type is an absolute URL whose fragment exists on the page."""
+        """The type is an absolute URL whose fragment exists on the page."""
         _, proxy = self.setup_pair()
         rejected = proxy.request("POST", "/pay", [("Accept", "text/html")], b"{}")
         self.assert_problem(rejected, "key-missing")
@@ -296,7 +296,7 @@ class AdminAndPolicyPage(SystemCase):
         self.assertIn(fragment.encode(), page.body)
 
     def test_problem_documents_do_not_leak_internal_details(self):
-        """[R101] A problem document contains no upstream address, SQL, body or key."""
+        """A problem document contains no upstream address, SQL, body or key."""
         upstream, proxy = self.setup_pair(CLOSE)
         for response in (proxy.post('"k"'), proxy.post('"k"'), proxy.post('"k"', b"other"), proxy.post("a,b")):
             text = response.without_reference()

@@ -102,7 +102,7 @@ class Report(ReportCase):
                          ["disconnected", "running", "timed_out", "failed", "succeeded"])
 
     def test_only_the_same_write_with_a_new_key_is_a_repeat(self):
-        """[R40] The request is forwarded, and the figures are the same in every mode."""
+        """The request is forwarded, and the figures are the same in every mode."""
         for options in ["--observe"], [], ["--set", "routes[0].idempotency.mode=shadow"]:
             self.begin(*options)
             keys = [[("Idempotency-Key", f"key-{number}")] for number in range(7)]

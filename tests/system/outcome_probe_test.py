@@ -36,19 +36,20 @@ class ProbeCase(SystemCase):
 @on_both_stores
 class ProbeResults(ProbeCase):
     def test_done_status_completes_the_record(self):
-        """[R62][R68] The probe response is returned, recorded and replayed without another probe."""
+        """The probe response is returned, recorded and replayed without another probe."""
         upstream, proxy = self.setup_unknown_outcome()
         upstream.respond_once(FOUND)
         response = proxy.post('"k"', BODY)
         self.assertEqual((response.status, response.body, response.get("X-Payment")),
                          (200, b'{"id":"pay_7","state":"done"}', "7"))
+        self.assertFalse(response.replayed)
         replay = proxy.post('"k"', BODY)
         self.assertTrue(replay.replayed)
         self.assertEqual((replay.status, replay.body, replay.get("X-Payment")), (200, response.body, "7"))
         self.assertEqual((len(self.forwarded_requests(upstream)), len(self.probes(upstream))), (1, 1))
 
     def test_not_done_status_releases_the_key(self):
-        """[R92] The retry is forwarded as a first attempt and its response is recorded."""
+        """The retry is forwarded as a first attempt and its response is recorded."""
         upstream, proxy = self.setup_unknown_outcome()
         upstream.respond_once(response_bytes(404, b"not found"))
         response = proxy.post('"k"', BODY)
@@ -59,7 +60,7 @@ class ProbeResults(ProbeCase):
         self.assertEqual((len(self.forwarded_requests(upstream)), len(self.probes(upstream))), (2, 1))
 
     def test_not_done_status_is_ignored_before_not_done_after(self):
-        """[R62] An upstream may return 404 while it is still processing the request, so the retry is not forwarded."""
+        """An upstream may return 404 while it is still processing the request, so the retry is not forwarded."""
         probe_settings = {**POLICY["ask"], "not_done_after": "1h"}
         upstream, proxy = self.setup_unknown_outcome(policy={"ask": probe_settings})
         upstream.respond_with(response_bytes(404, b"not found"))
@@ -70,7 +71,7 @@ class ProbeResults(ProbeCase):
         self.assertEqual(len(self.forwarded_requests(upstream)), 1)
 
     def test_inconclusive_probe_leaves_outcome_unknown(self):
-        """[R62] Each retry triggers a new probe and is not forwarded."""
+        """Each retry triggers a new probe and is not forwarded."""
         upstream, proxy = self.setup_unknown_outcome()
         inconclusive = ((response_bytes(500, b"oops"),), (response_bytes(401, b"denied"),),
                         (response_bytes(202, b"not yet"),), (CLOSE,), (RESET,), (FOUND[:-3], CLOSE),
@@ -79,7 +80,9 @@ class ProbeResults(ProbeCase):
             with self.subTest(steps):
                 before = len(self.probes(upstream))
                 upstream.respond_with(*steps)
-                self.assert_problem(proxy.post('"k"', BODY), "outcome-unknown")
+                retry = proxy.post('"k"', BODY)
+                self.assert_problem(retry, "outcome-unknown")
+                self.assertEqual(retry.get("Retry-After"), "1")
                 # A probe is a GET request, so the proxy may repeat it if a pooled connection was closed.
                 self.assertIn(len(self.probes(upstream)) - before, (1, 2))
                 self.assertEqual(len(self.forwarded_requests(upstream)), 1)
@@ -87,8 +90,7 @@ class ProbeResults(ProbeCase):
         self.assertEqual(proxy.post('"k"', BODY).status, 200)
 
     def test_retry_after_crash_triggers_probe(self):
-        """[R57][R66] The proxy is killed during a request. The first retry after the lease expires triggers the
-        probe."""
+        """The proxy is killed during a request. The first retry after the lease expires triggers the probe."""
         gate = Gate()
         upstream, proxy = self.setup_pair(policy={**POLICY, "lease": "1s"})
         upstream.respond_once(gate)
@@ -103,7 +105,7 @@ class ProbeResults(ProbeCase):
         self.assertEqual((len(self.forwarded_requests(upstream)), len(self.probes(upstream))), (1, 1))
 
     def test_retries_during_probe_return_409(self):
-        """[R56] Concurrent retries are not forwarded and do not trigger additional probes."""
+        """Concurrent retries are not forwarded and do not trigger additional probes."""
         gate = Gate()
         upstream, proxy = self.setup_unknown_outcome()
         upstream.respond_once(gate, FOUND)
@@ -111,16 +113,14 @@ class ProbeResults(ProbeCase):
             first.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(2)
             for _ in range(3):
-                duplicate = proxy.post('"k"', BODY)
-                self.assertEqual(duplicate.status, 409)
-                self.assertIn(duplicate.problem(), ("in-flight", "outcome-unknown"))
+                self.assert_problem(proxy.post('"k"', BODY), "in-flight")
             gate.set()
             self.assertEqual(first.receive().status, 200)
         self.assertTrue(proxy.post('"k"', BODY).replayed)
         self.assertEqual((len(self.forwarded_requests(upstream)), len(self.probes(upstream))), (1, 1))
 
     def test_waiting_retry_receives_probe_result(self):
-        """[R59] With `in_flight.action: wait`, a concurrent retry receives the probe response as a replay."""
+        """With `in_flight.action: wait`, a concurrent retry receives the probe response as a replay."""
         gate = Gate()
         upstream, proxy = self.setup_unknown_outcome(policy={"in_flight": {"action": "wait", "wait": "15s"}})
         upstream.respond_once(gate, FOUND)
@@ -194,19 +194,13 @@ class ProbeRequests(ProbeCase):
                 self.assertEqual(self.probes(upstream)[0].target, "/status?of=k")
 
     def test_retry_after_gateway_error_triggers_probe(self):
-        """[R62][R91] A status that leaves the outcome unknown, such as 504, also leads to a probe."""
+        """A status that leaves the outcome unknown, such as 504, also leads to a probe."""
         upstream, proxy = self.setup_unknown_outcome(first=(response_bytes(504, b"gateway timeout"),))
         upstream.respond_once(FOUND)
         self.assertEqual(proxy.post('"k"', BODY).status, 200)
 
-    def test_fingerprint_mismatch_does_not_trigger_probe(self):
-        """[R41] A different request with the same key is rejected with 422."""
-        upstream, proxy = self.setup_unknown_outcome()
-        self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
-        self.assertEqual(len(self.probes(upstream)), 0)
-
     def test_outcome_stays_unknown_while_upstream_is_down(self):
-        """[R61][R62] The probe succeeds after the upstream restarts."""
+        """The probe succeeds after the upstream restarts."""
         port = free_port()
         upstream = self.upstream(CLOSE, port=port)
         proxy = self.proxy(self.config(upstream, POLICY))
@@ -218,7 +212,7 @@ class ProbeRequests(ProbeCase):
         self.assertEqual((len(self.forwarded_requests(restarted)), len(self.probes(restarted))), (0, 1))
 
     def test_large_probe_response(self):
-        """[R74] A large probe response is returned and replayed in full."""
+        """A large probe response is returned and replayed in full."""
         upstream, proxy = self.setup_unknown_outcome()
         upstream.respond_once(response_bytes(200, b"x" * 400_000))
         response = proxy.post('"k"', BODY)

@@ -37,7 +37,7 @@ BROKEN_RESPONSES = {
 @on_both_stores
 class StatusTable(SystemCase):
     def test_recorded_statuses_are_replayed(self):
-        """[R91][R88][R110] For each status in RECORDED, a retry gets a replay and does not reach the upstream."""
+        """For each status in RECORDED, a retry gets a replay and does not reach the upstream."""
         upstream, proxy = self.setup_pair()
         for status in RECORDED:
             with self.subTest(status):
@@ -48,7 +48,7 @@ class StatusTable(SystemCase):
                 self.assertEqual(upstream.hits(f'"k{status}"'), 1)
 
     def test_free_statuses_release_key(self):
-        """[R91][R92][R144] The client gets the response and can reuse the key, even with a different payload."""
+        """The client gets the response and can reuse the key, even with a different payload."""
         upstream, proxy = self.setup_pair()
         for status in FREE:
             with self.subTest(status):
@@ -62,7 +62,7 @@ class StatusTable(SystemCase):
                 self.assertEqual(upstream.hits(f'"k{status}"'), 2)
 
     def test_gateway_errors_make_outcome_unknown(self):
-        """[R62][R91] The client gets the upstream's 502 or 504, and retries get 409."""
+        """The client gets the upstream's 502 or 504, and retries get 409."""
         upstream, proxy = self.setup_pair()
         for status in UNKNOWN:
             with self.subTest(status):
@@ -73,7 +73,7 @@ class StatusTable(SystemCase):
                 self.assertEqual(upstream.hits(f'"k{status}"'), 1)
 
     def test_route_overrides_status_lists(self):
-        """[R91] `free_statuses` and `unknown_statuses` accept single statuses, ranges and classes."""
+        """`free_statuses` and `unknown_statuses` accept single statuses, ranges and classes."""
         upstream, proxy = self.setup_pair(
             policy={"record": {"free_statuses": ["4xx", "500-501"], "unknown_statuses": [503]}})
         for status, expected in ((404, (201, None)), (501, (201, None)), (503, (409, "outcome-unknown")),
@@ -96,11 +96,10 @@ class StatusLists(SystemCase):
         self.assertEqual(retries, expected)
 
     def test_419_releases_the_key_by_default(self):
-        """[R91] Laravel sends 419 for an expired CSRF token, before the handler runs."""
+        """Laravel sends 419 for an expired CSRF token, before the handler runs."""
         self.assert_retries({}, {419: (201, None), 402: (402, None)})
 
     def test_add_and_remove_keep_the_other_statuses(self):
-        """[R91]"""
         executed, unknown = (201, None), (409, "outcome-unknown")
         self.assert_retries(
             {"free_statuses": ["add 402", "remove 409"], "unknown_statuses": ["add 500", "remove 504"]},
@@ -115,7 +114,7 @@ class StatusLists(SystemCase):
 @on_both_stores
 class FailedAttempts(SystemCase):
     def test_refused_connection_releases_key(self):
-        """[R61][R93] After the upstream refuses the connection, the client can use the key for a new request."""
+        """After the upstream refuses the connection, the client can use the key for a new request."""
         port = free_port()
         upstream, proxy = self.setup_pair(upstreams={"app": {"servers": [f"http://127.0.0.1:{port}"]}})
         self.assert_problem(proxy.post('"k"'), "upstream-unreachable")
@@ -125,14 +124,14 @@ class FailedAttempts(SystemCase):
         self.assertEqual(upstream.requests[0].all("Idempotency-Attempt"), [])
 
     def test_connect_timeout_releases_key(self):
-        """[R61] After a connect timeout, the key is released, so a retry attempts to connect to the upstream again."""
+        """After a connect timeout, the key is released, so a retry attempts to connect to the upstream again."""
         blackhole = self.blackhole_listener()
         proxy = self.proxy(self.config(blackhole, upstreams={"app": {"timeouts": {"connect": "200ms"}}}))
         for _ in range(2):
             self.assert_problem(proxy.post('"k"'), "upstream-unreachable")
 
     def test_incomplete_or_malformed_response_makes_outcome_unknown(self):
-        """[R60][R62][R87][R120] The client gets 502, and retries get 409 without being forwarded."""
+        """The client gets 502, and retries get 409 without being forwarded."""
         upstream, proxy = self.setup_pair(upstreams={"app": {"throttle": False}})
         for number, (name, steps) in enumerate(BROKEN_RESPONSES.items()):
             with self.subTest(name):
@@ -142,7 +141,7 @@ class FailedAttempts(SystemCase):
                 self.assertEqual(upstream.hits(f'"k{number}"'), 1)
 
     def test_request_is_not_resent_when_pooled_connection_closes(self):
-        """[R60] The proxy does not resend a keyed request if a pooled connection closes before the response."""
+        """The proxy does not resend a keyed request if a pooled connection closes before the response."""
         upstream, proxy = self.setup_pair()
         with proxy.connect() as connection:
             connection.request("POST", "/pay", keyed('"warm"'), b"{}")
@@ -151,7 +150,7 @@ class FailedAttempts(SystemCase):
         self.assertEqual(upstream.hits('"k"'), 1)
 
     def test_response_timeout_makes_outcome_unknown(self):
-        """[R62] After an upstream response timeout, a retry gets `outcome-unknown` and is not forwarded."""
+        """After an upstream response timeout, a retry gets `outcome-unknown` and is not forwarded."""
         upstream, proxy = self.setup_pair(Gate(), upstreams={"app": {"timeouts": {"response": "300ms"}}})
         self.assert_problem(proxy.post('"k"'), "upstream-timeout")
         self.assert_problem(proxy.post('"k"'), "outcome-unknown")
@@ -159,14 +158,14 @@ class FailedAttempts(SystemCase):
         self.assertEqual(upstream.hits('"k"'), 1)
 
     def test_stalled_response_body_makes_outcome_unknown(self):
-        """[R62][R87] The proxy stops waiting after `timeouts.body_idle`."""
+        """The proxy stops waiting after `timeouts.body_idle`."""
         upstream, proxy = self.setup_pair(FULL_RESPONSE[:-500], Gate(), server={"timeouts": {"body_idle": "300ms"}})
         self.assertIn(proxy.post('"k"').problem(), ("upstream-timeout", "upstream-failed"))
         self.assert_problem(proxy.post('"k"'), "outcome-unknown")
         self.assertEqual(upstream.hits(), 1)
 
     def test_truncated_large_response_is_not_recorded(self):
-        """[R147][R87] The client must be able to detect the truncation."""
+        """The client must be able to detect the truncation."""
         upstream, proxy = self.setup_pair()
         head = b"HTTP/1.1 201 Created\r\n"
         part = b"x" * (1 << 20)
@@ -187,7 +186,7 @@ class FailedAttempts(SystemCase):
                 self.assertEqual(upstream.hits(f'"{name}"'), 1)
 
     def test_retry_policy_forwards_second_attempt(self):
-        """[R63] With `unknown_outcome: retry`, the retry is forwarded with `Idempotency-Attempt: 2`."""
+        """With `unknown_outcome: retry`, the retry is forwarded with `Idempotency-Attempt: 2`."""
         upstream, proxy = self.setup_pair(policy={"unknown_outcome": "retry"})
         upstream.respond_once(CLOSE)
         self.assert_problem(proxy.post('"k"'), "upstream-failed")
@@ -196,21 +195,25 @@ class FailedAttempts(SystemCase):
         self.assertEqual([r.all("Idempotency-Attempt") for r in upstream.requests], [[], ["2"]])
         self.assert_replay_of(second, proxy.post('"k"'))
         self.assertEqual(upstream.hits(), 2)
+        self.assert_metric(proxy, 1, "oncegate_takeovers_total", route="pay")
 
     def test_free_status_after_takeover_keeps_outcome_unknown(self):
-        """[R62] A 429 normally releases the key. Here it follows an interrupted attempt that may have been executed, so
-        the record must remain, and reusing the key with a different body is still rejected."""
+        """A 429 or 503 normally releases the key. Here it follows an interrupted attempt that may have been executed,
+        so the record must remain, and reusing the key with a different body is still rejected."""
         upstream, proxy = self.setup_pair(policy={"unknown_outcome": "retry"})
-        upstream.respond_once(CLOSE)
-        upstream.respond_once(response_bytes(429, b"later"))
-        proxy.post('"k"')
-        self.assertEqual(proxy.post('"k"').status, 429)
-        self.assert_problem(proxy.post('"k"', b'{"another":"payload"}'), "key-reused")
-        self.assertEqual(proxy.post('"k"').status, 201)
-        self.assertEqual(upstream.requests[-1].get("Idempotency-Attempt"), "3")
+        for status, fields, failure in ((429, [], CLOSE), (503, [("Retry-After", "0")], RESET)):
+            with self.subTest(status):
+                key = f'"k{status}"'
+                upstream.respond_once(failure)
+                upstream.respond_once(response_bytes(status, b"later", fields))
+                self.assertEqual(proxy.post(key).status, 502)
+                self.assertEqual(proxy.post(key).status, status)
+                self.assert_problem(proxy.post(key, b'{"another":"payload"}'), "key-reused")
+                self.assertEqual(proxy.post(key).status, 201)
+                self.assertEqual(upstream.requests[-1].get("Idempotency-Attempt"), "3")
 
     def test_fail_policy_replays_error(self):
-        """[R62] With `unknown_outcome: fail`, the 502 or 504 becomes the recorded response."""
+        """With `unknown_outcome: fail`, the 502 or 504 becomes the recorded response."""
         upstream, proxy = self.setup_pair(policy={"unknown_outcome": "fail"})
         upstream.respond_once(CLOSE)
         first = proxy.post('"broken"')
@@ -223,15 +226,15 @@ class FailedAttempts(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_rejected_request_leaves_no_record(self):
-        """[R93] After a request is rejected for an oversized body, the client can use its key for a new request."""
+        """After a request is rejected for an oversized body, the client can use its key for a new request."""
         upstream, proxy = self.setup_pair(server={"limits": {"request_body": "1KiB"}})
         self.assert_problem(proxy.post('"k"', b"x" * 2000), "body-too-large")
         self.assertFalse(proxy.post('"k"').replayed)
         self.assertEqual(upstream.hits(), 1)
 
     def test_should_retry_headers_are_false_on_replay(self):
-        """[R146] A replay sets the upstream's x-should-retry and Stripe-Should-Retry headers to false, because further
-        retries would only return the same recorded error."""
+        """A replay sets the upstream's x-should-retry and Stripe-Should-Retry headers to false, because further retries
+        would only return the same recorded error."""
         _, proxy = self.setup_pair(response_bytes(500, b"",
                                                   [("x-should-retry", "true"), ("Stripe-Should-Retry", "true")]))
         first, replay = proxy.post('"k"'), proxy.post('"k"')

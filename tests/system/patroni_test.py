@@ -28,7 +28,7 @@ class LeaderChanges(SystemCase):
         return round(seconds, 3)
 
     def test_switchover_and_killed_leader(self):
-        """[R57][R70] The replay cache is off, so the new leader supplies every replay."""
+        """The replay cache is off, so the new leader supplies every replay."""
         self.cluster.wait_for("synchronous")
         upstream = self.upstream(unique_response())
         config = self.config(upstream, {"lease": "5s"}, store={"timeout": "2s", "cache": {"size": 0}})

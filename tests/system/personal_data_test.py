@@ -37,7 +37,7 @@ HARMLESS = [
 
 class PersonalData(SystemCase):
     def test_personal_data_is_rejected_and_not_logged(self):
-        """[R26][R40] The error identifies the kind of data. The key appears in neither the response nor the logs."""
+        """The error identifies the kind of data. The key appears in neither the response nor the logs."""
         upstream, proxy = self.setup_pair(policy={"key": {"reject_personal_data": True}})
         details = {}
         for kind, keys in PERSONAL.items():
@@ -57,7 +57,7 @@ class PersonalData(SystemCase):
             self.assertNotIn(key, proxy.stdout_text() + proxy.stderr_text())
 
     def test_harmless_keys_are_accepted(self):
-        """[R26] Some of these keys resemble personal data."""
+        """Some of these keys resemble personal data."""
         upstream, proxy = self.setup_pair(policy={"key": {"reject_personal_data": True}})
         for key in HARMLESS:
             with self.subTest(key):
@@ -71,7 +71,7 @@ class PersonalData(SystemCase):
         self.assertEqual(proxy.post('"jon.doe@example.com"', BODY).status, 201)
 
     def test_body_part_of_compound_key_is_checked(self):
-        """[R8] `reject_personal_data` rejects a compound key if the part read from the body is an email address."""
+        """`reject_personal_data` rejects a compound key if the part read from the body is an email address."""
         upstream, proxy = self.setup_pair(policy={
             "key": {"from": {"all": ["header:X-Shop", "json:/customer"]}, "syntax": "bare",
                     "reject_personal_data": True}})

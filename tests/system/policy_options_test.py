@@ -12,7 +12,7 @@ OLD_DATE = "Sun, 06 Nov 1994 08:49:37 GMT"
 
 class Recording(SystemCase):
     def test_excluded_headers_are_omitted_from_replays(self):
-        """[R82] The first response still contains the excluded headers."""
+        """The first response still contains the excluded headers."""
         for section in ("record", "replay"):
             with self.subTest(section):
                 cookies = [("Set-Cookie", "a=1"), ("X-Kept", "1"), ("set-cookie", "b=2")]
@@ -23,7 +23,7 @@ class Recording(SystemCase):
                 self.assertEqual((replay.all("Set-Cookie"), replay.get("X-Kept")), ([], "1"))
 
     def test_no_store_is_ignored_unless_respect_no_store_is_set(self):
-        """[R83] `Cache-Control: no-store` prevents the replay of a response only if `respect_no_store` is set."""
+        """`Cache-Control: no-store` prevents the replay of a response only if `respect_no_store` is set."""
         response = response_bytes(201, b"ok", [("Cache-Control", "private, no-store")])
         _, proxy = self.setup_pair(response)
         self.assert_replay_of(proxy.post('"k"'), proxy.post('"k"'))
@@ -33,7 +33,7 @@ class Recording(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_accept_encoding_option(self):
-        """[R84] `identity` requests an uncompressed response that any retry can read. `as-is` keeps the header."""
+        """`identity` requests an uncompressed response that any retry can read. `as-is` keeps the header."""
         accepts = [("Accept-Encoding", "gzip, br")]
         upstream, proxy = self.setup_pair(policy={"record": {"accept_encoding": "identity"}})
         proxy.post('"k"', fields=accepts)
@@ -44,7 +44,7 @@ class Recording(SystemCase):
         self.assert_replay_of(first, proxy.post('"k"'))
 
     def test_outcome_header_overrides_status_lists(self):
-        """[R91] The proxy removes `Idempotency-Outcome` before it sends the response to the client."""
+        """The proxy removes `Idempotency-Outcome` before it sends the response to the client."""
         upstream, proxy = self.setup_pair(policy={"record": {"upstream_decides": True}})
         for outcome, status, expected in (("free", 201, (201, False)), ("record", 503, (503, True)),
                                           ("unknown", 200, (409, False)), ("nonsense", 200, (200, True))):
@@ -57,7 +57,7 @@ class Recording(SystemCase):
                 self.assertEqual(second.all("Idempotency-Outcome"), [])
 
     def test_outcome_header_is_removed_and_ignored_by_default(self):
-        """[R91] By default, the upstream's `Idempotency-Outcome: free` is removed and does not release the key."""
+        """By default, the upstream's `Idempotency-Outcome: free` is removed and does not release the key."""
         _, proxy = self.setup_pair(response_bytes(201, b"ok", [("Idempotency-Outcome", "free")]))
         first = proxy.post('"k"')
         self.assertEqual(first.all("Idempotency-Outcome"), [])
@@ -66,7 +66,7 @@ class Recording(SystemCase):
 
 class Replaying(SystemCase):
     def test_replay_marker_can_be_renamed_or_disabled(self):
-        """[R81] `replay.marker` names the header that marks a replay, and an empty value omits the header."""
+        """`replay.marker` names the header that marks a replay, and an empty value omits the header."""
         _, proxy = self.setup_pair(policy={"replay": {"marker": "X-Replayed"}})
         first, replay = proxy.post('"k"'), proxy.post('"k"')
         self.assertEqual((first.all("X-Replayed"), replay.all("X-Replayed")), ([], ["true"]))
@@ -76,7 +76,7 @@ class Replaying(SystemCase):
         self.assertEqual(replay.lines, first.lines)
 
     def test_replay_date_is_original_or_current(self):
-        """[R80] `date: now` is for clients that set their clock from the Date header."""
+        """`date: now` is for clients that set their clock from the Date header."""
         for choice, is_original in (("original", True), ("now", False)):
             _, proxy = self.setup_pair(response_bytes(201, b"", [("Date", OLD_DATE)]),
                                        policy={"replay": {"date": choice}})
@@ -84,7 +84,7 @@ class Replaying(SystemCase):
             self.assertEqual(proxy.post('"k"').get("Date") == OLD_DATE, is_original, choice)
 
     def test_documentation_url_is_used_in_problem_type_and_link(self):
-        """[R95][R96] An error response uses the configured `documentation` URL in its problem type and Link header."""
+        """An error response uses the configured `documentation` URL in its problem type and Link header."""
         url = "https://docs.example.com/idempotency"
         _, proxy = self.setup_pair(policy={"documentation": url})
         rejected = proxy.request("POST", "/pay", (), b"{}")
@@ -124,14 +124,13 @@ class Presets(SystemCase):
         self.assertEqual(upstream.hits(), 4)
 
     def test_toss(self):
-        """[R25] Keys are unquoted and have at most 300 characters."""
+        """Keys are unquoted and have at most 300 characters."""
         _, proxy = self.preset("toss")
         self.assertEqual(proxy.post("k" * 300).status, 201)
         self.assert_problem(proxy.post("k" * 301), "key-invalid")
 
     def test_webhook(self):
-        """[R109][R110][R111][R113] The key is `webhook-id`, only the body is fingerprinted, and errors release the
-        key."""
+        """The key is `webhook-id`, only the body is fingerprinted, and errors release the key."""
         upstream, proxy = self.preset("webhook")
         upstream.respond_with(response_bytes(200, b"", [("X-Receiver", "1")]))
 
@@ -149,7 +148,7 @@ class Presets(SystemCase):
         self.assertEqual(proxy.request("POST", "/pay/hook", (), b"no id").status, 200)
 
     def test_brandur(self):
-        """[R55] A mismatch returns 409, and a request with an unknown outcome is executed again."""
+        """A mismatch returns 409, and a request with an unknown outcome is executed again."""
         upstream, proxy = self.preset("brandur", expose_token=False)
         upstream.respond_once(CLOSE)
         self.assertEqual(proxy.post('"k"').status, 502)

@@ -53,7 +53,7 @@ class PolicyPage(SystemCase):
         return upstream, self.proxy(self.config(upstream, policy or self.POLICY, **sections))
 
     def test_json_describes_policy_and_problem_types(self):
-        """[R103] The JSON policy page lists the request body limit, the route's policy and the problem types."""
+        """The JSON policy page lists the request body limit, the route's policy and the problem types."""
         upstream, proxy = self.start(server={"limits": {"request_body": "2MiB"}})
         response = proxy.request("GET", PAGE, [("Accept", "application/json")])
         self.assertEqual((response.status, response.get("Content-Type")), (200, "application/json"))
@@ -75,7 +75,7 @@ class PolicyPage(SystemCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_html_is_well_formed_and_self_contained(self):
-        """[R103] All links resolve, and the page has no scripts, external resources or upstream addresses."""
+        """All links resolve, and the page has no scripts, external resources or upstream addresses."""
         upstream, proxy = self.start()
         response = proxy.request("GET", PAGE, [("Accept", "text/html,application/xhtml+xml,*/*;q=0.8")])
         self.assertEqual(response.get("Content-Type"), "text/html; charset=utf-8")
@@ -92,14 +92,14 @@ class PolicyPage(SystemCase):
         self.assertNotIn(str(upstream.port), response.body.decode())
 
     def test_problem_type_fragment_exists_on_page(self):
-        """[R97] The fragment in a problem type URL matches the ID of an element on the HTML policy page."""
+        """The fragment in a problem type URL matches the ID of an element on the HTML policy page."""
         _, proxy = self.start()
         rejected = proxy.request("POST", "/pay", [("Authorization", "a")], b"{}")
         fragment = rejected.json()["type"].partition("#")[2]
         self.assertIn(fragment, PageParser(proxy.request("GET", PAGE).body.decode()).ids)
 
     def test_head_matches_get(self):
-        """[R103] HEAD and GET return the same Content-Type and Content-Length for both formats of the policy page."""
+        """HEAD and GET return the same Content-Type and Content-Length for both formats of the policy page."""
         _, proxy = self.start()
         for accept in ("text/html", "application/json"):
             with proxy.connect() as connection:
@@ -109,7 +109,7 @@ class PolicyPage(SystemCase):
                              [full.get(name) for name in ("Content-Type", "Content-Length")])
 
     def test_page_reflects_reloaded_policy(self):
-        """[R103] The policy page shows the new TTL after a configuration reload."""
+        """The policy page shows the new TTL after a configuration reload."""
         upstream, proxy = self.start()
         proxy.reload(self.config(upstream, {**self.POLICY, "ttl": "2h"}))
         page = proxy.request("GET", PAGE, [("Accept", "application/json")]).json()

@@ -70,8 +70,7 @@ class Password(AuthCase):
             self.assertEqual(proxy.post('"k"', BODY).status, 201)
 
     def test_password_rotation_under_load(self):
-        """[R70] Existing sessions keep working. New ones succeed once the password file is updated, without a
-        reload."""
+        """Existing sessions keep working. New ones succeed once the password file is updated, without a reload."""
         upstream, proxy = self.serve(self.new_store("127.0.0.1", passfile=self.write_passfile(OLD_PASSWORD)))
         with Load(upstream, [proxy]) as load:
             load.wait_for(30)
@@ -94,7 +93,7 @@ class Password(AuthCase):
         report(self, seconds_to_first_success=round(seconds, 3))
 
     def test_wrong_or_missing_password_is_reported_without_leaking_it(self):
-        """[R70] A wrong or missing PostgreSQL password causes an error message that does not reveal the password."""
+        """A wrong or missing PostgreSQL password causes an error message that does not reveal the password."""
         name = self.new_store("127.0.0.1").partition("@")[2]
         for url in (f"postgresql://app:{NEW_PASSWORD}@{name}", f"postgresql://app@{name}"):
             output = self.connection_error(url)
@@ -102,7 +101,6 @@ class Password(AuthCase):
             self.assertNotIn(NEW_PASSWORD, output)
 
     def test_required_store_does_not_wait_after_a_permanent_error(self):
-        """[R70]"""
         url = self.new_store("127.0.0.1")
         valid = url.replace("//app@", f"//app:{OLD_PASSWORD}@")
         for wrong, error in ((url, "no password"), (url.replace("//app@", "//app:wrong@"), "authentication failed"),
@@ -114,7 +112,7 @@ class Password(AuthCase):
             self.assertNotIn("waiting", proxy.stderr_text())
 
     def test_new_password_in_url_file_needs_no_reload(self):
-        """[R70] The proxy applies a new password from `url_file`, but refuses a URL that names a different database."""
+        """The proxy applies a new password from `url_file`, but refuses a URL that names a different database."""
         path = os.path.join(self.directory, "store-url")
         url = self.new_store("127.0.0.1").replace("//app@", f"//app:{OLD_PASSWORD}@")
         with open(path, "w", encoding="ascii") as file:
@@ -143,7 +141,6 @@ class Password(AuthCase):
         self.assertNotIn(NEW_PASSWORD, proxy.stderr_text())
 
     def test_invalid_certificate_does_not_block_a_new_password_in_url_file(self):
-        """[R70]"""
         url_file = pathlib.Path(self.directory, "store-url")
         url = self.new_store("127.0.0.1").replace("//app@", f"//app:{OLD_PASSWORD}@")
         url_file.write_text(url, encoding="ascii")
@@ -187,7 +184,7 @@ class Tls(AuthCase):
         return self.new_store(host, sslmode="verify-full", sslrootcert=(authority or self.authority).certificate)
 
     def test_verify_full_connects_and_reconnects(self):
-        """[R70] With `sslmode=verify-full`, the proxy connects over TLS and reconnects after losing its sessions."""
+        """With `sslmode=verify-full`, the proxy connects over TLS and reconnects after losing its sessions."""
         upstream, proxy = self.serve(self.verify_full_url("localhost"))
         self.assertEqual(proxy.post('"k"', BODY).status, 201)
         encrypted = ("SELECT bool_and(ssl), count(*) > 0 FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) "
@@ -198,22 +195,22 @@ class Tls(AuthCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_host_name_mismatch_is_rejected(self):
-        """[R70] The certificate is for localhost, but the URL uses 127.0.0.1."""
+        """The certificate is for localhost, but the URL uses 127.0.0.1."""
         self.assertRegex(self.connection_error(self.verify_full_url("127.0.0.1")), 'does not match host name')
 
     def test_untrusted_ca_is_rejected(self):
-        """[R70] With `sslmode=verify-full`, the proxy rejects a PostgreSQL certificate signed by an untrusted CA."""
+        """With `sslmode=verify-full`, the proxy rejects a PostgreSQL certificate signed by an untrusted CA."""
         url = self.verify_full_url("localhost", CertificateAuthority(self.directory, "other"))
         self.assertIn("certificate verify failed", self.connection_error(url))
 
     def test_verify_full_does_not_fall_back_to_plaintext(self):
-        """[R70] With `sslmode=verify-full`, the connection fails if PostgreSQL has TLS disabled."""
+        """With `sslmode=verify-full`, the connection fails if PostgreSQL has TLS disabled."""
         self.set_ssl("off")
         self.postgres.allow("host all app all trust")
         self.assertIn("does not support SSL", self.connection_error(self.verify_full_url("localhost")))
 
     def test_sslmode_disable_fails_if_server_requires_tls(self):
-        """[R70] With `sslmode=disable`, the proxy reports a connection error if PostgreSQL requires TLS."""
+        """With `sslmode=disable`, the proxy reports a connection error if PostgreSQL requires TLS."""
         self.assertIn("no encryption", self.connection_error(self.new_store("127.0.0.1", sslmode="disable")))
 
     def test_default_is_to_prefer_tls(self):
@@ -222,7 +219,7 @@ class Tls(AuthCase):
         self.assertEqual(proxy.post('"k"', BODY).status, 201)
 
     def test_required_store_reports_tls_error_and_exits_with_2(self):
-        """[R70] With `store.required`, the proxy reports a certificate host name mismatch and exits with status 2."""
+        """With `store.required`, the proxy reports a certificate host name mismatch and exits with status 2."""
         path = os.path.join(self.directory, "required.yaml")
         with open(path, "w", encoding="ascii") as file:
             file.write("server: { listeners: [{ bind: 127.0.0.1:0 }] }\nadmin: { bind: 127.0.0.1:0 }\n"

@@ -53,7 +53,7 @@ class BatchIsolation(OnPostgres, SystemCase):
         self.assertLess(count, self.oncegate.metric("oncegate_store_batch_size_sum"))
 
     def test_rejected_claim_fails_only_its_request(self):
-        """[R70] The affected request gets 503 and is not forwarded."""
+        """The affected request gets 503 and is not forwarded."""
         with self.oncegate.suspended():  # The requests must arrive together to share a batch.
             others = [self.start_request("/pay", f'"{number}"') for number in range(VALID_REQUESTS // 2)]
             rejected = self.start_request("/rejected/x", '"bad"')
@@ -67,7 +67,7 @@ class BatchIsolation(OnPostgres, SystemCase):
         self.assert_batched()
 
     def test_rejected_completion_leaves_other_responses_recorded(self):
-        """[R72] The affected response has `Idempotency-Recorded: false`, and no request is executed twice."""
+        """The affected response has `Idempotency-Recorded: false`, and no request is executed twice."""
         self.server.respond_with(self.gate,
                                  lambda request: response_bytes(201, b"poison" if request.key == '"bad"' else b"fine"))
         keys = [f'"{number}"' for number in range(VALID_REQUESTS)]

@@ -52,7 +52,7 @@ class Failover(StandbyCase):
     # --- Loss of the primary
 
     def test_primary_killed_and_standby_promoted(self):
-        """[R57][R70] The old primary later restarts without being fenced, and neither instance may use it."""
+        """The old primary later restarts without being fenced, and neither instance may use it."""
         upstream, proxies = self.start_proxies()
         with ResourceMonitor(proxies[0]) as monitor, Load(upstream, proxies) as load:
             load.wait_for(100)
@@ -91,7 +91,7 @@ class Failover(StandbyCase):
         self.assertEqual(self.standby.sql(self._name, "SELECT count(*) FROM oncegate.records"), "0")
 
     def test_hung_primary_is_replaced(self):
-        """[R57][R70] The primary hangs with its connections open and resumes after the standby is promoted."""
+        """The primary hangs with its connections open and resumes after the standby is promoted."""
         upstream, proxies = self.start_proxies(timeout="500ms")
         with Load(upstream, proxies) as load:
             load.wait_for(50)
@@ -113,7 +113,7 @@ class Failover(StandbyCase):
         report(self, seconds_from_promotion_to_success=round(seconds, 3), unknown=len(unknown))
 
     def test_read_only_primary_is_skipped_at_startup(self):
-        """[R70] The proxy selects the writable server with or without `target_session_attrs=read-write`."""
+        """The proxy selects the writable server with or without `target_session_attrs=read-write`."""
         self.primary.sql("postgres", "ALTER SYSTEM SET default_transaction_read_only = on")
         self.primary.crash()
         self.standby.promote()
@@ -128,7 +128,7 @@ class Failover(StandbyCase):
             upstream.stop()
 
     def test_standby_listed_first_is_skipped(self):
-        """[R70] The URL does not set `target_session_attrs`."""
+        """The URL does not set `target_session_attrs`."""
         url = f"postgresql://postgres@127.0.0.1:{self.standby.port},127.0.0.1:{self.primary.port}/{self._name}"
         upstream, proxies = self.start_proxies(timeout="10s", url=url)
         self.assertEqual(proxies[0].post('"k"', BODY).status, 201)
@@ -138,7 +138,7 @@ class Failover(StandbyCase):
     # --- The primary is reachable but cannot commit
 
     def test_proxy_disconnects_from_demoted_primary(self):
-        """[R70] In a planned switchover, the primary becomes read-only and the standby is promoted."""
+        """In a planned switchover, the primary becomes read-only and the standby is promoted."""
         upstream, proxies = self.start_proxies()
         with Load(upstream, proxies) as load:
             load.wait_for(50)
@@ -155,8 +155,8 @@ class Failover(StandbyCase):
         report(self, seconds_from_promotion_to_success=round(seconds, 3))
 
     def test_lost_standby_returns_503_and_limits_sessions(self):
-        """[R57][R70] Each timed-out commit leaves a server session waiting for the standby, so the proxy must limit how
-        many sessions it opens. It recovers when the standby resumes."""
+        """Each timed-out commit leaves a server session waiting for the standby, so the proxy must limit how many
+        sessions it opens. It recovers when the standby resumes."""
         upstream, proxies = self.start_proxies(timeout="200ms")
         with Load(upstream, proxies) as load:
             load.wait_for(20)
@@ -173,7 +173,7 @@ class Failover(StandbyCase):
         report(self, sessions_left_waiting=sessions)
 
     def test_unreplicated_commit_is_not_treated_as_durable(self):
-        """[R57] If the wait for the standby is cancelled, PostgreSQL reports success with only a warning."""
+        """If the wait for the standby is cancelled, PostgreSQL reports success with only a warning."""
         upstream, proxies = self.start_proxies(timeout="15s")
         proxy = proxies[0]
         self.assertEqual(proxy.post('"before"', BODY).status, 201)
@@ -250,7 +250,7 @@ class UnconfirmedCommits(StandbyCase):
                           f"a retry gets {status}")
 
     def test_retry_whose_record_was_read_is_not_passed(self):
-        """[R57][R71] The replication check is cancelled for the first retry and times out for the second."""
+        """The replication check is cancelled for the first retry and times out for the second."""
         self.start({"expose_token": True, "store_down": "pass"}, CLOSE, store={"timeout": "2s"})
         self.assertEqual(self.oncegate.post("k", BODY).status, 502)
         token = self.app.requests[0].get("Idempotency-Token")
@@ -271,7 +271,6 @@ class UnconfirmedCommits(StandbyCase):
             return response.result()
 
     def test_message_that_is_lost_during_its_resend_is_not_acknowledged(self):
-        """[R57]"""
         self.start(self.ASYNC, store={"timeout": "60s"})
         self.standby.stop()
         self.assertEqual(self.post().status, 503)
@@ -280,7 +279,6 @@ class UnconfirmedCommits(StandbyCase):
         self.app.wait_for(1)
 
     def test_message_that_becomes_a_dead_letter_again_during_its_resend_is_delivered(self):
-        """[R57]"""
         self.start({**self.ASYNC, "completer": {"attempts": 1}}, CLOSE, store={"timeout": "60s"})
         self.assertEqual(self.oncegate.post("k", BODY).status, 202)
         self.assert_metric(self.oncegate, 1, "oncegate_deliveries_total", route="pay", result="undelivered")
@@ -292,7 +290,6 @@ class UnconfirmedCommits(StandbyCase):
         self.app.wait_for(2)
 
     def test_resent_message_is_not_acknowledged(self):
-        """[R57]"""
         self.start(self.ASYNC)
         self.standby.stop()
         statuses = [self.post().status for _ in range(3)]
@@ -304,7 +301,6 @@ class UnconfirmedCommits(StandbyCase):
         self.app.wait_for(1)
 
     def test_resent_dead_letter_is_not_acknowledged(self):
-        """[R57]"""
         self.start({**self.ASYNC, "completer": {"attempts": 1}}, CLOSE)
         self.assertEqual(self.oncegate.post("k", BODY).status, 202)
         self.assert_metric(self.oncegate, 1, "oncegate_deliveries_total", route="pay", result="undelivered")
@@ -315,7 +311,7 @@ class UnconfirmedCommits(StandbyCase):
         self.app.wait_for(2)
 
     def test_response_that_the_upstream_committed_is_not_replayed(self):
-        """[R57][R68] The promotion also loses the upstream's own changes."""
+        """The promotion also loses the upstream's own changes."""
         self.start({"expose_token": True}, CLOSE)
         self.assertEqual(self.oncegate.post("k", BODY).status, 502)
         token = self.app.requests[0].get("Idempotency-Token")
@@ -328,7 +324,7 @@ class UnconfirmedCommits(StandbyCase):
         self.assert_problem(self.retry_until(409), "outcome-unknown")
 
     def test_response_is_replayed_and_written_until_it_is_replicated(self):
-        """[R57][R68] The replay is correct even if its row is lost, so it does not wait for the standby."""
+        """The replay is correct even if its row is lost, so it does not wait for the standby."""
         gate = Gate()
         self.start({}, gate, response_bytes(201, b"paid"))
         other = self.proxy(self.config(self.app))

@@ -69,7 +69,7 @@ class ConnectionsExhausted(PostgresCase):
         return not pids and proxy.admin("/readyz").status == 503
 
     def test_recovers_from_exhaustion_at_startup(self):
-        """[R70] The proxy starts and returns 503 until a connection slot is available."""
+        """The proxy starts and returns 503 until a connection slot is available."""
         sessions = self.occupy_slots()
         upstream, proxy = self.start_pair(until="alive")
         self.assert_problem(proxy.post('"k"', BODY), "store-unavailable")
@@ -81,7 +81,7 @@ class ConnectionsExhausted(PostgresCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_recovers_from_exhaustion_under_load(self):
-        """[R57][R70] The proxy loses its connections, and other clients occupy every slot."""
+        """The proxy loses its connections, and other clients occupy every slot."""
         upstream, proxy = self.start_pair()
         with ResourceMonitor(proxy) as monitor, Load(upstream, [proxy]) as load:
             load.wait_for(40)
@@ -104,8 +104,8 @@ class DiskFull(PostgresCase):
     disk_size = "80M"
 
     def test_recovers_after_disk_space_is_freed(self):
-        """[R57][R70][R72] While the disk is full, requests get 503 or a response marked as unrecorded. PostgreSQL may
-        or may not crash."""
+        """While the disk is full, requests get 503 or a response marked as unrecorded. PostgreSQL may or may not
+        crash."""
         upstream, proxy = self.start_pair(self.padded(unique_response()))
         with ResourceMonitor(proxy) as monitor, Load(upstream, [proxy]) as load:
             load.wait_for(40)
@@ -125,7 +125,7 @@ class DiskFull(PostgresCase):
                memory_growth_kib=monitor.memory_growth >> 10)
 
     def test_recovers_after_wal_write_failure(self):
-        """[R57][R70] PostgreSQL panics when it cannot write the WAL, and cannot restart until space is freed."""
+        """PostgreSQL panics when it cannot write the WAL, and cannot restart until space is freed."""
         upstream, proxy = self.start_pair()
         with Load(upstream, [proxy]) as load:
             load.wait_for(40)
@@ -163,7 +163,7 @@ class Paused(PostgresCase):
         self.addCleanup(self.postgres.resume)
 
     def test_hung_server_causes_prompt_503_for_all_clients(self):
-        """[R70] With 300 clients sending repeatedly, latency, memory and file descriptors stay bounded."""
+        """With 300 clients sending repeatedly, latency, memory and file descriptors stay bounded."""
         upstream, proxy = self.start_pair(timeout="1s")
         self.assertEqual(proxy.post('"before"', BODY).status, 201)
         results, lock = [], threading.Lock()
@@ -201,8 +201,8 @@ class Paused(PostgresCase):
                descriptors=monitor.descriptors, seconds_to_first_success=round(time.monotonic() - resumed, 3))
 
     def test_unrecorded_responses_are_delivered_with_bounded_memory(self):
-        """[R72] 400 responses of 200 KiB arrive while PostgreSQL is paused. Each is delivered and marked as unrecorded.
-        Up to 64 MiB of them are queued and recorded later, and no request is executed twice."""
+        """400 responses of 200 KiB arrive while PostgreSQL is paused. Each is delivered and marked as unrecorded. Up to
+        64 MiB of them are queued and recorded later, and no request is executed twice."""
         gate = Gate()
         body = b"x" * (200 << 10)
         # All 400 claims must succeed within the timeout before the server is paused.

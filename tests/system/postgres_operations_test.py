@@ -41,7 +41,7 @@ class Restore(OwnServerCase):
         run(f"{bin_directory()}/pg_restore", "--clean", "--if-exists", f"--dbname={self.store_url()}", stdin=dump)
 
     def test_every_connection_works_after_a_restore(self):
-        """[R70] The proxy is suspended, so each connection first notices the restore when it reads a record."""
+        """The proxy is suspended, so each connection first notices the restore when it reads a record."""
         proxy = self.proxy(self.config(self.app, server={"threads": 4}, store={"cache": {"size": 0}}))
         first = proxy.post("k", BODY)
 
@@ -61,7 +61,7 @@ class Restore(OwnServerCase):
         read_on_all_connections()
 
     def test_instance_recovers_and_registers_again_after_a_restore_under_load(self):
-        """[R70] The backup is older than the instance and its route."""
+        """The backup is older than the instance and its route."""
         self.migrate()
         dump = self.dump()
         proxy = self.proxy(self.config(self.app))
@@ -75,7 +75,7 @@ class Restore(OwnServerCase):
                    "the instance and the use of its route are registered")
 
     def test_instance_that_can_claim_but_not_read_is_not_ready(self):
-        """[R70] New keys do not use the renamed column."""
+        """New keys do not use the renamed column."""
         proxy = self.proxy(self.config(self.app))
         self.sql_in_partitions("ALTER TABLE requests RENAME acknowledged TO renamed")
         wait_until(lambda: proxy.admin("/readyz").status == 503, "the proxy is not ready")
@@ -93,7 +93,6 @@ class LateDatabase(OwnServerCase):
         return proxy
 
     def test_proxy_command_waits_for_the_database_or_a_stop_signal(self):
-        """[R70]"""
         self.addCleanup(self.postgres.ensure_running)
         self.postgres.stop()
         for number in (signal.SIGINT, signal.SIGTERM):
@@ -108,7 +107,6 @@ class LateDatabase(OwnServerCase):
 
 class HangingName(OwnServerCase):
     def test_other_hosts_are_tried_at_startup_and_later(self):
-        """[R70]"""
         environment = preload(self.directory, "hanging_dns", HANGING_DNS)
         healthy = f"localhost:{self.postgres.port}"
         for hosts in (f"hangs.test,{healthy}", f"{healthy},hangs.test"):

@@ -44,7 +44,7 @@ class Pooled(SystemCase):
         return len(self.postgres.sessions(self._direct.rpartition("/")[2]))
 
     def test_three_instances_share_two_sessions(self):
-        """[R56][R70] A statement may run in a session where it was not prepared. This must not cause errors."""
+        """A statement may run in a session where it was not prepared. This must not cause errors."""
         upstream, proxies = self.start_proxies(3)
         with Load(upstream, proxies, workers=9) as load:
             load.wait_for(400)
@@ -58,7 +58,7 @@ class Pooled(SystemCase):
         self.assertNotIn("WARNING", self.postgres.log_text())
 
     def test_concurrent_duplicates_across_instances_execute_once(self):
-        """[R56] Each of 20 keys is sent by 30 clients at the same time."""
+        """Each of 20 keys is sent by 30 clients at the same time."""
         upstream, proxies = self.start_proxies(3)
         connections = [Connection(proxies[number % 3].port) for number in range(SAME_KEY_CLIENTS)]
         self.addCleanup(lambda: [connection.close() for connection in connections])
@@ -86,7 +86,7 @@ class Pooled(SystemCase):
         return self.postgres.sql(self._direct.rpartition("/")[2], text, port=self.pooler.port)
 
     def test_recovers_after_pooler_is_stopped_or_killed(self):
-        """[R57][R70] Requests get 503 while PgBouncer is down."""
+        """Requests get 503 while PgBouncer is down."""
         upstream, proxies = self.start_proxies(2, timeout="1s")
         with Load(upstream, proxies) as load:
             for stop in (self.pooler.stop, self.pooler.kill):
@@ -101,7 +101,7 @@ class Pooled(SystemCase):
         load.verify(self)
 
     def test_recovers_after_server_restart_behind_pooler(self):
-        """[R57][R70] PgBouncer stays up, so the proxy receives PgBouncer's errors instead of PostgreSQL's."""
+        """PgBouncer stays up, so the proxy receives PgBouncer's errors instead of PostgreSQL's."""
         upstream, proxies = self.start_proxies(2, timeout="1s")
         with Load(upstream, proxies) as load:
             load.wait_for(40)

@@ -65,19 +65,19 @@ class UnderLoad(SystemCase):
         return response if response.status == 503 else None
 
     def test_recovers_after_fast_shutdown(self):
-        """[R57][R70] Equivalent to `pg_ctl stop -m fast`."""
+        """Equivalent to `pg_ctl stop -m fast`."""
         self.check_outage(self.postgres.stop, self.postgres.start)
 
     def test_recovers_after_immediate_shutdown(self):
-        """[R57][R70] `pg_ctl stop -m immediate` forces crash recovery at the next start."""
+        """`pg_ctl stop -m immediate` forces crash recovery at the next start."""
         self.check_outage(self.postgres.crash, self.postgres.start)
 
     def test_recovers_after_postmaster_is_killed(self):
-        """[R57][R70] Only the postmaster receives SIGKILL. Its child processes then exit."""
+        """Only the postmaster receives SIGKILL. Its child processes then exit."""
         self.check_outage(self.postgres.kill, self.postgres.start)
 
     def test_recovers_after_backend_is_killed(self):
-        """[R57][R70] When a backend receives SIGKILL, PostgreSQL closes all sessions and runs crash recovery."""
+        """When a backend receives SIGKILL, PostgreSQL closes all sessions and runs crash recovery."""
         upstream, proxy = self.start_pair()
         with Load(upstream, [proxy]) as load:
             for _ in range(3):
@@ -90,7 +90,7 @@ class UnderLoad(SystemCase):
         load.verify(self)
 
     def test_recovers_after_repeated_session_termination(self):
-        """[R70] The proxy recovers when its PostgreSQL sessions are terminated repeatedly under load."""
+        """The proxy recovers when its PostgreSQL sessions are terminated repeatedly under load."""
         upstream, proxy = self.start_pair()
         with Load(upstream, [proxy]) as load:
             for _ in range(10):

@@ -74,13 +74,13 @@ class Readiness(SettingsCase):
              f"ALTER SYSTEM SET default_transaction_read_only = {value}", "SELECT pg_reload_conf()")
 
     def test_not_ready_without_insert_privilege(self):
-        """[R70] The database answers queries, but the claim statement cannot run."""
+        """The database answers queries, but the claim statement cannot run."""
         self.check_not_ready_until_restored(
             lambda: self.postgres.sql(self.database, "REVOKE INSERT ON oncegate.records FROM app"),
             lambda: self.postgres.sql(self.database, "GRANT INSERT ON oncegate.records TO app"))
 
     def test_new_instance_is_not_ready_without_insert_privilege(self):
-        """[R70] A startup probe must not accept an instance that rejects every keyed request."""
+        """A startup probe must not accept an instance that rejects every keyed request."""
         upstream, first = self.setup_pair()
         self.assertIsNone(first.stop())
         self.postgres.sql(self.database, "REVOKE INSERT ON oncegate.records FROM app")
@@ -92,7 +92,7 @@ class Readiness(SettingsCase):
         wait_until(lambda: proxy.admin("/readyz").status == 200, "/readyz returns 200")
 
     def test_not_ready_while_database_is_read_only(self):
-        """[R70] The database answers queries, but the claim statement cannot run."""
+        """The database answers queries, but the claim statement cannot run."""
         self.addCleanup(self.set_read_only, "off")
         self.check_not_ready_until_restored(lambda: self.set_read_only("on"), lambda: self.set_read_only("off"))
 
@@ -121,12 +121,12 @@ class SerializableByDefault(SettingsCase):
             self.assertEqual(upstream.hits(key), 1)
 
     def test_concurrent_duplicates_execute_once(self):
-        """[R56] The URL has no options."""
+        """The URL has no options."""
         self.check_concurrent_duplicates()
 
     @needs_pgbouncer
     def test_concurrent_duplicates_execute_once_through_pgbouncer(self):
-        """[R56] In transaction mode, a session setting does not apply to the proxy's later transactions."""
+        """In transaction mode, a session setting does not apply to the proxy's later transactions."""
         self.use_pooler()
         self.check_concurrent_duplicates()
 
@@ -171,7 +171,7 @@ class AsynchronousCommitByDefault(SettingsCase):
         proxy.restart()
 
     def test_claim_survives_crash(self):
-        """[R57] A request that reached the upstream is not forwarded again."""
+        """A request that reached the upstream is not forwarded again."""
         upstream, proxy = self.start_without_wal_writer()
         upstream.respond_once(Gate(), response_bytes(201, b"late"))
         self.start_request(proxy, '"k"')
@@ -181,7 +181,7 @@ class AsynchronousCommitByDefault(SettingsCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_response_survives_crash(self):
-        """[R57] A response that the client received is replayed."""
+        """A response that the client received is replayed."""
         upstream, proxy = self.start_without_wal_writer(unique_response())
         first = proxy.post('"k"', BODY)
         self.crash_and_restart(proxy)

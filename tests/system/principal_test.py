@@ -54,7 +54,7 @@ class Tokens(SystemCase):
         return upstream, self.proxy(config)
 
     def test_refreshed_token_gets_replay(self):
-        """[R34][R36][R149] Tokens with the same subject share records. Different subjects do not."""
+        """Tokens with the same subject share records. Different subjects do not."""
         upstream, proxy = self.start()
         tokens = [self.issuer.token(sub="alice") for _ in range(3)]
         self.assertEqual(len(set(tokens)), 3)
@@ -68,7 +68,7 @@ class Tokens(SystemCase):
         self.assertEqual(upstream.requests[0].get("Authorization"), f"Bearer {tokens[0]}")
 
     def test_invalid_token_returns_401(self):
-        """[R36] The request is neither forwarded nor replayed."""
+        """The request is neither forwarded nor replayed."""
         upstream, proxy = self.start()
         proxy.post('"k"', BODY, fields=bearer(self.issuer.token(sub="alice")))
         valid = self.issuer.token(sub="alice")
@@ -93,7 +93,7 @@ class Tokens(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_missing_subject_is_rejected_unless_optional(self):
-        """[R37] A request without a JWT subject gets `principal-missing` unless the subject is optional."""
+        """A request without a JWT subject gets `principal-missing` unless the subject is optional."""
         upstream, proxy = self.start()
         self.assert_problem(proxy.post('"k"', BODY), "principal-missing")
         self.assert_problem(proxy.post('"k"', BODY, fields=bearer(self.issuer.token(role="clerk"))),
@@ -105,7 +105,7 @@ class Tokens(SystemCase):
         self.assertFalse(proxy.post('"k"', BODY, fields=bearer(self.issuer.token(sub="alice"))).replayed)
 
     def test_signing_key_rotation_preserves_records(self):
-        """[R36] After the reload, tokens signed with the old key are rejected."""
+        """After the reload, tokens signed with the old key are rejected."""
         upstream, proxy = self.start()
         old = self.issuer
         first = proxy.post('"k"', BODY, fields=bearer(old.token(sub="alice")))
@@ -142,7 +142,7 @@ class SignedRequests(SystemCase):
         return service, upstream, self.proxy(config)
 
     def test_retry_with_new_signature_gets_replay(self):
-        """[R34][R149] The access key is the principal. Every request is authorized, including replays."""
+        """The access key is the principal. Every request is authorized, including replays."""
         service, upstream, proxy = self.start(["route", "auth:X-Access-Key-Id"])
         first = proxy.post('"k"', BODY, fields=signed_request("AKIAONE", 1))
         self.assertEqual((first.status, first.replayed), (201, False))
@@ -152,7 +152,7 @@ class SignedRequests(SystemCase):
         self.assertEqual(upstream.requests[0].get("Authorization"), dict(signed_request("AKIAONE", 1))["Authorization"])
 
     def test_authorization_denial_is_returned_to_client(self):
-        """[R149] The request is neither forwarded nor replayed."""
+        """The request is neither forwarded nor replayed."""
         _, upstream, proxy = self.start(["route", "auth:X-Access-Key-Id"])
         for _ in range(2):
             rejected = proxy.post('"k"', BODY, fields=signed_request("BANNED", 1))
@@ -162,8 +162,8 @@ class SignedRequests(SystemCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_authorization_header_scope_treats_new_signature_as_new_client(self):
-        """[R149] With the scope `header:Authorization`, a retry that is signed again has a different header value, so
-        it is executed again. This limitation is documented."""
+        """With the scope `header:Authorization`, a retry that is signed again has a different header value, so it is
+        executed again. This limitation is documented."""
         _, upstream, proxy = self.start(["route", "header:Authorization"])
         for number in (1, 2):
             self.assertFalse(proxy.post('"k"', BODY, fields=signed_request("AKIAONE", number)).replayed)

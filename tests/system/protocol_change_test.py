@@ -44,7 +44,7 @@ class ProtocolChange(SystemCase):
         self.assertEqual(content(retry), content(first))
 
     def test_retry_gets_the_same_response_from_the_cache_and_the_store(self):
-        """[R74] Covers every response in RESPONSES."""
+        """Covers every response in RESPONSES."""
         upstream, proxy = self.setup_pair()
         retries = []
         for (name, (steps, body)), (before, after) in itertools.product(RESPONSES.items(), DIRECTIONS):

@@ -44,7 +44,7 @@ def stripe(proxy, *calls, retries=0):
 @on_both_stores
 class RealClients(SystemCase):
     def test_curl_quoted_and_bare_keys_are_equivalent(self):
-        """[R29][R30][R74] A retry sent with curl gets a replay whether or not the key is quoted."""
+        """A retry sent with curl gets a replay whether or not the key is quoted."""
         upstream, proxy = self.setup_pair()
         key = "8e03978e-40d5-43e8-bc93-6894a57f9324"
         first = curl(proxy, f'"{key}"')
@@ -55,7 +55,7 @@ class RealClients(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_curl_bare_key_is_rejected_on_strict_route(self):
-        """[R16][R141] The error shows the expected format and mentions the `syntax` setting."""
+        """The error shows the expected format and mentions the `syntax` setting."""
         _, proxy = self.setup_pair(policy={"key": {"syntax": "string"}})
         rejected = curl(proxy, "8e03978e-40d5-43e8-bc93-6894a57f9324")
         self.assert_problem(rejected, "key-invalid")
@@ -63,7 +63,7 @@ class RealClients(SystemCase):
         self.assertIn("syntax", rejected.json()["detail"])
 
     def test_curl_upload_gets_immediate_100_continue(self):
-        """[R123] Without the interim response, curl would wait for 20 seconds."""
+        """Without the interim response, curl would wait for 20 seconds."""
         upstream, proxy = self.setup_pair(lambda request: response_bytes(201, b"%d" % len(request.body)))
         path = os.path.join(self.directory, "large")
         with open(path, "wb") as file:
@@ -77,7 +77,7 @@ class RealClients(SystemCase):
         self.assertEqual(upstream.requests[0].body, bytes(range(256)) * 12_000)
 
     def test_node_fetch_gets_replay_and_mismatch_error(self):
-        """[R74][R41] A Node.js fetch client gets a replay for a retry and 422 for key reuse with a different body."""
+        """A Node.js fetch client gets a replay for a retry and 422 for key reuse with a different body."""
         upstream, proxy = self.setup_pair()
         first = fetch(proxy, "fetch-key-1")
         self.assertEqual((first["status"], first["body"]), (201, '{"id":"pay_1"}'))
@@ -114,7 +114,7 @@ class Stripe(SystemCase):
         return config
 
     def test_calls_with_same_key_return_same_payment_intent(self):
-        """[R45][R141] Two Stripe SDK calls with the same key return the same payment intent, which is created once."""
+        """Two Stripe SDK calls with the same key return the same payment intent, which is created once."""
         upstream, proxy = self.stripe_pair()
         first, replay, other = stripe(proxy, (100, "order-1"), (100, "order-1"), (100, None))
         self.assertEqual(first, {"resolved": True, "id": "pi_1", "status": 200, "replayed": None})
@@ -125,7 +125,7 @@ class Stripe(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_proxy_errors_reject_the_promise(self):
-        """[R143] The library reports a status and a message for each of 422, 409 (in flight or unknown) and 400."""
+        """The library reports a status and a message for each of 422, 409 (in flight or unknown) and 400."""
         upstream, proxy = self.stripe_pair()
         gate = Gate()
         stripe(proxy, (100, "done"))
@@ -148,8 +148,7 @@ class Stripe(SystemCase):
         self.assertEqual(upstream.hits(), 3)
 
     def test_automatic_retries_do_not_repeat_execution(self):
-        """[R62][R64] The upstream closes the connection on the first attempt, and the library retries with the same
-        key."""
+        """The upstream closes the connection on the first attempt, and the library retries with the same key."""
         upstream, proxy = self.stripe_pair()
         upstream.respond_once(CLOSE)
         (result,) = stripe(proxy, (100, None), retries=2)
@@ -157,7 +156,7 @@ class Stripe(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_concurrent_calls_share_response_when_duplicates_wait(self):
-        """[R145] With `in_flight.action: wait`, concurrent Stripe SDK calls with the same key share one response."""
+        """With `in_flight.action: wait`, concurrent Stripe SDK calls with the same key share one response."""
         upstream, proxy = self.stripe_pair({"in_flight": {"action": "wait", "wait": "15s"}})
         command = ["node", os.path.join(NODE, "stripe_client.mjs"), str(proxy.port), '[{"amount":100,"key":"both"}]']
         processes = [subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL) for _ in range(2)]
@@ -177,7 +176,7 @@ class PassThroughClients(SystemCase):
         return run("curl", "-sS", *options, f"http://127.0.0.1:{proxy.port}{path}", stdin=stdin)
 
     def test_curl_http_versions(self):
-        """[R127] An HTTP/1.0 client receives a chunked response as a close-delimited one."""
+        """An HTTP/1.0 client receives a chunked response as a close-delimited one."""
         upstream, proxy = self.echo_pair()
         upstream.respond_with(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n6\r\nchunks\r\n0\r\n\r\n")
         for option in ("--http1.0", "--http1.1"):
@@ -197,7 +196,7 @@ class PassThroughClients(SystemCase):
             self.assertEqual((request.method, request.get("Transfer-Encoding")), ("PUT", "chunked"))
 
     def test_curl_compressed(self):
-        """[R85] The proxy passes content codings through unchanged."""
+        """The proxy passes content codings through unchanged."""
         upstream, proxy = self.echo_pair()
         upstream.respond_with(response_bytes(200, gzip.compress(b"plain text"), [("Content-Encoding", "gzip")]))
         self.assertEqual(self.curl(proxy, "--compressed"), b"plain text")
@@ -247,7 +246,7 @@ class PassThroughClients(SystemCase):
 
 class RealClientsOnTwoInstances(OnPostgres, SystemCase):
     def test_response_is_replayed_by_second_instance(self):
-        """[R74] Both instances use the same database."""
+        """Both instances use the same database."""
         upstream = self.upstream()
         config = self.config(upstream)
         one, two = self.proxy(config), self.proxy(config)

@@ -29,7 +29,7 @@ class StalledClients(SystemCase):
         return proxy, connection, retry
 
     def test_response_is_recorded_while_client_stalls(self):
-        """[R89] The stalled client still receives the whole response when it resumes."""
+        """The stalled client still receives the whole response when it resumes."""
         for name, steps in (("length", ()), ("close-delimited", (HEAD + b"\r\n", LARGE_BODY, CLOSE))):
             with self.subTest(name):
                 _, connection, retry = self.stall(*steps)
@@ -37,7 +37,6 @@ class StalledClients(SystemCase):
                 self.assertTrue(connection.receive().body == LARGE_BODY)
 
     def test_response_over_body_limit_is_read_while_client_stalls(self):
-        """[R86]"""
         _, connection, retry = self.stall(policy={"record": {"body_limit": "1MiB"}})
         self.assert_problem(retry, "not-replayable")
         self.assertTrue(connection.receive().body == LARGE_BODY)
@@ -67,7 +66,6 @@ class SlowResponses(SystemCase):
         return connection
 
     def test_slow_response_is_streamed_and_recorded_before_its_end(self):
-        """[R89]"""
         for name, start, rest in (
                 ("chunked", CHUNKED_START, [b"4\r\n[2]\n\r\n0\r\n\r\n"]),
                 ("plain text", CHUNKED_START.replace(b"application/x-ndjson", b"text/plain"),
@@ -84,7 +82,6 @@ class SlowResponses(SystemCase):
                 self.assertEqual((replay.replayed, replay.body), (True, b"[1]\n[2]\n"))
 
     def test_truncated_stream_is_aborted_and_not_recorded(self):
-        """[R87][R147]"""
         gate = Gate()
         _, proxy = self.setup_pair(CHUNKED_START, gate, CLOSE)
         connection = self.receive_first_line(proxy)

@@ -50,7 +50,7 @@ class RecordsCase(SystemCase):
 @on_both_stores
 class OperatorActions(RecordsCase):
     def test_resolved_record_is_replayed(self):
-        """[R67][R62] After a 409, the operator finds the unknown record and supplies the response for later retries."""
+        """After a 409, the operator finds the unknown record and supplies the response for later retries."""
         upstream, proxy = self.setup_pair()
         upstream.respond_once(CLOSE)
         self.assert_problem(proxy.post('"order-1"', BODY), "upstream-failed")
@@ -90,7 +90,7 @@ class OperatorActions(RecordsCase):
         self.assertNotIn("order-1", proxy.stderr_text())
 
     def test_second_operator_cannot_accidentally_undo_resolution(self):
-        """[R67] Two operators handle the same record. Once it is resolved, `release` and `resolve` fail."""
+        """Two operators handle the same record. Once it is resolved, `release` and `resolve` fail."""
         upstream, proxy = self.setup_pair()
         upstream.respond_once(CLOSE)
         proxy.post('"k"', BODY)
@@ -106,7 +106,7 @@ class OperatorActions(RecordsCase):
                          ["completed", "rejected: state is completed", "rejected: state is completed"])
 
     def test_retry_is_executed_after_release(self):
-        """[R67] The operator releases a recorded 500 after fixing its cause."""
+        """The operator releases a recorded 500 after fixing its cause."""
         upstream, proxy = self.setup_pair()
         upstream.respond_once(response_bytes(500, b"internal error"))
         self.assertEqual(proxy.post('"k"', BODY).status, 500)
@@ -119,7 +119,7 @@ class OperatorActions(RecordsCase):
         self.assertEqual((response.status, response.replayed, upstream.hits()), (201, False, 2))
 
     def test_lookup_by_route_scope_and_key(self):
-        """[R67] The key can be quoted or unquoted."""
+        """The key can be quoted or unquoted."""
         _, proxy = self.setup_pair(policy=SCOPED)
         proxy.post('"k"', BODY, fields=as_client("a"))
         query = {"route": "pay", "scope": {"header:authorization": "Bearer a"}}
@@ -138,8 +138,8 @@ class OperatorActions(RecordsCase):
         self.assertEqual(proxy.keys("show", *selector).returncode, 1)
 
     def test_record_can_be_correlated_with_logs_after_crash(self):
-        """[R67][R40] A proxy that is killed during a request writes no access log entry for it. The operator can still
-        trace the request through the record's trace ID and its `key_hash`, which is the same after a restart."""
+        """A proxy that is killed during a request writes no access log entry for it. The operator can still trace the
+        request through the record's trace ID and its `key_hash`, which is the same after a restart."""
         upstream, proxy = self.setup_pair(Gate(), policy={"lease": "1s"})
         trace = "4bf92f3577b34da6a3ce929d0e0e4736"
         with proxy.connect() as client:
@@ -162,7 +162,7 @@ class OperatorActions(RecordsCase):
         self.assertEqual(proxy.keys("show", name).returncode, 1)
 
     def test_in_flight_record_cannot_be_changed_or_erased(self):
-        """[R67] The admin API does not release, resolve, redeliver or erase a record whose request is in flight."""
+        """The admin API does not release, resolve, redeliver or erase a record whose request is in flight."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"))
         with proxy.connect() as client:
@@ -180,7 +180,7 @@ class OperatorActions(RecordsCase):
         self.assertEqual([audit["outcome"] for audit in audit_events(proxy)][:3], ["rejected: state is in_flight"] * 3)
 
     def test_request_awaiting_redelivery_is_not_erased(self):
-        """[R67][R63] The sender has received 202 and will not retry, so erasing the request would lose it."""
+        """The sender has received 202 and will not retry, so erasing the request would lose it."""
         slow_retries = {"after": "60s", "backoff": "30m..30m"}
         upstream, proxy = self.setup_pair(policy={"delivery": "async", "unknown_outcome": "retry",
                                                   "completer": slow_retries})
@@ -193,7 +193,7 @@ class OperatorActions(RecordsCase):
         self.assert_metric(proxy, 1, "oncegate_deliveries_total", route="pay", result="delivered")
 
     def test_erase_by_scope_keeps_records_of_other_clients(self):
-        """[R67] `keys erase --scope` deletes all records of the specified client and no others."""
+        """`keys erase --scope` deletes all records of the specified client and no others."""
         upstream, proxy = self.setup_pair(policy=SCOPED)
         for number in range(25):
             proxy.post(f'"k{number}"', BODY, fields=as_client("a"))
@@ -213,7 +213,7 @@ class OperatorActions(RecordsCase):
         self.assertNotIn("Bearer a", proxy.stderr_text())
 
     def test_erasing_whole_route_requires_all_flag(self):
-        """[R67] An omitted scope is an error. Treating it as empty would silently leave most records in place."""
+        """An omitted scope is an error. Treating it as empty would silently leave most records in place."""
         upstream, proxy = self.setup_pair(policy={"scope": ["route", "header:Authorization?"]})
         for number in range(5):
             proxy.post('"k"', BODY, fields=as_client(number))
@@ -231,7 +231,7 @@ class OperatorActions(RecordsCase):
         self.assertEqual([(audit["route"], audit["record"][-1]) for audit in audit_events(proxy)], [("pay", "*")] * 2)
 
     def test_change_fails_if_record_state_has_changed(self):
-        """[R67] An operator who saw an unknown record must not delete a response that was recorded since then."""
+        """An operator who saw an unknown record must not delete a response that was recorded since then."""
         upstream, proxy = self.setup_pair(policy={"unknown_outcome": "retry"})
         upstream.respond_once(CLOSE)
         proxy.post('"k"', BODY)
@@ -245,7 +245,7 @@ class OperatorActions(RecordsCase):
         self.assertEqual(self.change(proxy, record, "release").status, 404)
 
     def test_record_json_has_documented_members(self):
-        """[R67][R40] The JSON includes a large body, but neither the key nor the owner token."""
+        """The JSON includes a large body, but neither the key nor the owner token."""
         large = bytes(range(256)) * 2000
         upstream, proxy = self.setup_pair(response_bytes(201, large,
                                                          [("X-A", "1"), ("x-a", b"\xe9"), ("Set-Cookie", "c")]))
@@ -269,7 +269,7 @@ class OperatorActions(RecordsCase):
 
 class Replicas(OnPostgres, RecordsCase):
     def test_release_invalidates_caches_of_other_replicas(self):
-        """[R67] Other replicas stop replaying the response within `store.cache.max_age`."""
+        """Other replicas stop replaying the response within `store.cache.max_age`."""
         upstream = self.upstream()
         max_age = 1.0
         config = self.config(upstream, store={"cache": {"max_age": f"{int(max_age * 1000)}ms"}})
@@ -289,7 +289,7 @@ class Replicas(OnPostgres, RecordsCase):
 
 class Encrypted(RecordsCase):
     def test_undecryptable_record_can_be_released(self):
-        """[R94][R67] If the encryption key is lost, the operator can allow the request to be executed again."""
+        """If the encryption key is lost, the operator can allow the request to be executed again."""
         upstream = self.upstream()
 
         def write_key_file(letter):

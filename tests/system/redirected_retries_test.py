@@ -82,7 +82,6 @@ class ShippedConfigurations(RedirectCase):
                            "upstreams": dict.fromkeys(shipped["upstreams"], servers)})
 
     def test_added_or_removed_slash(self):
-        """[R144]"""
         application = self.application()
         for name in ("proxy", *(SHIPPED if LONG else ["config/edge.yaml"])):
             with self.subTest(name):

@@ -10,7 +10,7 @@ BODY = b'{"amount":100}'
 
 class ClientFlows(SystemCase):
     def test_get_after_303_is_passed_through(self):
-        """[R88][R144][R151] The proxy records the 303 without following it, and ignores the key on the client's GET."""
+        """The proxy records the 303 without following it, and ignores the key on the client's GET."""
         upstream, proxy = self.setup_pair(policy={"key": {"syntax": "any"}})
         upstream.respond_once(response_bytes(303, b"", [("Location", "/pay/7")]))
         first = proxy.post("client-key", BODY)
@@ -24,7 +24,7 @@ class ClientFlows(SystemCase):
         self.assertEqual(upstream.hits(), 3)
 
     def test_token_requests_without_key_are_always_forwarded(self):
-        """[R5][R151] The token endpoint is on a pass-through route or on a route where the key is optional."""
+        """The token endpoint is on a pass-through route or on a route where the key is optional."""
         grant = b"grant_type=client_credentials"
         fields = [("Content-Type", "application/x-www-form-urlencoded"), ("Authorization", "Basic YTpi")]
         for target, policy in (("/oauth/token", None), ("/pay/token", {"key": {"required": False}})):
@@ -41,7 +41,7 @@ class ClientFlows(SystemCase):
                 self.assertEqual(upstream.hits(), 2)
 
     def test_key_is_reusable_after_307_or_308(self):
-        """[R144][R151] The client resends the body and key to the new target, which counts as a first request."""
+        """The client resends the body and key to the new target, which counts as a first request."""
         for status in (307, 308):
             with self.subTest(status):
                 upstream, proxy = self.setup_pair()

@@ -48,7 +48,7 @@ class RefreshCase(SystemCase):
 
 class SuccessfulRefresh(RefreshCase):
     def test_each_retry_returns_current_state(self):
-        """[R81] The status and Location come from the record. The body and other headers come from a new GET."""
+        """The status and Location come from the record. The body and other headers come from a new GET."""
         upstream, proxy, _ = self.create_resource()
         for state in (b'{"id":7,"state":"settled"}', b'{"id":7,"state":"refunded","by":"someone"}'):
             upstream.respond_with(current(state))
@@ -65,7 +65,7 @@ class SuccessfulRefresh(RefreshCase):
         self.assertEqual(sorted(outcomes), ["forwarded", "refreshed", "refreshed"])
 
     def test_refresh_does_not_overwrite_recorded_response(self):
-        """[R74] After a successful refresh, a later failed refresh still returns the originally recorded response."""
+        """After a successful refresh, a later failed refresh still returns the originally recorded response."""
         upstream, proxy, first = self.create_resource()
         upstream.respond_once(current())
         self.assert_marked(proxy.post('"k"', BODY), refreshed=True)
@@ -75,7 +75,7 @@ class SuccessfulRefresh(RefreshCase):
 
 class Fallback(RefreshCase):
     def test_failed_get_falls_back_to_recorded_response(self):
-        """[R74] A retry gets the recorded response if the refresh request fails or returns an unusable status."""
+        """A retry gets the recorded response if the refresh request fails or returns an unusable status."""
         upstream, proxy, first = self.create_resource(upstreams={"app": {"timeouts": {"response": "1500ms"}}})
         failures = {"404": (current(status=404),), "403": (current(status=403),), "500": (current(status=500),),
                     "304": (current(status=304),),
@@ -92,7 +92,7 @@ class Fallback(RefreshCase):
         self.assertEqual(upstream.hits() - len(self.get_requests(upstream)), 1)
 
     def test_cross_origin_location_is_not_fetched(self):
-        """[R88][R101] The client's credentials must not be sent to another host."""
+        """The client's credentials must not be sent to another host."""
         for location in ("http://other.example.com/pay/7", "//other.example.com/pay/7",
                          "https://api.example.com:444/pay/7",
                          "http://api.example.com@127.0.0.1/7", "ftp://api.example.com/7", "not a reference"):
@@ -102,7 +102,7 @@ class Fallback(RefreshCase):
                 self.assertEqual(upstream.hits(), 1)
 
     def test_response_without_location_is_not_refreshed(self):
-        """[R74] A recorded response without a Location header is replayed without a refresh request."""
+        """A recorded response without a Location header is replayed without a refresh request."""
         upstream, proxy, first = self.create_resource(response_bytes(201, b"created"))
         response = proxy.post('"k"', BODY)
         self.assertEqual((response.status, response.body, response.replayed), (201, b"created", True))
@@ -110,7 +110,7 @@ class Fallback(RefreshCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_errors_and_redirects_are_not_refreshed(self):
-        """[R74][R88] A recorded error or redirect is replayed without a refresh request."""
+        """A recorded error or redirect is replayed without a refresh request."""
         for status in (303, 302, 400, 422, 500):
             with self.subTest(status):
                 upstream, proxy, first = self.create_resource(created(status=status))
@@ -145,7 +145,7 @@ class RefreshRequest(RefreshCase):
         self.assertEqual((get.body, get.all("Content-Length"), get.all("Transfer-Encoding")), (b"", [], []))
 
     def test_conditional_and_range_headers_are_not_forwarded(self):
-        """[R137] A 304 or 206 from the GET could not be used as the response to a POST."""
+        """A 304 or 206 from the GET could not be used as the response to a POST."""
         upstream, proxy, _ = self.create_resource()
         upstream.respond_once(current())
         conditions = [("If-None-Match", '"v2"'), ("If-Modified-Since", "Sun, 06 Nov 1994 08:49:37 GMT"),
@@ -155,7 +155,7 @@ class RefreshRequest(RefreshCase):
             self.assertEqual(self.get_requests(upstream)[0].all(name), [], name)
 
     def test_fingerprint_mismatch_is_rejected_without_get(self):
-        """[R41] Reusing a key with a different body returns `key-reused` and does not trigger a refresh request."""
+        """Reusing a key with a different body returns `key-reused` and does not trigger a refresh request."""
         upstream, proxy, _ = self.create_resource()
         self.assert_problem(proxy.post('"k"', b"other"), "key-reused")
         self.assertEqual(upstream.hits(), 1)

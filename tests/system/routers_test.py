@@ -171,7 +171,7 @@ class Routers(SystemCase):
                 return None
 
     def test_protected_handler_is_reached_only_through_its_route(self):
-        """[R126] The proxy and the application agree on the request, or the proxy rejects it."""
+        """The proxy and the application agree on the request, or the proxy rejects it."""
         proxies = self.start_proxies()
         for (router, proxy), (name, request) in itertools.product(proxies.items(), PROTECTED.items()):
             handler = None if router == "go" and name in ("refund", "close") else name

@@ -67,7 +67,7 @@ class ShadowOutcomes(ShadowCase):
             gate.set()
 
     def test_fingerprint_mismatch_is_forwarded(self):
-        """[R41] The record is not changed."""
+        """The record is not changed."""
         upstream, proxy = self.shadow()
         for body in (BODY, b"other", BODY):
             self.assert_forwarded(proxy.post('"k"', body))
@@ -76,7 +76,7 @@ class ShadowOutcomes(ShadowCase):
         self.assert_logged(proxy, None, "key_reused", "replayed")
 
     def test_concurrent_duplicate_is_forwarded(self):
-        """[R56] The duplicate does not wait, even with `in_flight.action: wait`."""
+        """The duplicate does not wait, even with `in_flight.action: wait`."""
         for policy in ({}, {"in_flight": {"action": "wait", "wait": "15s"}}):
             gate = Gate()
             upstream, proxy = self.shadow(policy=policy)
@@ -91,7 +91,7 @@ class ShadowOutcomes(ShadowCase):
             self.assert_counted(proxy, in_flight=1)
 
     def test_retry_after_unknown_outcome_is_forwarded(self):
-        """[R62] In shadow mode, a retry after an unknown outcome is forwarded and counted as `outcome_unknown`."""
+        """In shadow mode, a retry after an unknown outcome is forwarded and counted as `outcome_unknown`."""
         upstream, proxy = self.shadow()
         upstream.respond_once(CLOSE)
         self.assertEqual(proxy.post('"k"', BODY).status, 502)
@@ -100,7 +100,7 @@ class ShadowOutcomes(ShadowCase):
         self.assert_counted(proxy, outcome_unknown=1)
 
     def test_no_probe_or_refresh_requests_are_sent(self):
-        """[R62] In shadow mode, the proxy sends no outcome probes or refresh requests even if they are configured."""
+        """In shadow mode, the proxy sends no outcome probes or refresh requests even if they are configured."""
         policy = {"unknown_outcome": "ask", "ask": {"get": "/payments/by-key/{key}"}, "replay": {"mode": "refresh"}}
         upstream, proxy = self.shadow(response_bytes(201, b"created", [("Location", "/pay/7")]), policy=policy)
         upstream.respond_once(CLOSE)
@@ -112,7 +112,7 @@ class ShadowOutcomes(ShadowCase):
         self.assert_counted(proxy, outcome_unknown=1, refreshed=1)
 
     def test_accept_encoding_is_not_overridden(self):
-        """[R84] `record.accept_encoding: identity` has no effect in shadow mode."""
+        """`record.accept_encoding: identity` has no effect in shadow mode."""
         upstream, proxy = self.shadow(policy={"record": {"accept_encoding": "identity"}})
         for _ in range(2):
             proxy.post('"k"', BODY, fields=[("Accept-Encoding", "gzip, br")])
@@ -132,7 +132,7 @@ class ShadowOutcomes(ShadowCase):
             self.assertIn("x-checksum", repr(request.trailers).lower())
 
     def test_retry_after_oversized_response_is_forwarded(self):
-        """[R86] In shadow mode, a retry after an oversized response is forwarded and counted as `not_replayable`."""
+        """In shadow mode, a retry after an oversized response is forwarded and counted as `not_replayable`."""
         upstream, proxy = self.shadow(response_bytes(201, b"x" * 2000), policy={"record": {"body_limit": "1KiB"}})
         for _ in range(2):
             self.assert_forwarded(proxy.post('"k"', BODY), b"x" * 2000)
@@ -140,7 +140,7 @@ class ShadowOutcomes(ShadowCase):
         self.assert_counted(proxy, not_replayable=1)
 
     def test_expired_key_is_forwarded(self):
-        """[R106] An enforced policy with `after_ttl: reject` would reject the request."""
+        """An enforced policy with `after_ttl: reject` would reject the request."""
         upstream, proxy = self.shadow(policy={"lease": "1s", "ttl": "1s", "after_ttl": "reject", "tombstone": "1h"})
         proxy.post('"k"', BODY)
 
@@ -154,7 +154,7 @@ class ShadowOutcomes(ShadowCase):
 
 class ShadowRejections(ShadowCase):
     def test_missing_and_invalid_keys_are_forwarded_unchanged(self):
-        """[R4] In shadow mode, requests with missing or invalid keys are counted, logged and forwarded unchanged."""
+        """In shadow mode, requests with missing or invalid keys are counted, logged and forwarded unchanged."""
         upstream, proxy = self.shadow(policy={"key": {"syntax": "string", "max_length": 10}})
         cases = [([], "key_missing"), ([("Idempotency-Key", "bare")], "key_invalid"),
                  ([("Idempotency-Key", '"12345678901"')], "key_invalid"),
@@ -168,7 +168,7 @@ class ShadowRejections(ShadowCase):
         self.assert_logged(proxy, *[kind for _, kind in cases for _ in range(2)])
 
     def test_request_without_principal_is_forwarded(self):
-        """[R37] In shadow mode, a request without the scope header is forwarded and counted as `principal_missing`."""
+        """In shadow mode, a request without the scope header is forwarded and counted as `principal_missing`."""
         upstream, proxy = self.shadow(policy={"scope": ["route", "header:Authorization"]})
         for _ in range(2):
             self.assert_forwarded(proxy.post('"k"', BODY))
@@ -176,7 +176,7 @@ class ShadowRejections(ShadowCase):
         self.assert_counted(proxy, principal_missing=2)
 
     def test_requests_are_forwarded_when_store_is_unavailable(self):
-        """[R70] Shadow mode ignores `store_down`."""
+        """Shadow mode ignores `store_down`."""
         url = f"postgresql://nobody@127.0.0.1:{free_port()}/none"
         upstream = self.upstream()
         proxy = self.proxy(self.config(upstream, {"mode": "shadow"}, store={"url": url}), until="alive")
@@ -188,7 +188,7 @@ class ShadowRejections(ShadowCase):
 
 class Rollout(ShadowCase):
     def test_shadow_records_are_replayed_after_switch_to_enforce(self):
-        """[R41] Only the first response is recorded."""
+        """Only the first response is recorded."""
         upstream = self.upstream()
         proxy = self.proxy(self.config(upstream, {"mode": "shadow"}))
         for body in (b"first", b"second"):

@@ -101,7 +101,7 @@ class Signals(SystemCase):
             self.assertEqual(proxy.wait(), 1)
 
     def test_two_signals_in_quick_succession_still_drain(self):
-        """[R148] Under GNU timeout, a shell or systemd, a signal can arrive both via the process group and directly."""
+        """Under GNU timeout, a shell or systemd, a signal can arrive both via the process group and directly."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), server={"timeouts": {"drain": "20s"}})
         with proxy.connect() as connection:
@@ -115,7 +115,7 @@ class Signals(SystemCase):
         self.assertEqual(proxy.wait(), 0)
 
     def test_idle_tls_connection_does_not_delay_drain(self):
-        """[R148] A connection that has not started its handshake can be closed safely."""
+        """A connection that has not started its handshake can be closed safely."""
         files = CertificateAuthority(self.directory).issue("first.example")
         port = free_port()
         tls = {"certificate": files[0], "private_key": files[1]}

@@ -116,8 +116,8 @@ class FullDisk(SqliteCase):
         raise AssertionError("the disk did not become full")
 
     def test_full_disk_rejects_claims_and_recovers(self):
-        """[R57][R70][R72] While the disk is full, new keys get 503 but recorded responses are still replayed. A request
-        that was already forwarded gets its response. If it does not fit, it is recorded once space is freed."""
+        """While the disk is full, new keys get 503 but recorded responses are still replayed. A request that was
+        already forwarded gets its response. If it does not fit, it is recorded once space is freed."""
         upstream, proxy = self.setup_pair(response_bytes(201, b"done"))
         first = proxy.post('"before"', BODY)
         gate = Gate()
@@ -189,7 +189,7 @@ class FullDisk(SqliteCase):
 
 class DeletedFile(SqliteCase):
     def test_deleted_database_makes_store_unavailable(self):
-        """[R57] Writes to an unlinked file would be lost. Only a restart creates a new database."""
+        """Writes to an unlinked file would be lost. Only a restart creates a new database."""
         upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT)
         proxy.post('"before"', BODY)
         os.remove(self.file())
@@ -208,7 +208,7 @@ class CrashRecovery(SqliteCase):
         return upstream, proxy, first
 
     def test_earlier_records_survive_corrupt_wal_tail(self):
-        """[R57] If the end of the SQLite write-ahead log is corrupt, earlier responses are replayed after a restart."""
+        """If the end of the SQLite write-ahead log is corrupt, earlier responses are replayed after a restart."""
         rng = random.Random(7)
         for corruption in ("truncated", "overwritten", "trailing garbage"):
             with self.subTest(corruption):

@@ -38,7 +38,7 @@ class ReadOnly(OutageCase):
     """The SQLite store is readable, but writes are blocked."""
 
     def test_store_down_pass_does_not_repeat_unknown_attempt(self):
-        """[R62][R71] `store_down: pass` does not apply once the proxy has found a record for the key."""
+        """`store_down: pass` does not apply once the proxy has found a record for the key."""
         upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT, policy={"store_down": "pass", "unknown_outcome": "ask",
                                                                        "ask": {"get": "/by-key/{key}"}})
         upstream.respond_once(CLOSE)
@@ -57,7 +57,6 @@ class ClaimsFail(OnPostgres, OutageCase):
                  "CREATE TRIGGER fail BEFORE INSERT ON records FOR EACH ROW EXECUTE FUNCTION fail()")
 
     def test_duplicate_that_has_waited_is_not_passed(self):
-        """[R71]"""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, CLOSE, server={"threads": 1},
                                           policy={"store_down": "pass", "in_flight": {"action": "wait", "wait": "20s"}})
@@ -71,7 +70,7 @@ class ClaimsFail(OnPostgres, OutageCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_retry_whose_record_was_found_among_several_ids_is_not_passed(self):
-        """[R71] The body of the retry repeats the key, so a lookup of the first ID precedes the claim."""
+        """The body of the retry repeats the key, so a lookup of the first ID precedes the claim."""
         key = "3f2b8c1e-7a94-4d65-b0e3-9c5d1a6f8e27"
         upstream, proxy = self.setup_pair(CLOSE, policy={"store_down": "pass", "fingerprint": "off",
                                                          "scope": ["route", "caller"]})
@@ -88,7 +87,7 @@ class PostgresUnavailable(OnPostgres, OutageCase):
         self.addCleanup(self.postgres.ensure_running)
 
     def test_returns_503_until_store_recovers(self):
-        """[R70] Keyed requests are not forwarded during the outage."""
+        """Keyed requests are not forwarded during the outage."""
         upstream, proxy = self.setup_pair()
         proxy.post('"before"', BODY)
         self.postgres.stop()
@@ -110,7 +109,7 @@ class PostgresUnavailable(OnPostgres, OutageCase):
         wait_until(lambda: proxy.metric("oncegate_store_up") == 0, "oncegate_store_up is 0")
 
     def test_proxy_starts_while_store_is_unavailable(self):
-        """[R70] With `store.required: false`, the proxy returns 503 until PostgreSQL is available."""
+        """With `store.required: false`, the proxy returns 503 until PostgreSQL is available."""
         upstream = self.upstream()
         config = self.config(upstream)
         self.postgres.stop()
@@ -131,19 +130,20 @@ class PostgresUnavailable(OnPostgres, OutageCase):
         self.assertEqual(wait_until(lambda: proxy.post('"k"', BODY).json().get("reference"), "a reference"), expected)
 
     def test_store_down_pass_forwards_without_recording(self):
-        """[R71] The responses have `Idempotency-Recorded: false` and are counted."""
-        upstream, proxy = self.setup_pair(policy={"store_down": "pass"})
+        """The responses have `Idempotency-Recorded: false` and are counted."""
+        upstream, proxy = self.setup_pair(response_bytes(201, b"paid"), policy={"store_down": "pass"})
         self.postgres.stop()
         for _ in range(2):
             response = proxy.post('"k"', BODY)
-            self.assertEqual((response.status, response.get("Idempotency-Recorded")), (201, "false"))
+            self.assertEqual((response.status, response.body, response.get("Idempotency-Recorded")),
+                             (201, b"paid", "false"))
         self.assertEqual(upstream.hits(), 2)
-        self.assertGreater(proxy.metric("oncegate_unrecorded_total", route="pay"), 0)
+        self.assert_metric(proxy, 2, "oncegate_unrecorded_total", route="pay")
         self.postgres.start()
         wait_until(lambda: proxy.post('"k"', BODY).replayed, "replays resume")
 
     def test_claim_survives_store_crash_during_request(self):
-        """[R57][R72] The response is delivered immediately and recorded after PostgreSQL restarts."""
+        """The response is delivered immediately and recorded after PostgreSQL restarts."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done"), store=SHORT_TIMEOUT)
         first = self.start_request(proxy)
@@ -160,7 +160,7 @@ class PostgresUnavailable(OnPostgres, OutageCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_records_survive_store_crash(self):
-        """[R57] Responses delivered before a PostgreSQL crash are replayed after the store and the proxy restart."""
+        """Responses delivered before a PostgreSQL crash are replayed after the store and the proxy restart."""
         upstream, proxy = self.setup_pair()
         first = {number: proxy.post(f'"{number}"', BODY) for number in range(20)}
         self.postgres.crash()
@@ -172,7 +172,7 @@ class PostgresUnavailable(OnPostgres, OutageCase):
         self.assertEqual(upstream.hits(), 20)
 
     def test_reconnects_after_sessions_are_terminated(self):
-        """[R70][R72] After losing its PostgreSQL sessions, the proxy reconnects and replays recorded responses."""
+        """After losing its PostgreSQL sessions, the proxy reconnects and replays recorded responses."""
         upstream, proxy = self.setup_pair()
         database = self.store_url().rpartition("/")[2]
         for number in range(5):
@@ -187,7 +187,7 @@ class PostgresUnavailable(OnPostgres, OutageCase):
 @on_both_stores
 class BlockedWrites(OutageCase):
     def test_blocked_claim_returns_503(self):
-        """[R57][R70] The claim times out and the request is not forwarded. The key does not stay in flight."""
+        """The claim times out and the request is not forwarded. The key does not stay in flight."""
         upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT, policy={"lease": "1s"})
         with blocked_store(self):
             before = time.monotonic()
@@ -215,7 +215,7 @@ class BlockedWrites(OutageCase):
         self.assertEqual(upstream.hits(), 0)
 
     def test_response_is_recorded_once_writes_resume(self):
-        """[R72] The client gets the response marked as unrecorded, and retries are not executed in the meantime."""
+        """The client gets the response marked as unrecorded, and retries are not executed in the meantime."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"done", [("X-Order", "1")]), store=SHORT_TIMEOUT)
         first = self.start_request(proxy)
@@ -234,7 +234,7 @@ class BlockedWrites(OutageCase):
         self.assertGreater(proxy.metric("oncegate_unrecorded_total", route="pay"), 0)
 
     def test_claim_survives_outage_shorter_than_lease(self):
-        """[R66][R72] A request in flight during a store outage shorter than its lease completes and is recorded."""
+        """A request in flight during a store outage shorter than its lease completes and is recorded."""
         gate = Gate()
         upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT, policy={"lease": "20s"})
         upstream.respond_once(gate, response_bytes(201, b"done"))

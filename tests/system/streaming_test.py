@@ -70,7 +70,7 @@ class Streaming(SystemCase):
             self.assertEqual(connection.receive("GET").body, b"earlylate")
 
     def test_large_keyed_upload_is_spooled_to_disk(self):
-        """[R69] A body larger than 1 MiB reaches the upstream intact."""
+        """A body larger than 1 MiB reaches the upstream intact."""
         upstream, proxy = self.setup_pair()
         proxy.post('"warm"')
         before = proxy.memory_bytes()
@@ -82,7 +82,7 @@ class Streaming(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_truncated_response_never_appears_complete(self):
-        """[R147] If the upstream disconnects during the response body, the client gets a transfer error or a 502."""
+        """If the upstream disconnects during the response body, the client gets a transfer error or a 502."""
         upstream, proxy = self.setup_pair()
         for end in (CLOSE, RESET):
             for head in (b"HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n",

@@ -25,9 +25,6 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
   endif()
   oncegate_python_test("system: ${name}" "${labels}" system/${name}_test.py)
 endforeach()
-foreach(name citus citus_failures citus_routing)
-  set_tests_properties("${build_prefix}system: ${name}" PROPERTIES SKIP_REGULAR_EXPRESSION "\nOK \\(skipped=")
-endforeach()
 if(ONCEGATE_SANITIZE)
   # This file limits the latency of 300 concurrent clients, for which an instrumented program needs the whole machine.
   set_tests_properties("${build_prefix}system: postgres_limits" PROPERTIES RUN_SERIAL ON)
@@ -101,6 +98,5 @@ oncegate_python_test("bench: overloaded upstream smoke run" system bench/overloa
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT build_prefix)
   oncegate_python_test("bench: instruction and system call counts" system bench/instructions.py
       $<TARGET_FILE:oncegate> --check FULL)
-  set_tests_properties("bench: instruction and system call counts" PROPERTIES
-      RUN_SERIAL ON SKIP_REGULAR_EXPRESSION "Not compared: ")
+  set_tests_properties("bench: instruction and system call counts" PROPERTIES RUN_SERIAL ON)
 endif()

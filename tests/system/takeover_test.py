@@ -16,8 +16,8 @@ BODY = b'{"amount":100}'
 
 class SuspendedOwner(OnPostgres, SystemCase):
     def test_late_response_completes_unknown_record(self):
-        """[R68] The proxy that forwarded the request is suspended until its lease expires and the outcome becomes
-        unknown. When it resumes, it must still record the upstream's response."""
+        """The proxy that forwarded the request is suspended until its lease expires and the outcome becomes unknown.
+        When it resumes, it must still record the upstream's response."""
         gate = Gate()
         upstream = self.upstream(gate, response_bytes(201, b"late"))
         config = self.config(upstream, {"lease": "1s"})
@@ -37,8 +37,8 @@ class SuspendedOwner(OnPostgres, SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_late_response_is_recorded_after_inconclusive_probe(self):
-        """[R68] While the proxy that forwarded the request is suspended, a second proxy queries the upstream for the
-        outcome and gets 500. When the first proxy resumes, it must still record the upstream's response."""
+        """While the proxy that forwarded the request is suspended, a second proxy queries the upstream for the outcome
+        and gets 500. When the first proxy resumes, it must still record the upstream's response."""
         gate = Gate()
         upstream = self.upstream(response_bytes(500))
         upstream.respond_once(gate, response_bytes(201, b"late"))
@@ -57,7 +57,7 @@ class SuspendedOwner(OnPostgres, SystemCase):
         self.assertEqual(owner.metric("oncegate_stale_completions_total", route="pay"), 0)
 
     def test_late_response_is_not_recorded_after_takeover(self):
-        """[R68] With `unknown_outcome: retry`, another instance has already completed the record."""
+        """With `unknown_outcome: retry`, another instance has already completed the record."""
         gate = Gate()
         upstream = self.upstream(response_bytes(201, b"second"))
         upstream.respond_once(gate, response_bytes(201, b"late"))
@@ -81,8 +81,8 @@ class SuspendedOwner(OnPostgres, SystemCase):
         self.assertIn("second", other.keys("show", record).stdout)
 
     def test_superseded_owner_never_completes_a_different_response(self):
-        """[R68] The owner's client gets the recorded response, or a reset if the owner's response has started. It does
-        not get the response to a different request that reused the key after an operator released it."""
+        """The owner's client gets the recorded response, or a reset if the owner's response has started. It does not
+        get the response to a different request that reused the key after an operator released it."""
         gate = Gate()
         large = response_bytes(201, b"x" * 300_000)
         scripts = {"reused": (gate, response_bytes(201, b"own")), "large": (gate, large), "failed": (gate, CLOSE),
@@ -117,7 +117,7 @@ class SuspendedOwner(OnPostgres, SystemCase):
 @on_both_stores
 class Takeover(SystemCase):
     def test_only_one_concurrent_retry_takes_over(self):
-        """[R56][R63] With `unknown_outcome: retry`, exactly one of 50 concurrent retries is forwarded as attempt 2."""
+        """With `unknown_outcome: retry`, exactly one of 50 concurrent retries is forwarded as attempt 2."""
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, response_bytes(201, b"second"), policy={"unknown_outcome": "retry"})
         upstream.respond_once(CLOSE)
@@ -136,7 +136,7 @@ class Takeover(SystemCase):
         self.assertEqual(upstream.requests[1].get("Idempotency-Attempt"), "2")
 
     def test_different_payload_does_not_take_over(self):
-        """[R41][R63] The unknown record keeps its fingerprint."""
+        """The unknown record keeps its fingerprint."""
         upstream, proxy = self.setup_pair(policy={"unknown_outcome": "retry"})
         upstream.respond_once(CLOSE)
         proxy.post('"k"', BODY)
@@ -144,7 +144,7 @@ class Takeover(SystemCase):
         self.assertEqual(upstream.hits(), 1)
 
     def test_unsent_second_attempt_keeps_outcome_unknown(self):
-        """[R61][R62] The key cannot be released, because the first attempt may have been executed."""
+        """The key cannot be released, because the first attempt may have been executed."""
         upstream, proxy = self.setup_pair(policy={"unknown_outcome": "retry"})
         upstream.respond_once(CLOSE)
         proxy.post('"k"', BODY)

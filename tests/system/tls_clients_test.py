@@ -64,7 +64,7 @@ class TlsClients(TlsCase):
         self.assertIn("proto=https", request.get("Forwarded"))
 
     def test_problem_type_uses_https(self):
-        """[R95] The problem type URL uses the https scheme when the client connects over TLS."""
+        """The problem type URL uses the https scheme when the client connects over TLS."""
         _, _, port = self.tls_pair()
         problem = json.loads(self.curl(port, "-X", "POST", "--data", "{}", path="/pay"))
         self.assertEqual(problem["type"], f"https://127.0.0.1:{port}/.well-known/idempotency#key-missing")
@@ -97,7 +97,7 @@ class TlsClients(TlsCase):
             self.assertIs(connection.sock, sock)
 
     def test_disconnect_during_transfer_does_not_affect_other_clients(self):
-        """[R64] Clients disconnect during a download or an upload, with and without close_notify."""
+        """Clients disconnect during a download or an upload, with and without close_notify."""
         upstream = self.upstream(b"HTTP/1.1 200 OK\r\nContent-Length: 100000000\r\n\r\n", bytes(50_000_000), CLOSE)
         _, _, port = self.tls_pair(upstream)
         for request in (b"GET /down HTTP/1.1\r\nHost: a\r\n\r\n",
@@ -126,7 +126,7 @@ class TlsClients(TlsCase):
         self.assertEqual((output["status"], output["body"]), (200, "{}"))
 
     def test_websocket(self):
-        """[R135] The tunnel connects a TLS client to a plaintext upstream."""
+        """The tunnel connects a TLS client to a plaintext upstream."""
         server = NodeServer("websocket_server.mjs")
         self.addCleanup(server.stop)
         port, listener = self.listener()
@@ -149,7 +149,7 @@ class ClientCertificates(TlsCase):
         return response
 
     def test_keys_are_scoped_by_client_certificate(self):
-        """[R34][R37] A client without a certificate gets 400."""
+        """A client without a certificate gets 400."""
         upstream, _, port = self.tls_pair(policy={"scope": ["route", "client_cert"]}, client_auth="optional",
                                           client_ca=self.authority.certificate)
         alice, bob = self.authority.issue("alice"), self.authority.issue("bob")
@@ -257,7 +257,7 @@ class HttpsUpstream(TlsCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_untrusted_upstream_certificate_returns_502(self):
-        """[R61] The request is not sent."""
+        """The request is not sent."""
         upstream, _, port = self.tls_pair()
         front = self.start_front_proxy(port, ca=CertificateAuthority(self.directory, "untrusted").certificate)
         self.assert_problem(front.request("GET", "/plain"), "upstream-unreachable")

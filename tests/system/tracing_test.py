@@ -43,7 +43,7 @@ class TracingCase(SystemCase):
 @on_both_stores
 class Spans(TracingCase):
     def test_waiter_and_replay_link_to_original_span(self):
-        """[R74] Each request continues its caller's trace, and all three receive the same response."""
+        """Each request continues its caller's trace, and all three receive the same response."""
         gate, collector = Gate(), self.collector()
         upstream, proxy = self.setup_traced(collector, gate, response_bytes(201, b"done"),
                                             policy={"in_flight": {"action": "wait", "wait": "20s"}})

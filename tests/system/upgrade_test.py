@@ -26,7 +26,7 @@ class Upgrade(SystemCase):
         return server, self.proxy(self.config_for(server))
 
     def test_websocket_echo(self):
-        """[R135] Covers text and binary frames, all three payload length encodings, and the closing handshake."""
+        """Covers text and binary frames, all three payload length encodings, and the closing handshake."""
         _, proxy = self.echo_pair()
         for size in (10, 1000, MIB):
             with self.subTest(size):
@@ -39,7 +39,7 @@ class Upgrade(SystemCase):
         self.assertGreater(entry["bytes_out"], MIB)
 
     def test_upgrade_is_disabled_by_default(self):
-        """[R90][R135] The upstream receives an ordinary request."""
+        """The upstream receives an ordinary request."""
         _, proxy = self.echo_pair()
         output = json.loads(node("websocket_client.mjs", f"http://127.0.0.1:{proxy.port}/plain", 10))
         self.assertEqual(output["status"], 426)
@@ -59,7 +59,7 @@ class Upgrade(SystemCase):
         wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="chat") == 0, "the tunnel closes")
 
     def test_tunnel_is_closed_at_drain_timeout(self):
-        """[R148] The proxy still exits with code 0."""
+        """The proxy still exits with code 0."""
         proxy, connection = self.tunnel(self.upstream(UPGRADE_RESPONSE), server={"timeouts": {"drain": "300ms"}})
         proxy.terminate()
         self.assertTrue(connection.closed_by_peer())

@@ -36,7 +36,7 @@ class NodeUpstream(SystemCase):
             self.assertEqual(connection.request("GET", "/connections").body, b"1")
 
     def test_early_hints_and_trailers(self):
-        """[R124][R78] The proxy forwards 103 Early Hints responses and trailers from the upstream to the client."""
+        """The proxy forwards 103 Early Hints responses and trailers from the upstream to the client."""
         with self.oncegate.connect() as connection:
             with_hints = connection.request("GET", "/hints")
             self.assertEqual([head.status for head in with_hints.interim], [103])
@@ -107,7 +107,7 @@ class NginxUpstream(SystemCase):
         self.assert_replay_of(first, oncegate.post('"k"', target="/pay/../pay/missing"))
 
     def test_early_413_reaches_client(self):
-        """[R128] nginx responds without reading the body and closes the connection."""
+        """nginx responds without reading the body and closes the connection."""
         with self.oncegate.connect() as connection:
             connection.send(b"POST /up HTTP/1.1\r\nHost: a\r\nContent-Length: 5000000\r\n\r\n" + bytes(100_000))
             self.assertEqual(connection.receive().status, 413)

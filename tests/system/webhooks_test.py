@@ -70,7 +70,7 @@ class WebhookCase(SystemCase):
 
 class AllSenders(WebhookCase):
     def test_duplicate_delivery_is_replayed(self):
-        """[R8][R109][R110][R111] A duplicate webhook gets the original 200 response and is not forwarded."""
+        """A duplicate webhook gets the original 200 response and is not forwarded."""
         upstream, proxy = self.receiver()
         for sender, messages in self.senders():
             with self.subTest(sender):
@@ -81,7 +81,7 @@ class AllSenders(WebhookCase):
                 self.assertEqual(upstream.hits() - before, 1)
 
     def test_headers_and_body_are_forwarded_unchanged(self):
-        """[R10][R150] Any change could invalidate the signature."""
+        """Any change could invalidate the signature."""
         upstream, proxy = self.receiver()
         for sender, messages in self.senders():
             with self.subTest(sender):
@@ -92,7 +92,7 @@ class AllSenders(WebhookCase):
                 self.assertEqual(upstream.requests[-1].body, body)
 
     def test_each_event_executes_once_in_any_order(self):
-        """[R34][R110] Each event reaches the upstream once in any delivery order, and duplicates get a replay."""
+        """Each event reaches the upstream once in any delivery order, and duplicates get a replay."""
         for order in ORDERS:
             upstream, proxy = self.receiver()
             for sender, messages in self.senders():
@@ -110,7 +110,7 @@ class AllSenders(WebhookCase):
                     self.assertEqual(upstream.hits() - before, 2)
 
     def test_concurrent_duplicate_gets_409(self):
-        """[R113] A 200 would stop the sender's retries, and a 410 would cancel the subscription."""
+        """A 200 would stop the sender's retries, and a 410 would cancel the subscription."""
         upstream, proxy = self.receiver()
         for sender, messages in self.senders():
             with self.subTest(sender):
@@ -128,7 +128,7 @@ class AllSenders(WebhookCase):
                 self.assertEqual(upstream.hits() - before, 1)
 
     def test_redelivery_after_failure_is_executed(self):
-        """[R92][R109] After a webhook delivery fails, the redelivery is forwarded and its response is recorded."""
+        """After a webhook delivery fails, the redelivery is forwarded and its response is recorded."""
         failures = {"500": (response_bytes(500, b"bug"),), "503": (response_bytes(503, b"down"),),
                     "404": (response_bytes(404, b"no"),), "410": (response_bytes(410, b"gone"),),
                     "502": (response_bytes(502, b"gateway"),), "connection closed": (CLOSE,)}
@@ -148,7 +148,7 @@ class AllSenders(WebhookCase):
 
 class SenderSpecific(WebhookCase):
     def test_webhook_preset(self):
-        """[R102][R109] Only the body is fingerprinted, the ID is optional, and the TTL is at least four days."""
+        """Only the body is fingerprinted, the ID is optional, and the TTL is at least four days."""
         upstream, proxy = self.receiver()
         message = load_messages("standard-webhooks")["A1"]
         first = self.deliver(proxy, message)
@@ -167,7 +167,7 @@ class SenderSpecific(WebhookCase):
         self.assertGreaterEqual(route["ttl_ms"], 4 * 24 * 3600 * 1000)
 
     def test_only_2xx_responses_are_recorded(self):
-        """[R91][R109][R110] Any other status releases the key."""
+        """Any other status releases the key."""
         upstream, proxy = self.receiver()
         message = load_messages("standard-webhooks")["A1"]
         for status in (200, 201, 202, 204, 301, 302, 307, 400, 401, 404, 409, 410, 422, 429, 500, 502, 503, 504, 599):
@@ -179,7 +179,7 @@ class SenderSpecific(WebhookCase):
                 self.assertEqual(upstream.hits() - before, 1 if status < 300 else 2)
 
     def test_github_apps_with_same_delivery_id_are_isolated(self):
-        """[R34][R112] GitHub sends the same ID to every subscriber, so the scope must include the app or the path."""
+        """GitHub sends the same ID to every subscriber, so the scope must include the app or the path."""
         messages = load_messages("github")
         by_path = {"github": {**POLICIES["github"], "scope": ["route", "path"]}}
         separate_paths = {name: message.replace(b"/hooks/github ", b"/hooks/github/second ")
@@ -195,14 +195,14 @@ class SenderSpecific(WebhookCase):
                 self.assertEqual(upstream.hits(), 2)
 
     def test_shopify_event_with_two_subscriptions_executes_once(self):
-        """[R110] The deliveries have different webhook IDs but the same event ID and topic."""
+        """The deliveries have different webhook IDs but the same event ID and topic."""
         upstream, proxy = self.receiver()
         messages = load_messages("shopify")
         self.assert_replay_of(self.deliver(proxy, messages["A1"]), self.deliver(proxy, messages["A3"]))
         self.assertEqual(upstream.hits(), 1)
 
     def test_cloudevents_binary_and_structured_modes_share_keys(self):
-        """[R8] In both modes, `source` and `id` identify the event."""
+        """In both modes, `source` and `id` identify the event."""
         upstream, proxy = self.receiver()
         messages = load_messages("cloudevents")
         self.assert_replay_of(self.deliver(proxy, messages["A1"]), self.deliver(proxy, messages["A3"]))
@@ -213,14 +213,14 @@ class SenderSpecific(WebhookCase):
                          "the same ID from a different source is a new event")
 
     def test_cloudevents_headers_are_percent_decoded(self):
-        """[R8] See the CloudEvents HTTP binding 1.0.2, section 3.1.3.2."""
+        """See the CloudEvents HTTP binding 1.0.2, section 3.1.3.2."""
         upstream, proxy = self.receiver()
         messages = load_messages("cloudevents")
         self.assert_replay_of(self.deliver(proxy, messages["C1"]), self.deliver(proxy, messages["C2"]))
         self.assertEqual(upstream.hits(), 1)
 
     def test_cloudevents_binary_mode_ignores_id_in_body(self):
-        """[R8] In binary mode, the body contains only the event data."""
+        """In binary mode, the body contains only the event data."""
         upstream, proxy = self.receiver()
         messages = load_messages("cloudevents")
         events = [message.replace(b'"order":"6735"', b'"source":"/x","id":"1"')
@@ -232,8 +232,8 @@ class SenderSpecific(WebhookCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_stripe_event_with_changed_amount_is_rejected(self):
-        """[R41][R50] An event with a known ID but a different amount is rejected. The error says that the body differs
-        but does not reveal the amount."""
+        """An event with a known ID but a different amount is rejected. The error says that the body differs but does
+        not reveal the amount."""
         upstream, proxy = self.receiver()
         message = load_messages("stripe")["A1"]
         self.deliver(proxy, message)

@@ -56,7 +56,7 @@ TEST_CASE("a JSON access log line has the documented fields in order") {
           R"("trace_id":"4bf92f3577b34da6a3ce929d0e0e4736","client":"127.0.0.1"})");
 }
 
-TEST_CASE("an access log line includes the plaintext idempotency key only if the log entry provides it", "[R40]") {
+TEST_CASE("an access log line includes the plaintext idempotency key only if the log entry provides it") {
     auto info = make_request_info();
     CHECK(json_line(info, 0).find("\"key\":") == std::string::npos);
     info.key = "a \"key\"";

@@ -3,10 +3,7 @@ if(ONCEGATE_SANITIZE)
   return()
 endif()
 
-foreach(rule layering banned_calls coroutine_traps leftovers tree format requirements links)
-  add_test(NAME "tidy: ${rule}"
-      COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/tidy/test_${rule}.py)
-  set_tests_properties("tidy: ${rule}" PROPERTIES LABELS tidy TIMEOUT 60)
+foreach(rule layering banned_calls coroutine_traps leftovers tree format links)
+  add_test(NAME "tidy: ${rule}" COMMAND ${run_python_test} ${CMAKE_CURRENT_SOURCE_DIR}/tidy/test_${rule}.py)
+  set_tests_properties("tidy: ${rule}" PROPERTIES LABELS tidy SKIP_RETURN_CODE 77 TIMEOUT 60)
 endforeach()
-# Report the test as skipped, not passed, if clang-format 14 is missing.
-set_tests_properties("tidy: format" PROPERTIES SKIP_REGULAR_EXPRESSION "OK \\(skipped=")

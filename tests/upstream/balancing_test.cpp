@@ -302,7 +302,7 @@ TEST_CASE("unix socket connections are pooled, and a missing socket is reported"
     CHECK(result.error().text == "unix:/nonexistent/app.sock: cannot connect: No such file or directory");
 }
 
-TEST_CASE("https connections are pooled, and a handshake error fails over to the next server", "[R61]") {
+TEST_CASE("https connections are pooled, and a handshake error fails over to the next server") {
     asio::io_context io;
     const test::TestAuthority authority;
     const test::TestAuthority untrusted_ca("Untrusted CA");
@@ -352,7 +352,7 @@ TEST_CASE("requests alternate between the addresses of a name, also on idle conn
     }
 }
 
-TEST_CASE("an unresponsive address is ejected, and its request moves to the next address", "[R61]") {
+TEST_CASE("an unresponsive address is ejected, and its request moves to the next address") {
     asio::io_context io;
     const test::SilentPort silent;
     const auto other = ListeningSocket::tcp("127.0.0.2", silent.port());

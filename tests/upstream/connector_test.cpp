@@ -109,7 +109,7 @@ TEST_CASE("a connect to a unix socket with a full backlog is retried until the t
     CHECK(pending->has_value());
 }
 
-TEST_CASE("an unresponsive address uses only part of the timeout and is tried last afterwards", "[R61]") {
+TEST_CASE("an unresponsive address uses only part of the timeout and is tried last afterwards") {
     asio::io_context io;
     const test::SilentPort silent;
     const ListeningSocket other = ListeningSocket::tcp("127.0.0.2", silent.port());
@@ -129,7 +129,7 @@ TEST_CASE("an unresponsive address uses only part of the timeout and is tried la
     }
 }
 
-TEST_CASE("the next address is tried after a refused connection", "[R61]") {
+TEST_CASE("the next address is tried after a refused connection") {
     asio::io_context io;
     const test::RefusingPort refusing;
     const ListeningSocket other = ListeningSocket::tcp("127.0.0.2", refusing.port());
@@ -142,7 +142,7 @@ TEST_CASE("the next address is tried after a refused connection", "[R61]") {
     }
 }
 
-TEST_CASE("connect errors distinguish refused connections, timeouts and DNS failures", "[R61]") {
+TEST_CASE("connect errors distinguish refused connections, timeouts and DNS failures") {
     asio::io_context io;
     const test::RefusingPort refusing;
     FakeDns dns(io, {"127.0.0.1"});

@@ -27,7 +27,7 @@ http::RequestHead post() {
 
 }  // namespace
 
-TEST_CASE("fetch does not reuse a connection after an incomplete request", "[R130]") {
+TEST_CASE("fetch does not reuse a connection after an incomplete request") {
     Gate done;
     ScriptedPeer server([&](RawSocket& proxy) {
         proxy.read_head();
@@ -45,7 +45,7 @@ TEST_CASE("fetch does not reuse a connection after an incomplete request", "[R13
     CHECK(pool.idle() == 0);
 }
 
-TEST_CASE("fetch reuses a connection after a complete request and response", "[R130]") {
+TEST_CASE("fetch reuses a connection after a complete request and response") {
     ScriptedPeer server([](RawSocket& proxy) {
         proxy.read_message();
         proxy.send("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");

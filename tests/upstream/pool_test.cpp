@@ -94,7 +94,7 @@ TEST_CASE("a connection returned to the pool is reused, and its next request sta
     CHECK(peer.connections() == 1);
 }
 
-TEST_CASE("a connection that is destroyed without being released is closed", "[R62]") {
+TEST_CASE("a connection that is destroyed without being released is closed") {
     Gate disconnected;
     RawSocket::End end{};
     ScriptedPeer peer([&](RawSocket& client) {
@@ -111,7 +111,7 @@ TEST_CASE("a connection that is destroyed without being released is closed", "[R
     peer.finish();
 }
 
-TEST_CASE("an idle connection that the upstream closed, reset or wrote to is never used", "[R130]") {
+TEST_CASE("an idle connection that the upstream closed, reset or wrote to is never used") {
     const std::string action = GENERATE("close", "reset", "late bytes");
     Gate idle;
     Gate action_done;
@@ -143,7 +143,7 @@ TEST_CASE("an idle connection that the upstream closed, reset or wrote to is nev
     CHECK(pool.idle() == 0);
 }
 
-TEST_CASE("a connection with extra bytes after the response is not pooled", "[R130]") {
+TEST_CASE("a connection with extra bytes after the response is not pooled") {
     ScriptedPeer peer([](RawSocket& client) {
         client.expect("ping");
         client.send("pong and more");
@@ -249,7 +249,7 @@ TEST_CASE("servers are selected in round-robin order") {
     CHECK(b.connections() == 1);
 }
 
-TEST_CASE("the next server is tried after a refused connection", "[R61]") {
+TEST_CASE("the next server is tried after a refused connection") {
     const RefusingPort refusing;
     ScriptedPeer peer(serve_pings);
     asio::io_context io;
@@ -262,7 +262,7 @@ TEST_CASE("the next server is tried after a refused connection", "[R61]") {
     }
 }
 
-TEST_CASE("if all servers fail, acquire() reports the cause and frees its slot in the connection pool", "[R61]") {
+TEST_CASE("if all servers fail, acquire() reports the cause and frees its slot in the connection pool") {
     asio::io_context io;
     const RefusingPort first;
     const RefusingPort second;
@@ -284,7 +284,7 @@ TEST_CASE("if all servers fail, acquire() reports the cause and frees its slot i
     CHECK(unresolved.in_use() == 0);
 }
 
-TEST_CASE("the next server is tried after a connect timeout", "[R61]") {
+TEST_CASE("the next server is tried after a connect timeout") {
     const SilentPort silent;
     asio::io_context io;
     upstream::PoolOptions one_server = loopback_upstream({silent.port()});
@@ -334,7 +334,7 @@ TEST_CASE("calls to acquire() wait in arrival order while all pooled connections
     CHECK(pool.in_use() == 1);
 }
 
-TEST_CASE("acquire() reports an exhausted pool if no connection becomes available in time", "[R61]") {
+TEST_CASE("acquire() reports an exhausted pool if no connection becomes available in time") {
     ScriptedPeer peer(serve_pings);
     asio::io_context io;
     upstream::PoolOptions options = loopback_upstream({peer.port()});

@@ -41,7 +41,7 @@ std::size_t dequeue_due(AdminFixture& fixture) {
 
 }  // namespace
 
-TEST_CASE("a dead letter is listed as undelivered instead of unknown", "[R67]") {
+TEST_CASE("a dead letter is listed as undelivered instead of unknown") {
     AdminFixture fixture;
     for (std::uint8_t key = 1; key <= 5; ++key) make_dead_letter(fixture, fixture.proxy.claim_with_request(key));
     fixture.proxy.mark_unknown(fixture.proxy.claim_with_request(6));
@@ -56,7 +56,7 @@ TEST_CASE("a dead letter is listed as undelivered instead of unknown", "[R67]") 
     CHECK(record.at("delivery").at("next_attempt_at").is_null());
 }
 
-TEST_CASE("a request with a scheduled retry is listed as in_flight instead of unknown", "[R67]") {
+TEST_CASE("a request with a scheduled retry is listed as in_flight instead of unknown") {
     AdminFixture fixture;
     fixture.proxy.mark_unknown(fixture.proxy.claim_with_request(1));
     fixture.proxy.mark_unknown(fixture.proxy.claim(2));
@@ -76,7 +76,7 @@ TEST_CASE("a request with a scheduled retry is listed as in_flight instead of un
         409);
 }
 
-TEST_CASE("redelivering a dead letter schedules it for immediate delivery", "[R67]") {
+TEST_CASE("redelivering a dead letter schedules it for immediate delivery") {
     AdminFixture fixture;
     make_dead_letter(fixture, fixture.proxy.claim_with_request(1));
     fixture.proxy.mark_unknown(fixture.proxy.claim(2));
@@ -88,7 +88,7 @@ TEST_CASE("redelivering a dead letter schedules it for immediate delivery", "[R6
     CHECK(fixture.send("POST", "/v1/records/" + hex_id(3) + "/redeliver", R"({"reason":"r"})").status == 404);
 }
 
-TEST_CASE("releasing a dead letter does not discard a concurrently requested redelivery", "[R67]") {
+TEST_CASE("releasing a dead letter does not discard a concurrently requested redelivery") {
     AdminFixture fixture;
     const auto token = fixture.proxy.claim_with_request(1);
     make_dead_letter(fixture, token);
@@ -103,7 +103,7 @@ TEST_CASE("releasing a dead letter does not discard a concurrently requested red
     CHECK(dequeue_due(fixture) == 1);
 }
 
-TEST_CASE("redelivering a possibly executed request requires a retry policy or confirmation", "[R62][R67]") {
+TEST_CASE("redelivering a possibly executed request requires a retry policy or confirmation") {
     const auto rule = GENERATE(core::UnknownOutcome::hold, core::UnknownOutcome::retry);
     const bool allows_duplicates = rule == core::UnknownOutcome::retry;
     AdminFixture fixture;
@@ -119,7 +119,7 @@ TEST_CASE("redelivering a possibly executed request requires a retry policy or c
     CHECK(dequeue_due(fixture) == 1);
 }
 
-TEST_CASE("releasing or resolving a record deletes its stored request", "[R67]") {
+TEST_CASE("releasing or resolving a record deletes its stored request") {
     const auto [action, body] = GENERATE(table<const char*, const char*>(
         {{"/release", R"({"reason":"r"})"}, {"/resolve", R"({"reason":"r","status":204})"}}));
     AdminFixture fixture;

@@ -35,7 +35,7 @@ http::RequestHead request() {
 
 }  // namespace
 
-TEST_CASE("an operator-supplied scope is normalized like the scope of a request", "[R34][R67]") {
+TEST_CASE("an operator-supplied scope is normalized like the scope of a request") {
     const auto route = route_with({{Kind::route, "", false},
                                    {Kind::method, "", false},
                                    {Kind::host, "", false},
@@ -60,7 +60,7 @@ TEST_CASE("an operator-supplied scope is normalized like the scope of a request"
     CHECK(core::scope_prefix(*scope) == core::scope_prefix(*expected));
 }
 
-TEST_CASE("an invalid scope is rejected without echoing its values", "[R67]") {
+TEST_CASE("an invalid scope is rejected without echoing its values") {
     const auto route = route_with({{Kind::route, "", false}, {Kind::header, "Authorization", false}});
     for (const auto* text : {"{}", R"({"header:Authorization": ""})", R"({"header:Authorization": null})",
                              R"({"header:Authorization": "secret", "header:X": "1"})",
@@ -73,7 +73,7 @@ TEST_CASE("an invalid scope is rejected without echoing its values", "[R67]") {
     }
 }
 
-TEST_CASE("an optional scope part may be omitted when looking up a record but not when erasing records", "[R34][R67]") {
+TEST_CASE("an optional scope part may be omitted when looking up a record but not when erasing records") {
     const auto route = route_with({{Kind::route, "", false}, {Kind::header, "Authorization", true}});
     const auto absent = admin::read_scope(route, nullptr);
     REQUIRE(absent.has_value());
@@ -88,7 +88,7 @@ TEST_CASE("an optional scope part may be omitted when looking up a record but no
     }
 }
 
-TEST_CASE("a lookup accepts quoted, unquoted and compound keys", "[R67]") {
+TEST_CASE("a lookup accepts quoted, unquoted and compound keys") {
     core::KeyRule rule;
     rule.max_length = 2;  // ignored, because the record may predate this limit
     const auto key = [&](const char* json) { return admin::read_key(rule, boost::json::parse(json)); };

@@ -26,7 +26,7 @@ std::string record_state(AdminFixture& fixture) {
 
 }  // namespace
 
-TEST_CASE("a response that is recorded while an operator releases or resolves the record is preserved", "[R67][R68]") {
+TEST_CASE("a response that is recorded while an operator releases or resolves the record is preserved") {
     const auto [action, body] =
         GENERATE(table<const char*, const char*>({{"/release", release}, {"/resolve", resolve}}));
     AdminFixture fixture;
@@ -38,7 +38,7 @@ TEST_CASE("a response that is recorded while an operator releases or resolves th
     CHECK(fixture.get("/v1/records/" + hex_id(1)).at("body") == "bGF0ZQ==");
 }
 
-TEST_CASE("an operator cannot release or resolve a record that a retry has just taken over", "[R67]") {
+TEST_CASE("an operator cannot release or resolve a record that a retry has just taken over") {
     const auto [action, body] =
         GENERATE(table<const char*, const char*>({{"/release", release}, {"/resolve", resolve}}));
     AdminFixture fixture;
@@ -49,7 +49,7 @@ TEST_CASE("an operator cannot release or resolve a record that a retry has just 
     CHECK(record_state(fixture) == "in_flight");
 }
 
-TEST_CASE("an operator's change does not apply to an attempt that ran after the record was read", "[R67]") {
+TEST_CASE("an operator's change does not apply to an attempt that ran after the record was read") {
     const auto [action, body] =
         GENERATE(table<const char*, const char*>({{"/release", release}, {"/resolve", resolve}}));
     AdminFixture fixture;
@@ -67,7 +67,7 @@ TEST_CASE("an operator's change does not apply to an attempt that ran after the 
     CHECK(record_state(fixture) == "completed");
 }
 
-TEST_CASE("an operator's change does not apply to a record that returned to an earlier attempt", "[R67]") {
+TEST_CASE("an operator's change does not apply to a record that returned to an earlier attempt") {
     AdminFixture fixture;
     const auto first = fixture.proxy.claim(1);
     fixture.proxy.mark_unknown(first);
@@ -81,7 +81,7 @@ TEST_CASE("an operator's change does not apply to a record that returned to an e
     CHECK(record_state(fixture) == "unknown");
 }
 
-TEST_CASE("releasing a completed record does not delete a newer record with the same key", "[R67]") {
+TEST_CASE("releasing a completed record does not delete a newer record with the same key") {
     AdminFixture fixture;
     const auto first = fixture.proxy.claim(1);
     fixture.proxy.complete(first, "old");
@@ -95,7 +95,7 @@ TEST_CASE("releasing a completed record does not delete a newer record with the 
     CHECK(fixture.get(path).at("body") == "bmV3");
 }
 
-TEST_CASE("a late upstream response cannot overwrite a record that an operator resolved", "[R67][R68]") {
+TEST_CASE("a late upstream response cannot overwrite a record that an operator resolved") {
     AdminFixture fixture;
     const auto token = fixture.proxy.claim(1);
     fixture.proxy.mark_unknown(token);
@@ -106,7 +106,7 @@ TEST_CASE("a late upstream response cannot overwrite a record that an operator r
     CHECK(record.at("reason") == "resolved by an operator: r");
 }
 
-TEST_CASE("resolving a concurrently released record returns 404 and leaves no record", "[R67]") {
+TEST_CASE("resolving a concurrently released record returns 404 and leaves no record") {
     AdminFixture fixture;
     const auto token = fixture.proxy.claim(1);
     fixture.proxy.mark_unknown(token);
@@ -117,8 +117,7 @@ TEST_CASE("resolving a concurrently released record returns 404 and leaves no re
     CHECK(record_state(fixture) == "none");
 }
 
-TEST_CASE("if the store fails while resolving a record, its outcome stays unknown and the operator can retry",
-          "[R67]") {
+TEST_CASE("if the store fails while resolving a record, its outcome stays unknown and the operator can retry") {
     const auto [operation, when] = GENERATE(
         table<const char*, test::MemoryDatabase::When>({{"claim", test::MemoryDatabase::When::before_applying},
                                                         {"claim", test::MemoryDatabase::When::after_applying},
@@ -132,7 +131,7 @@ TEST_CASE("if the store fails while resolving a record, its outcome stays unknow
     CHECK(fixture.send("POST", "/v1/records/" + hex_id(1) + "/resolve", resolve).status == 200);
 }
 
-TEST_CASE("releasing the record of an executed request requires the operator to specify its current state", "[R67]") {
+TEST_CASE("releasing the record of an executed request requires the operator to specify its current state") {
     const auto [state, name] = GENERATE(table<core::State, const char*>(
         {{core::State::completed, "completed"}, {core::State::not_replayable, "not_replayable"}}));
     AdminFixture fixture;
@@ -152,7 +151,7 @@ TEST_CASE("releasing the record of an executed request requires the operator to 
     CHECK(record_state(fixture) == "none");
 }
 
-TEST_CASE("releasing an in-flight record does not delete a concurrently recorded response", "[R67]") {
+TEST_CASE("releasing an in-flight record does not delete a concurrently recorded response") {
     AdminFixture fixture;
     const auto token = fixture.proxy.claim(1);
     const auto response =
@@ -162,7 +161,7 @@ TEST_CASE("releasing an in-flight record does not delete a concurrently recorded
     CHECK(record_state(fixture) == "completed");
 }
 
-TEST_CASE("the record of a running request cannot be released, and only an unknown outcome can be resolved", "[R67]") {
+TEST_CASE("the record of a running request cannot be released, and only an unknown outcome can be resolved") {
     AdminFixture fixture;
     const auto path = "/v1/records/" + hex_id(1);
     const auto token = fixture.proxy.claim(1);

@@ -23,7 +23,7 @@ std::string parse_status(std::string_view text) {
 
 std::string line(const std::string& id, const std::string& key) { return id + ":" + key + "\n"; }
 
-TEST_CASE("encryption keys are loaded in the order of the key file", "[R94]") {
+TEST_CASE("encryption keys are loaded in the order of the key file") {
     const auto ring = base::KeyRing::parse(
         "# current keys\n\n  " + line("2026-01", key_a) + "\t\r\n" + line("a.B_9-z", key_b), "keys");
     REQUIRE(ring.has_value());
@@ -36,12 +36,12 @@ TEST_CASE("encryption keys are loaded in the order of the key file", "[R94]") {
     CHECK(first.check != (*ring)->keys()[1].check);
 }
 
-TEST_CASE("a key file may use CRLF and omit the final newline", "[R94]") {
+TEST_CASE("a key file may use CRLF and omit the final newline") {
     CHECK(parse_status("k1:" + key_a) == "ok");
     CHECK(parse_status("k1:" + key_a + "\r\nk2:" + key_b + "\r\n") == "ok");
 }
 
-TEST_CASE("key file errors report the line and the reason", "[R94]") {
+TEST_CASE("key file errors report the line and the reason") {
     CHECK(parse_status("") == "keys: file contains no keys");
     CHECK(parse_status("# k1:" + key_a + "\n \n") == "keys: file contains no keys");
     CHECK(parse_status("\n" + key_a + "\n") == "keys:2: must be KEYID:BASE64");
@@ -60,7 +60,7 @@ TEST_CASE("key file errors report the line and the reason", "[R94]") {
     CHECK(parse_status(line("k1", key_a) + line("k2", key_a)) == "keys:2: key k2 has the same bytes as key k1");
 }
 
-TEST_CASE("key file errors never contain key material", "[R94][R101]") {
+TEST_CASE("key file errors never contain key material") {
     for (const auto& text : {key_a + "\n", key_a + ":k1\n", "k1:" + key_a + key_a + "\n", "k 1:" + key_a,
                              line("k1", key_a) + line("k2", key_a)}) {
         const auto message = parse_status(text);
@@ -69,14 +69,14 @@ TEST_CASE("key file errors never contain key material", "[R94][R101]") {
     }
 }
 
-TEST_CASE("the error for an unreadable key file includes the path", "[R94]") {
+TEST_CASE("the error for an unreadable key file includes the path") {
     const auto missing = base::KeyRing::load("/nonexistent/keys");
     REQUIRE(missing.has_error());
     CHECK(missing.error().message == "/nonexistent/keys: cannot be read: No such file or directory");
     CHECK(base::KeyRing::load("/").has_error());
 }
 
-TEST_CASE("a key file is read completely unless it exceeds the size limit", "[R94]") {
+TEST_CASE("a key file is read completely unless it exceeds the size limit") {
     std::string folder = (std::filesystem::temp_directory_path() / "oncegate-keys-XXXXXX").string();
     REQUIRE(::mkdtemp(folder.data()) != nullptr);
     const auto path = folder + "/keys";
@@ -96,7 +96,7 @@ TEST_CASE("a key file is read completely unless it exceeds the size limit", "[R9
     CHECK(large.error().message == path + ": key file exceeds the limit of 64 KiB");
 }
 
-TEST_CASE("replacing the key ring changes its version", "[R94]") {
+TEST_CASE("replacing the key ring changes its version") {
     base::CurrentKeys current;
     CHECK(current.get()->empty());
     const auto before = current.version();

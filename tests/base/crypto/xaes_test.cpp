@@ -34,7 +34,7 @@ std::string hex(std::string_view bytes) {
 }
 
 // The two keys cover both branches of CMAC subkey generation, with and without a carry.
-TEST_CASE("XAES-256-GCM matches the published test vectors", "[R94]") {
+TEST_CASE("XAES-256-GCM matches the published test vectors") {
     auto first = make_cipher(1);
     CHECK(hex(seal_sample(first, "")) == "ce546ef63c9cc60765923609b33a9a1974e96e52daf2fcf7075e2271");
     auto second = make_cipher(3);
@@ -42,7 +42,7 @@ TEST_CASE("XAES-256-GCM matches the published test vectors", "[R94]") {
           "986ec1832593df5443a179437fd083bf3fdb41abd740a21f71eb769d");
 }
 
-TEST_CASE("decryption requires the original key, nonce and associated data", "[R94]") {
+TEST_CASE("decryption requires the original key, nonce and associated data") {
     auto cipher = make_cipher(1);
     const auto value = seal_sample(cipher, "data");
     std::string out(plaintext.size(), '\0');
@@ -56,7 +56,7 @@ TEST_CASE("decryption requires the original key, nonce and associated data", "[R
     CHECK(cipher.open(nonce, "data", value, out.data()));
 }
 
-TEST_CASE("a nonce of the wrong size and a ciphertext without a tag are rejected", "[R94]") {
+TEST_CASE("a nonce of the wrong size and a ciphertext without a tag are rejected") {
     auto cipher = make_cipher(1);
     std::string out(plaintext.size() + base::Xaes::tag_bytes, '\0');
     CHECK_FALSE(cipher.seal("ABCDEFGHIJKL", "", plaintext, out.data()));

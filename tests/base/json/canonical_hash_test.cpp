@@ -30,7 +30,7 @@ bool same_digest(std::string_view a, std::string_view b, const Pointers& ignore 
 
 }  // namespace
 
-TEST_CASE("white space, member order, escapes and number notation do not affect the JSON digest", "[R47][R48]") {
+TEST_CASE("white space, member order, escapes and number notation do not affect the JSON digest") {
     CHECK(same_digest(R"({"a":1,"b":2})", R"({ "b":2, "a":1.0 })"));
     CHECK(same_digest(R"({"a":{"x":[1,2],"y":null},"b":"c"})",
                       "{\"b\":\"c\",\n\t\"a\":{\"y\":null,\r\n\"x\":[ 1, 2 ]}}"));
@@ -42,7 +42,7 @@ TEST_CASE("white space, member order, escapes and number notation do not affect 
     CHECK(same_digest(" 1 ", "1"));
 }
 
-TEST_CASE("different JSON values have different digests", "[R47][R48][R50]") {
+TEST_CASE("different JSON values have different digests") {
     const std::vector<std::string> values{"null",
                                           "true",
                                           "false",
@@ -111,7 +111,7 @@ TEST_CASE("different JSON values have different digests", "[R47][R48][R50]") {
     }
 }
 
-TEST_CASE("moving characters between adjacent strings changes the JSON digest", "[R54]") {
+TEST_CASE("moving characters between adjacent strings changes the JSON digest") {
     CHECK_FALSE(same_digest(R"(["a","b"])", R"(["a\",\"b"])"));
     CHECK_FALSE(same_digest(R"({"a":"b","c":"d"})", R"({"a":"b\",\"c\":\"d"})"));
     CHECK_FALSE(same_digest(R"(["a","b"])", R"(["a\"b"])"));
@@ -130,7 +130,7 @@ TEST_CASE("moving characters between adjacent strings changes the JSON digest", 
     }
 }
 
-TEST_CASE("the example in RFC 8785 section 3.2.2 matches its canonical form except for one rounded number", "[R47]") {
+TEST_CASE("the example in RFC 8785 section 3.2.2 matches its canonical form except for one rounded number") {
     const std::string input = R"({
       "numbers": [333333333.33333329, 1E30, 4.50, 2e-3, 0.000000000000000000000000001],
       "string": "\u20ac$\u000F\u000aA'\u0042\u0022\u005c\\\"\/",
@@ -143,7 +143,7 @@ TEST_CASE("the example in RFC 8785 section 3.2.2 matches its canonical form exce
     CHECK(same_digest(input, canonical, {"/numbers/0"}));
 }
 
-TEST_CASE("the example in RFC 8785 section 3.2.3 has the same digest after sorting", "[R47]") {
+TEST_CASE("the example in RFC 8785 section 3.2.3 has the same digest after sorting") {
     const std::string input = R"({
       "\u20ac": "Euro Sign", "\r": "Carriage Return", "\ufb33": "Hebrew Letter Dalet With Dagesh", "1": "One",
       "\ud83d\ude00": "Emoji: Grinning Face", "\u0080": "Control", "\u00f6": "Latin Small Letter O With Diaeresis"
@@ -156,7 +156,7 @@ TEST_CASE("the example in RFC 8785 section 3.2.3 has the same digest after sorti
     CHECK(same_digest(input, canonical));
 }
 
-TEST_CASE("an ignored object member is treated as absent", "[R50]") {
+TEST_CASE("an ignored object member is treated as absent") {
     const Pointers ignore{"/metadata/sent_at"};
     CHECK(
         same_digest(R"({"a":1,"metadata":{"sent_at":"10:00"}})", R"({"a":1,"metadata":{"sent_at":"10:01"}})", ignore));
@@ -171,7 +171,7 @@ TEST_CASE("an ignored object member is treated as absent", "[R50]") {
     CHECK(same_digest(R"({"":1,"\u00e9":2})", "{\"\":2,\"\xC3\xA9\":3}", {"/", "/\xC3\xA9"}));
 }
 
-TEST_CASE("an ignored array element still counts towards the array length", "[R50]") {
+TEST_CASE("an ignored array element still counts towards the array length") {
     CHECK(same_digest("[1,2,3]", "[1,{},3]", {"/1"}));
     CHECK_FALSE(same_digest("[1,2,3]", "[1,3]", {"/1"}));
     CHECK_FALSE(same_digest("[1,2]", "[1]", {"/1"}));
@@ -180,14 +180,14 @@ TEST_CASE("an ignored array element still counts towards the array length", "[R5
     CHECK_FALSE(same_digest(R"([{"id":1,"t":2},{"id":1,"t":2}])", R"([{"id":1,"t":2},{"id":1}])", {"/0/t"}));
 }
 
-TEST_CASE("JSON pointers that are excluded from a digest may overlap and may be listed in any order", "[R50]") {
+TEST_CASE("JSON pointers that are excluded from a digest may overlap and may be listed in any order") {
     const std::string text = R"({"a":{"b":1,"c":2},"d":3})";
     CHECK(digest(text, {"/a/b", "/a"}) == digest(R"({"d":3})"));
     CHECK(digest(text, {"/a", "/a/b", "/a"}) == digest(R"({"d":3})"));
     CHECK(digest(text, {"/d", "/a/c"}) == digest(text, {"/a/c", "/d"}));
 }
 
-TEST_CASE("a JSON value has the same digest nested or standalone, unless an ignore rule applies to it", "[R50]") {
+TEST_CASE("a JSON value has the same digest nested or standalone, unless an ignore rule applies to it") {
     const auto document = JsonDocument::read(R"({"a":{"b":[1.0,{"x":null,"y":2}]},"n":null})");
     REQUIRE(document);
     const JsonDigest unfiltered(*document, {});
@@ -202,7 +202,7 @@ TEST_CASE("a JSON value has the same digest nested or standalone, unless an igno
     CHECK_FALSE(JsonDigest(*document, {""}).at(""));
 }
 
-TEST_CASE("digest equality agrees with Boost.JSON for simple values", "[R47]") {
+TEST_CASE("digest equality agrees with Boost.JSON for simple values") {
     const std::vector<std::string> texts{"0",
                                          "1",
                                          "-1",
@@ -236,7 +236,7 @@ TEST_CASE("digest equality agrees with Boost.JSON for simple values", "[R47]") {
 }
 
 // The following tests would time out with a quadratic algorithm or overflow the stack with unbounded recursion.
-TEST_CASE("worst-case documents of the maximum size are hashed or rejected", "[R48][R49]") {
+TEST_CASE("worst-case documents of the maximum size are hashed or rejected") {
     const auto fill_to_limit = [](std::string text, const std::string& filler, const std::string& end) {
         while (text.size() + filler.size() + end.size() <= json_bytes_max) text += filler;
         return text + end;
@@ -255,7 +255,7 @@ TEST_CASE("worst-case documents of the maximum size are hashed or rejected", "[R
     CHECK(json_digest(fill_to_limit("", " ", "1")));
 }
 
-TEST_CASE("very large objects are sorted and checked for duplicate names", "[R47][R49]") {
+TEST_CASE("very large objects are sorted and checked for duplicate names") {
     const auto object = [](int first, int step, const std::string& prefix, const std::string& last) {
         std::string text = "{";
         int number = first;
@@ -279,7 +279,7 @@ TEST_CASE("very large objects are sorted and checked for duplicate names", "[R47
     CHECK(json_digest(large_object + "\"last\":0}"));
 }
 
-TEST_CASE("many elements of a large JSON array can be excluded from the digest", "[R50]") {
+TEST_CASE("many elements of a large JSON array can be excluded from the digest") {
     std::string text = "[0";
     for (int i = 1; i < 20000; ++i) text.append(",").append(std::to_string(i));
     Pointers ignore;

@@ -12,7 +12,7 @@ namespace json_golden_test {
 
 using namespace oncegate::base;
 
-TEST_CASE("JSON digests match the values that earlier versions stored", "[R51]") {
+TEST_CASE("JSON digests match the values that earlier versions stored") {
     const std::vector<std::pair<std::string, std::string>> cases{
         {"null", "1b16b1df538ba12d"},
         {"[true,false,null,{},[],\"\"]", "655cdb385c97b56d"},
@@ -41,7 +41,7 @@ TEST_CASE("JSON digests match the values that earlier versions stored", "[R51]")
     }
 }
 
-TEST_CASE("bodies that earlier versions compared as bytes have no JSON digest", "[R51]") {
+TEST_CASE("bodies that earlier versions compared as bytes have no JSON digest") {
     const std::vector<std::string> cases{
         std::string(129, '[') + std::string(129, ']'),
         "1" + std::string(1U << 20, ' '),

@@ -25,7 +25,7 @@ std::string string_at(std::string_view json, std::string_view pointer) {
 
 }  // namespace
 
-TEST_CASE("valid JSON is accepted", "[R49]") {
+TEST_CASE("valid JSON is accepted") {
     for (const auto& text : {
              "{}"s,
              "[]"s,
@@ -61,7 +61,7 @@ TEST_CASE("valid JSON is accepted", "[R49]") {
     }
 }
 
-TEST_CASE("malformed JSON is rejected", "[R49]") {
+TEST_CASE("malformed JSON is rejected") {
     for (const auto& text : {
              ""s,
              " "s,
@@ -147,7 +147,7 @@ TEST_CASE("malformed JSON is rejected", "[R49]") {
     }
 }
 
-TEST_CASE("JSON with invalid UTF-8 or a byte order mark is rejected", "[R49]") {
+TEST_CASE("JSON with invalid UTF-8 or a byte order mark is rejected") {
     for (const auto& text : {
              "\xEF\xBB\xBF{}"s,                // a byte order mark
              "\xFE\xFF\0{\0}"s,                // UTF-16
@@ -167,7 +167,7 @@ TEST_CASE("JSON with invalid UTF-8 or a byte order mark is rejected", "[R49]") {
     }
 }
 
-TEST_CASE("unpaired surrogates are rejected", "[R49]") {
+TEST_CASE("unpaired surrogates are rejected") {
     for (const auto& text : {R"("\ud83d")"s, R"("\ude00")"s, R"("\ude00\ud83d")"s, R"("\ude00\ude00")"s,
                              R"("\ud83d\ud83d")"s, R"("\ud83dx")"s, R"("\ud83d\n")"s, R"("\ud83d\u0041")"s,
                              R"("\ud83d\ud83d\ude00")"s, R"({"\ud83d":1})"s, R"("\uD83D\u")"s}) {
@@ -177,7 +177,7 @@ TEST_CASE("unpaired surrogates are rejected", "[R49]") {
     CHECK(parses(R"("\ud83d\ude00")"));
 }
 
-TEST_CASE("duplicate member names are rejected regardless of escaping", "[R49]") {
+TEST_CASE("duplicate member names are rejected regardless of escaping") {
     CHECK_FALSE(parses(R"({"a":1,"a":1})"));
     CHECK_FALSE(parses(R"({"a":1,"b":2,"a":3})"));
     CHECK_FALSE(parses(R"({"a":1,"\u0061":1})"));
@@ -189,7 +189,7 @@ TEST_CASE("duplicate member names are rejected regardless of escaping", "[R49]")
     CHECK(parses(R"([{"a":1},{"a":1}])"));
 }
 
-TEST_CASE("JSON depth and size limits are enforced", "[R49]") {
+TEST_CASE("JSON depth and size limits are enforced") {
     CHECK(parses(nested(json_depth_max)));
     CHECK_FALSE(parses(nested(json_depth_max + 1)));
     CHECK(parses("\"" + std::string(json_bytes_max - 2, 'x') + "\""));
@@ -199,7 +199,7 @@ TEST_CASE("JSON depth and size limits are enforced", "[R49]") {
     CHECK(parses(wide_array + "]"));
 }
 
-TEST_CASE("JSON pointers resolve the examples in RFC 6901 section 5", "[R8][R50]") {
+TEST_CASE("JSON pointers resolve the examples in RFC 6901 section 5") {
     const std::string document = R"({
       "foo": ["bar", "baz"], "": 0, "a/b": 1, "c%d": 2, "e^f": 3, "g|h": 4, "i\\j": 5, "k\"l": 6, " ": 7, "m~n": 8
     })";
@@ -230,7 +230,7 @@ TEST_CASE("JSON pointers resolve the examples in RFC 6901 section 5", "[R8][R50]
     CHECK(string_at(document, "/foo/1") == "baz");
 }
 
-TEST_CASE("a malformed or unmatched JSON pointer reports an absent value", "[R8][R50]") {
+TEST_CASE("a malformed or unmatched JSON pointer reports an absent value") {
     const std::string document = R"({"a":[10,{"b":"c"}],"s":"text","n":null,"~1":"tilde one","0":"zero","-":"minus"})";
     for (const auto* pointer : {"/b",
                                 "/A",
@@ -274,7 +274,7 @@ TEST_CASE("a malformed or unmatched JSON pointer reports an absent value", "[R8]
     }
 }
 
-TEST_CASE("a JSON pointer lookup returns the unescaped string", "[R8]") {
+TEST_CASE("a JSON pointer lookup returns the unescaped string") {
     CHECK(string_at(R"({"id":"evt_\u0031\n\"\u00e9\ud83d\ude00\/"})", "/id") == "evt_1\n\"\xC3\xA9\xF0\x9F\x98\x80/");
     CHECK(string_at(R"({"\u0069d":""})", "/id").empty());
     CHECK(string_at(R"({"a":"\u0000b"})", "/a") == "\0b"s);

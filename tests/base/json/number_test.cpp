@@ -48,13 +48,13 @@ void check(const Row& row) {
 
 }  // namespace
 
-TEST_CASE("numbers with the same decimal value are equal in any notation", "[R48]") {
+TEST_CASE("numbers with the same decimal value are equal in any notation") {
     const auto rows = load_table("numbers.txt");
     REQUIRE(rows.size() > 40);
     for (const auto& row : rows) check(row);
 }
 
-TEST_CASE("exact decimals agree with RFC 8785 except where doubles lose precision", "[R48]") {
+TEST_CASE("exact decimals agree with RFC 8785 except where doubles lose precision") {
     const auto rows = load_table("rfc8785.txt");
     REQUIRE(rows.size() > 30);
     for (const auto& row : rows) {
@@ -64,7 +64,7 @@ TEST_CASE("exact decimals agree with RFC 8785 except where doubles lose precisio
     }
 }
 
-TEST_CASE("the distinct numbers in RFC 8785 Appendix B compare as different", "[R48]") {
+TEST_CASE("the distinct numbers in RFC 8785 Appendix B compare as different") {
     std::vector<std::string> numbers;
     for (const auto& row : load_table("rfc8785.txt")) numbers.push_back(row.right);
     for (const auto& a : numbers) {
@@ -75,7 +75,7 @@ TEST_CASE("the distinct numbers in RFC 8785 Appendix B compare as different", "[
     }
 }
 
-TEST_CASE("a number is normalised to its significant digits and an exponent", "[R48]") {
+TEST_CASE("a number is normalised to its significant digits and an exponent") {
     CHECK(exact_decimal("12.3400e+5").exponent == "6");
     CHECK(digits(exact_decimal("12.3400e+5")) == "1234");
     CHECK(exact_decimal("-0.00012").exponent == "-4");
@@ -88,7 +88,7 @@ TEST_CASE("a number is normalised to its significant digits and an exponent", "[
     CHECK(digits(exact_decimal("0.000")).empty());
 }
 
-TEST_CASE("400-digit numbers that differ only in the last digit are not equal", "[R48]") {
+TEST_CASE("400-digit numbers that differ only in the last digit are not equal") {
     const std::string prefix(399, '7');
     CHECK(same_number(exact_decimal(prefix + "1"), exact_decimal(prefix + "1.0")));
     CHECK(same_number(exact_decimal(prefix + "1"), exact_decimal("0." + prefix + "1e400")));
@@ -96,7 +96,7 @@ TEST_CASE("400-digit numbers that differ only in the last digit are not equal", 
     CHECK_FALSE(same_number(exact_decimal(prefix + "1"), exact_decimal(prefix)));
 }
 
-TEST_CASE("a million-digit exponent is adjusted exactly", "[R48]") {
+TEST_CASE("a million-digit exponent is adjusted exactly") {
     // The extra parentheses stop Catch2 from printing a million digits on failure.
     const std::string nines(1U << 20, '9');
     CHECK((exact_decimal("10e" + nines).exponent == "1" + std::string(nines.size(), '0')));
@@ -106,7 +106,7 @@ TEST_CASE("a million-digit exponent is adjusted exactly", "[R48]") {
     CHECK((exact_decimal("1e" + std::string(nines.size(), '0') + "5").exponent == "5"));
 }
 
-TEST_CASE("numbers with a million leading or trailing zeros are normalised correctly", "[R48]") {
+TEST_CASE("numbers with a million leading or trailing zeros are normalised correctly") {
     const std::string zeros(1U << 20, '0');
     CHECK(same_number(exact_decimal("1" + zeros), exact_decimal("1e1048576")));
     CHECK(same_number(exact_decimal("0." + zeros + "1"), exact_decimal("1e-1048577")));

@@ -233,7 +233,7 @@ std::optional<boost::json::value> reference_parse(const std::string& text) {
 
 }  // namespace
 
-TEST_CASE("different encodings of a random value have the same digest", "[R47][R48]") {
+TEST_CASE("different encodings of a random value have the same digest") {
     Random random(20261201);
     for (int i = 0; i < 3000; ++i) {
         const auto value = random_value(random, 5);
@@ -246,7 +246,7 @@ TEST_CASE("different encodings of a random value have the same digest", "[R47][R
     }
 }
 
-TEST_CASE("changing one leaf of a random value changes the digest", "[R47][R48][R50]") {
+TEST_CASE("changing one leaf of a random value changes the digest") {
     Random random(47);
     for (int i = 0; i < 3000; ++i) {
         auto value = random_value(random, 5);
@@ -261,7 +261,7 @@ TEST_CASE("changing one leaf of a random value changes the digest", "[R47][R48][
     }
 }
 
-TEST_CASE("ignoring a member of a random object is equivalent to removing it", "[R50]") {
+TEST_CASE("ignoring a member of a random object is equivalent to removing it") {
     Random random(50);
     for (int i = 0; i < 1000; ++i) {
         Value object;
@@ -281,7 +281,7 @@ TEST_CASE("ignoring a member of a random object is equivalent to removing it", "
     }
 }
 
-TEST_CASE("a corrupted document has the original digest only if its value is unchanged", "[R48][R49]") {
+TEST_CASE("a corrupted document has the original digest only if its value is unchanged") {
     Random random(49);
     int valid_count = 0;
     for (int i = 0; i < 6000; ++i) {
@@ -300,7 +300,7 @@ TEST_CASE("a corrupted document has the original digest only if its value is unc
     CHECK(valid_count > 500);
 }
 
-TEST_CASE("short random input has a digest if and only if Boost.JSON accepts it", "[R49]") {
+TEST_CASE("short random input has a digest if and only if Boost.JSON accepts it") {
     Random random(8259);
     const std::string alphabet = "{}[],:\"\\/ue0123.-+EtruefalsnlU \t\n\xC3\xA9";
     int valid_count = 0;

@@ -30,19 +30,19 @@ std::vector<Type> types(const std::string& text) {
 
 }  // namespace
 
-TEST_CASE("a PEM file may contain several public keys", "[R36]") {
+TEST_CASE("a PEM file may contain several public keys") {
     const auto text = "a comment\n" + Signer("RS256").public_pem() + Signer("ES384").public_pem() +
                       Signer("EdDSA").public_pem() + "\n";
     CHECK(types(text) == std::vector{Type::rsa, Type::p384, Type::ed25519});
 }
 
-TEST_CASE("a PEM file may contain a certificate or a PKCS1 RSA public key", "[R36]") {
+TEST_CASE("a PEM file may contain a certificate or a PKCS1 RSA public key") {
     CHECK(types(Signer("ES256").certificate_pem()) == std::vector{Type::p256});
     CHECK(types(Signer("RS256").rsa_pem() + Signer("ES512").public_pem()) == std::vector{Type::rsa, Type::p521});
     CHECK(parse_status("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n") != "ok");
 }
 
-TEST_CASE("a JWT key file that contains a private key is rejected", "[R36]") {
+TEST_CASE("a JWT key file that contains a private key is rejected") {
     const Signer signer("ES256");
     CHECK(parse_status(signer.private_pem()) == "file contains a private key; use the public key instead");
     CHECK(parse_status(signer.public_pem() + signer.private_pem()) ==
@@ -51,7 +51,7 @@ TEST_CASE("a JWT key file that contains a private key is rejected", "[R36]") {
           "file contains a private key; use the public key instead");
 }
 
-TEST_CASE("supported keys in a JWK Set are loaded and the others are skipped", "[R36]") {
+TEST_CASE("supported keys in a JWK Set are loaded and the others are skipped") {
     const auto text = jwks({Signer("RS256").jwk(), Signer("ES256").jwk(), Signer("ES384").jwk(), Signer("ES512").jwk(),
                             Signer("EdDSA").jwk(), Signer("HS256").jwk(), R"({"kty":"OKP","crv":"X25519","x":"AAAA"})",
                             R"({"kty":"EC","crv":"secp256k1","x":"AAAA","y":"AAAA"})", R"({"kty":"quantum"})",
@@ -61,7 +61,7 @@ TEST_CASE("supported keys in a JWK Set are loaded and the others are skipped", "
     CHECK(types(jwks({Signer("ES256").jwk(R"(,"key_ops":["verify"])")})) == std::vector{Type::p256});
 }
 
-TEST_CASE("a file without a usable key is rejected with a specific error", "[R36]") {
+TEST_CASE("a file without a usable key is rejected with a specific error") {
     CHECK(parse_status("s3cr3t\n")
               .starts_with("file is neither PEM nor JSON; to use an HMAC secret, put it in a JWK Set"));
     CHECK(parse_status("").starts_with("file is neither PEM nor JSON"));
@@ -83,20 +83,20 @@ TEST_CASE("a file without a usable key is rejected with a specific error", "[R36
           "file contains no public key or certificate");
 }
 
-TEST_CASE("an EC key whose point is not on the curve is rejected", "[R36]") {
+TEST_CASE("an EC key whose point is not on the curve is rejected") {
     const std::string x(43, 'A');
     CHECK(parse_status(R"({"keys":[{"kty":"EC","crv":"P-256","x":")" + x + R"(","y":")" + x + R"("}]})") ==
           "JWK has missing or invalid key parameters");
 }
 
-TEST_CASE("an unusable key does not invalidate the other keys in a JWK Set", "[R36]") {
+TEST_CASE("an unusable key does not invalidate the other keys in a JWK Set") {
     const std::string weak = R"({"kty":"RSA","n":"u7s","e":"AQAB"})";
     const std::string short_secret = R"({"kty":"oct","k":"c2hvcnQ"})";
     CHECK(types(jwks({weak, Signer("ES256").jwk(), short_secret})) == std::vector{Type::p256});
     CHECK(parse_status(jwks({weak, short_secret})) == "RSA key must have at least 2048 bits");
 }
 
-TEST_CASE("RSA exponents below 3 are rejected", "[R36]") {
+TEST_CASE("RSA exponents below 3 are rejected") {
     auto text = Signer("RS256").jwk();
     const auto offset = text.find("\"e\":\"AQAB\"");
     REQUIRE(offset != std::string::npos);

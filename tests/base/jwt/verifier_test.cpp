@@ -44,7 +44,7 @@ bool is_rejected(const std::string& token, const TokenRules& rules) { return ver
 
 }  // namespace
 
-TEST_CASE("the examples of RFC 7515 appendix A are verified", "[R36]") {
+TEST_CASE("the examples of RFC 7515 appendix A are verified") {
     const auto secret = make_rules(jwks(
         {R"({"kty":"oct","k":"AyM1SysPpbyDfgZld3umj1qzKObwVMkoqQ-EstJQLr_T-1qS0gZH75aKtMN3Yj0iPS4hcgUuTwjAzZr1Z9CAow"})"}));
     const std::string hs256 =
@@ -76,7 +76,7 @@ TEST_CASE("the examples of RFC 7515 appendix A are verified", "[R36]") {
     CHECK(is_rejected("eyJhbGciOiJub25lIn0." + rfc_payload + ".", secret));  // the unsigned token in A.5
 }
 
-TEST_CASE("the example of RFC 8037 appendix A is verified", "[R36]") {
+TEST_CASE("the example of RFC 8037 appendix A is verified") {
     const auto keys =
         parse_token_keys(R"({"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"})");
     REQUIRE(keys.has_value());
@@ -91,7 +91,7 @@ TEST_CASE("the example of RFC 8037 appendix A is verified", "[R36]") {
     CHECK_FALSE(verify_signature(*algorithm, keys->front(), message + "A", *signature));
 }
 
-TEST_CASE("every algorithm accepts a valid signature and rejects forged tokens", "[R36]") {
+TEST_CASE("every algorithm accepts a valid signature and rejects forged tokens") {
     const auto name = GENERATE(as<std::string>(), "HS256", "HS384", "HS512", "RS256", "RS384", "RS512", "PS256",
                                "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA");
     CAPTURE(name);
@@ -115,7 +115,7 @@ TEST_CASE("every algorithm accepts a valid signature and rejects forged tokens",
     CHECK(verify(signer.sign(R"({"sub":"alice"})"), pem_rules) == "The token's signature algorithm is not allowed");
 }
 
-TEST_CASE("a public key is never used as an HMAC secret", "[R36]") {
+TEST_CASE("a public key is never used as an HMAC secret") {
     const Signer rsa("RS256");
     const auto pem = rsa.public_pem();
     const auto rules = make_rules(pem);
@@ -135,7 +135,7 @@ TEST_CASE("a public key is never used as an HMAC secret", "[R36]") {
     CHECK(verify(token, rules) == "The token's signature algorithm is not allowed");
 }
 
-TEST_CASE("a token is rejected if alg is none, missing or invalid", "[R36]") {
+TEST_CASE("a token is rejected if alg is none, missing or invalid") {
     const Signer signer("HS256");
     const auto rules = make_rules(jwks({signer.jwk()}));
     for (const auto* alg : {"none", "None", "NONE", "nOnE", "hs256", ""}) {
@@ -148,7 +148,7 @@ TEST_CASE("a token is rejected if alg is none, missing or invalid", "[R36]") {
     CHECK(is_rejected(signer.sign(R"({"alg":["HS256"]})", "{}"), rules));
 }
 
-TEST_CASE("a token with critical extensions is rejected", "[R36]") {
+TEST_CASE("a token with critical extensions is rejected") {
     const Signer signer("HS256");
     const auto rules = make_rules(jwks({signer.jwk()}));
     CHECK(verify(signer.sign(R"({"alg":"HS256","crit":["b64"],"b64":false})", "{}"), rules) ==
@@ -156,7 +156,7 @@ TEST_CASE("a token with critical extensions is rejected", "[R36]") {
     CHECK(is_rejected(signer.sign(R"({"alg":"HS256","crit":[]})", "{}"), rules));
 }
 
-TEST_CASE("malformed and ambiguous tokens are rejected", "[R36]") {
+TEST_CASE("malformed and ambiguous tokens are rejected") {
     const Signer signer("HS256");
     const auto rules = make_rules(jwks({signer.jwk()}));
     const auto valid = signer.sign(R"({"sub":"alice"})");
@@ -181,7 +181,7 @@ TEST_CASE("malformed and ambiguous tokens are rejected", "[R36]") {
     CHECK(is_rejected(signer.sign("{\"a\":" + deep + "}"), rules));
 }
 
-TEST_CASE("only canonical base64url is accepted", "[R36]") {
+TEST_CASE("only canonical base64url is accepted") {
     CHECK(decode_base64("", Base64::url).value() == "");
     CHECK(decode_base64("Zg", Base64::url).value() == "f");
     CHECK(decode_base64("Zm9v", Base64::url).value() == "foo");
@@ -193,7 +193,7 @@ TEST_CASE("only canonical base64url is accepted", "[R36]") {
     }
 }
 
-TEST_CASE("nbf and exp are enforced with 60 seconds of leeway", "[R36]") {
+TEST_CASE("nbf and exp are enforced with 60 seconds of leeway") {
     const Signer signer("HS256");
     const auto rules = make_rules(jwks({signer.jwk()}));
     const auto token = signer.sign(R"({"nbf":1000000,"exp":1000600})");
@@ -210,7 +210,7 @@ TEST_CASE("nbf and exp are enforced with 60 seconds of leeway", "[R36]") {
     CHECK(verify(signer.sign(R"({"exp":1e400})"), rules) == "The token is malformed");
 }
 
-TEST_CASE("issuer and audience are checked when configured", "[R36]") {
+TEST_CASE("issuer and audience are checked when configured") {
     const Signer signer("HS256");
     auto rules = make_rules(jwks({signer.jwk()}));
     rules.issuers = {"https://a.example", "https://b.example"};
@@ -230,7 +230,7 @@ TEST_CASE("issuer and audience are checked when configured", "[R36]") {
     CHECK(verify_claims(R"({"iss":"https://a.example"})") == "The token's audience is missing or not allowed");
 }
 
-TEST_CASE("a JWT's kid header selects the verification key, and all compatible keys are tried without it", "[R36]") {
+TEST_CASE("a JWT's kid header selects the verification key, and all compatible keys are tried without it") {
     const Signer first("ES256");
     const Signer second("ES256");
     const auto rules = make_rules(jwks({first.jwk(R"(,"kid":"one")"), second.jwk(R"(,"kid":"two","use":"sig")")}));
@@ -246,7 +246,7 @@ TEST_CASE("a JWT's kid header selects the verification key, and all compatible k
     CHECK(is_rejected(second.sign(R"({"alg":"ES256","kid":2})", "{}"), rules));
 }
 
-TEST_CASE("a key restricted to one algorithm cannot verify another", "[R36]") {
+TEST_CASE("a key restricted to one algorithm cannot verify another") {
     const Signer signer("RS256");
     const auto rules = make_rules(jwks({signer.jwk(R"(,"alg":"RS512")")}));
     CHECK(verify(signer.sign("{}"), rules) == "The token's signature algorithm is not allowed");
@@ -256,7 +256,7 @@ TEST_CASE("a key restricted to one algorithm cannot verify another", "[R36]") {
     CHECK_FALSE(can_verify(restricted));
 }
 
-TEST_CASE("a numeric claim that exceeds 64 bits is returned as a string", "[R36]") {
+TEST_CASE("a numeric claim that exceeds 64 bits is returned as a string") {
     const Signer signer("HS256");
     const auto rules = make_rules(jwks({signer.jwk()}));
     const auto claims = verify_token(

@@ -73,7 +73,7 @@ struct Client {
 
 }  // namespace
 
-TEST_CASE_METHOD(Client, "informational and final responses are read one by one", "[R77]") {
+TEST_CASE_METHOD(Client, "informational and final responses are read one by one") {
     peer.send("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" + length(2) + "hi");
     for (const int status : {103, 200}) {
         const auto head = read_head();
@@ -83,7 +83,7 @@ TEST_CASE_METHOD(Client, "informational and final responses are read one by one"
     CHECK(pair.local.buffered() == "hi");
 }
 
-TEST_CASE_METHOD(Client, "the client reports why it could not read a response head", "[R62][R120]") {
+TEST_CASE_METHOD(Client, "the client reports why it could not read a response head") {
     const auto error = [&](codec::Timeout timeout = 10s) {
         const auto head = read_head(timeout);
         REQUIRE(!head.has_value());
@@ -125,7 +125,7 @@ TEST_CASE_METHOD(Client, "an empty body completes immediately and consumes no in
     CHECK(pair.local.buffered() == "next");
 }
 
-TEST_CASE("only the exact method HEAD suppresses the response body", "[R76]") {
+TEST_CASE("only the exact method HEAD suppresses the response body") {
     const bool is_head = GENERATE(true, false);
     Client client(is_head ? "HEAD" : "head");
     client.receive(length(2) + "hi");
@@ -133,14 +133,14 @@ TEST_CASE("only the exact method HEAD suppresses the response body", "[R76]") {
     CHECK(client.read_body().data == (is_head ? "" : "hi"));
 }
 
-TEST_CASE_METHOD(Client, "a connection is not reused after a 204 that declares a body", "[R120]") {
+TEST_CASE_METHOD(Client, "a connection is not reused after a 204 that declares a body") {
     const auto field =
         GENERATE(as<std::string>{}, "Content-Length: 5", "Content-Length: 5, 6", "Transfer-Encoding: chunked");
     receive("HTTP/1.1 204 No Content\r\n" + field + "\r\n\r\n");
     CHECK(!request->is_reusable());
 }
 
-TEST_CASE_METHOD(Client, "a buffered body is read in one part without consuming later input", "[R129]") {
+TEST_CASE_METHOD(Client, "a buffered body is read in one part without consuming later input") {
     receive(GENERATE(length(5) + "hello", chunked + "5\r\nhello\r\n0\r\nConnection: close\r\n\r\n") + "next");
     const auto body = read_body();
     CHECK(body.data == "hello");
@@ -174,8 +174,8 @@ TEST_CASE_METHOD(Client, "a chunked response may arrive byte by byte") {
     CHECK(request->trailers().size() == 1);
 }
 
-TEST_CASE_METHOD(Client, "a body without Content-Length or chunking is complete only if the connection closes cleanly",
-                 "[R87]") {
+TEST_CASE_METHOD(Client,
+                 "a body without Content-Length or chunking is complete only if the connection closes cleanly") {
     receive(until_close + "hello");
     CHECK(run(io, request->read(10s, 1))->data == "hello");
     SECTION("close") {
@@ -190,7 +190,7 @@ TEST_CASE_METHOD(Client, "a body without Content-Length or chunking is complete 
     CHECK(!request->is_reusable());
 }
 
-TEST_CASE("a body that ends early at any offset is reported as truncated", "[R65][R87][R147]") {
+TEST_CASE("a body that ends early at any offset is reported as truncated") {
     const auto message = GENERATE(length(11) + "hello world", chunked + "5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n");
     for (auto size = message.find("\r\n\r\n") + 4; size < message.size(); ++size) {
         INFO("after " << size << " bytes");
@@ -203,7 +203,7 @@ TEST_CASE("a body that ends early at any offset is reported as truncated", "[R65
     }
 }
 
-TEST_CASE_METHOD(Client, "a malformed chunk is reported after the data before it", "[R117]") {
+TEST_CASE_METHOD(Client, "a malformed chunk is reported after the data before it") {
     receive(chunked + "5\r\nhello\r\nXYZ\r\n");
     const auto body = read_body();
     CHECK(body.data == "hello");
@@ -244,7 +244,7 @@ TEST_CASE_METHOD(Client, "a large body is returned in parts of bounded size") {
     CHECK(body.largest_part > 16U << 10);
 }
 
-TEST_CASE("received data is not treated as a response if the request was not sent", "[R61]") {
+TEST_CASE("received data is not treated as a response if the request was not sent") {
     asio::io_context io;
     test::ConnectedPair pair(io);
     pair.remote.send(length(0));
@@ -272,7 +272,7 @@ TEST_CASE("the full response timeout applies after a failed request write") {
     CHECK(run(io, request->read_head(10s)).has_value());
 }
 
-TEST_CASE_METHOD(Client, "an invalid chunk size is reported before its line ends", "[R117]") {
+TEST_CASE_METHOD(Client, "an invalid chunk size is reported before its line ends") {
     receive(chunked + "zz");
     CHECK(read_body(2s).error == Kind::malformed);
 }

@@ -34,7 +34,7 @@ ParsedMessage decode(const std::string& body) { return parse_request(chunked_hea
 
 }  // namespace
 
-TEST_CASE("a request head preserves its target and the order and case of its fields", "[R74][R126]") {
+TEST_CASE("a request head preserves its target and the order and case of its fields") {
     const auto head = parse_request(
         "POST /a/%7Eb/../c//d?x=1&y=%20 HTTP/1.1\r\nhost: Example.com:8080\r\nX-Odd-CASE:v\r\nSet-Cookie: a=1\r\n"
         "X-Empty:\r\nX-Blank: \t \r\nset-cookie:\tb=2 \r\nX-Obs: caf\xE9\r\n\r\n");
@@ -50,7 +50,7 @@ TEST_CASE("a request head preserves its target and the order and case of its fie
                                 {"X-Obs", "caf\xE9"}});
 }
 
-TEST_CASE("the request line must be a method, target and version separated by single spaces", "[R119][R131]") {
+TEST_CASE("the request line must be a method, target and version separated by single spaces") {
     const auto row = GENERATE(values<StatusRow>({
         {"GET / HTTP/1.1", accepted, "9112-3"},
         {"get / HTTP/1.1", accepted, "9110-9.1"},
@@ -84,7 +84,7 @@ TEST_CASE("the request line must be a method, target and version separated by si
     CHECK(line_status(row.raw) == row.status);
 }
 
-TEST_CASE("a version other than 1.0 and 1.1 gets 505", "[R119]") {
+TEST_CASE("a version other than 1.0 and 1.1 gets 505") {
     const auto row = GENERATE(values<StatusRow>({
         {"GET / HTTP/1.0", accepted, "9112-2.3"},
         {"GET / HTTP/1.2", 505, "9110-15.6.6"},
@@ -107,7 +107,7 @@ TEST_CASE("a version other than 1.0 and 1.1 gets 505", "[R119]") {
     CHECK(parse_request("GET / HTTP/1.1\r\nHost: a\r\n\r\n").version == HttpVersion::http11);
 }
 
-TEST_CASE("a header field must be a token, a colon and a value on one line", "[R119]") {
+TEST_CASE("a header field must be a token, a colon and a value on one line") {
     const auto row = GENERATE(values<StatusRow>({
         {"A: b\r\n", accepted, "9112-5"},
         {"A:\r\n", accepted, "9112-5"},
@@ -154,12 +154,12 @@ TEST_CASE("a header field must be a token, a colon and a value on one line", "[R
     CHECK(field_status(row.raw) == row.status);
 }
 
-TEST_CASE("whitespace before the first header field is rejected", "[R119]") {
+TEST_CASE("whitespace before the first header field is rejected") {
     CHECK(request_status("GET / HTTP/1.1\r\n Host: a\r\nHost: a\r\n\r\n") == 400);
     CHECK(request_status("GET / HTTP/1.1\r\n\r\n") == 400);  // The Host header is missing.
 }
 
-TEST_CASE("the parser stops at the empty line that ends the header section", "[R119]") {
+TEST_CASE("the parser stops at the empty line that ends the header section") {
     const std::string message = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
     REQUIRE(request_status(message) == accepted);
     for (std::size_t length = 0; length < message.size(); ++length) {
@@ -176,7 +176,7 @@ TEST_CASE("up to four empty lines before a request are ignored") {
     CHECK(request_status("\r\n\r\n\r\n\r\n\r\n") == 400);
 }
 
-TEST_CASE("an invalid partial head is rejected without waiting for more input", "[R119]") {
+TEST_CASE("an invalid partial head is rejected without waiting for more input") {
     const auto input =
         GENERATE("GET / HTTP/1.1\nHost: api\n\n"s, "GET / HTTP/1.1\r\nHost: api\nX: y\r\n"s, "\nGET / HTTP/1.1\r\n"s,
                  "\x16\x03\x01\x02\x00\x01"s, " GET / HTTP/1.1\r\n"s, "\0GET"s, "GET /\r\n"s, "GET / \r\n"s);
@@ -184,7 +184,7 @@ TEST_CASE("an invalid partial head is rejected without waiting for more input", 
     CHECK(request_status(input) == 400);
 }
 
-TEST_CASE("oversized request headers get 431 and an oversized request line gets 414", "[R131]") {
+TEST_CASE("oversized request headers get 431 and an oversized request line gets 414") {
     const std::string filler(2000, 'x');
     CHECK(request_status("GET / HTTP/1.1\r\nHost: api\r\nX: " + filler, {1024}) == 431);
     CHECK(request_status("GET / HTTP/1.1\r\nHost: api\r\nX: " + filler + "\r\n\r\n", {1024}) == 431);
@@ -194,7 +194,7 @@ TEST_CASE("oversized request headers get 431 and an oversized request line gets 
     CHECK(request_status(simple_head + "body", {simple_head.size() - 1}) == 431);
 }
 
-TEST_CASE("the default size limits of Beast do not apply", "[R131]") {
+TEST_CASE("the default size limits of Beast do not apply") {
     std::string head = "GET /" + std::string(8000, 'a') + " HTTP/1.1\r\nHost: api\r\n";
     while (head.size() < 60000) head += "X-Filler: " + std::string(90, 'f') + "\r\n";
     CHECK(parse_request(head + "\r\n").target.size() == 8001);
@@ -215,7 +215,7 @@ TEST_CASE("an incomplete line is not searched again when more input arrives") {
     CHECK(std::clock() - start < 3 * CLOCKS_PER_SEC);
 }
 
-TEST_CASE("a response head preserves its status, reason phrase and fields", "[R74][R120]") {
+TEST_CASE("a response head preserves its status, reason phrase and fields") {
     const auto head = parse_response("HTTP/1.1 404 Not  Found, caf\xE9\r\nSet-Cookie: a\r\nset-cookie: b\r\n\r\n");
     REQUIRE(head.head_bytes > 0);
     CHECK(head.version == HttpVersion::http11);
@@ -227,7 +227,7 @@ TEST_CASE("a response head preserves its status, reason phrase and fields", "[R7
     CHECK(parse_response("HTTP/1.1 200\r\n\r\n").reason.empty());
 }
 
-TEST_CASE("a malformed response head is rejected", "[R120]") {
+TEST_CASE("a malformed response head is rejected") {
     const auto row = GENERATE(values<StatusRow>({
         {"HTTP/1.1 599 \r\n\r\n", accepted, "9112-4"},
         {"HTTP/1.1 100 Continue\r\n\r\n", accepted, "9112-4"},
@@ -261,7 +261,7 @@ TEST_CASE("a malformed response head is rejected", "[R120]") {
     CHECK(response_status(row.raw) == row.status);
 }
 
-TEST_CASE("a Connection value that is not a token list is preserved", "[R74]") {
+TEST_CASE("a Connection value that is not a token list is preserved") {
     const auto message = parse_response(
         "HTTP/1.1 200 OK\r\nA: 1\r\nConnection: keep-alive; x \r\nProxy-Connection:\"\r\nContent-Length: 2\r\n\r\nok");
     CHECK(message.state == ParseState::complete);
@@ -271,7 +271,7 @@ TEST_CASE("a Connection value that is not a token list is preserved", "[R74]") {
     CHECK(field_status("Connection: keep alive\r\n") == accepted);
 }
 
-TEST_CASE("an HTTP parse error never quotes the received data", "[R101]") {
+TEST_CASE("an HTTP parse error never quotes the received data") {
     for (const auto* raw :
          {"GET /zz9secret\x01 HTTP/1.1\r\n\r\n", "zz9secret(\r\n\r\n", "GET / HTTP/1.1\r\nzz9secret : a\r\n\r\n",
           "GET / HTTP/1.1\r\nHost: zz9secret zz9secret\r\n\r\n"}) {
@@ -282,7 +282,7 @@ TEST_CASE("an HTTP parse error never quotes the received data", "[R101]") {
     }
 }
 
-TEST_CASE("a byte inserted anywhere in a header section causes a parse error or is preserved in the result", "[R119]") {
+TEST_CASE("a byte inserted anywhere in a header section causes a parse error or is preserved in the result") {
     const std::string message = "POST /p HTTP/1.1\r\nHost: a\r\nX-Y: z\r\n\r\n";
     for (std::size_t pos = 0; pos < message.size(); ++pos) {
         for (int byte = 0; byte < 256; ++byte) {
@@ -301,7 +301,7 @@ TEST_CASE("a byte inserted anywhere in a header section causes a parse error or 
     }
 }
 
-TEST_CASE("valid chunked bodies are decoded", "[R117]") {
+TEST_CASE("valid chunked bodies are decoded") {
     struct Case {
         const char* description;
         std::string input;
@@ -332,7 +332,7 @@ TEST_CASE("valid chunked bodies are decoded", "[R117]") {
     CHECK(decoded.rest == "NEXT");
 }
 
-TEST_CASE("malformed chunked bodies are rejected", "[R117][R119]") {
+TEST_CASE("malformed chunked bodies are rejected") {
     struct Case {
         const char* description;
         std::string input;
@@ -386,7 +386,7 @@ TEST_CASE("malformed chunked bodies are rejected", "[R117][R119]") {
     CHECK(decode(input).state == ParseState::bad_body);
 }
 
-TEST_CASE("a truncated chunked body is never complete", "[R65][R87]") {
+TEST_CASE("a truncated chunked body is never complete") {
     const std::string message = "5;a=\"b\"\r\nhello\r\n3\r\nabc\r\n0\r\nX: y\r\n\r\n";
     for (std::size_t size = 0; size < message.size(); ++size) {
         INFO("after " << size << " bytes");
@@ -394,7 +394,7 @@ TEST_CASE("a truncated chunked body is never complete", "[R65][R87]") {
     }
 }
 
-TEST_CASE("chunk extensions, leading zeros and trailers are limited per line and in total", "[R117]") {
+TEST_CASE("chunk extensions, leading zeros and trailers are limited per line and in total") {
     const std::string filler(20U << 10, 'x');
     CHECK(decode("5;a=" + filler + "\r\nhello\r\n0\r\n\r\n").state == ParseState::bad_body);
     CHECK(decode("5;a=" + filler).state == ParseState::bad_body);
@@ -417,7 +417,7 @@ TEST_CASE("small chunks without extensions do not count towards the size limit f
     CHECK(decoded.body.size() == 50000);
 }
 
-TEST_CASE("trailers are preserved separately from header fields", "[R9][R78]") {
+TEST_CASE("trailers are preserved separately from header fields") {
     const auto decoded = decode("1\r\nx\r\n0\r\nIdempotency-Key: late\r\nx-SUM:  1 \r\nx-sum: 2\r\n\r\n");
     REQUIRE(decoded.state == ParseState::complete);
     const http::Fields& trailers = decoded.trailers;
@@ -428,13 +428,13 @@ TEST_CASE("trailers are preserved separately from header fields", "[R9][R78]") {
     CHECK(trailers[2] == http::FieldView{"x-sum", "2"});
 }
 
-TEST_CASE("a Connection trailer does not become a header field", "[R78]") {
+TEST_CASE("a Connection trailer does not become a header field") {
     const auto message = decode("0\r\nConnection: close\r\n\r\n");
     CHECK(message.trailers == Fields{{"Connection", "close"}});
     CHECK(!message.fields.contains("Connection"));
 }
 
-TEST_CASE("a single chunk-size line may be as long as the size limit for chunk metadata", "[R117]") {
+TEST_CASE("a single chunk-size line may be as long as the size limit for chunk metadata") {
     const std::string zeros(Parser<true>::max_overhead + 15, '0');
     CHECK(decode(zeros + "1\r\nx\r\n0\r\n\r\n").state == ParseState::complete);
     CHECK(decode(zeros + "01\r\nx\r\n0\r\n\r\n").state == ParseState::bad_body);

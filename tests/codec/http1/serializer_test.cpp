@@ -31,7 +31,7 @@ std::string head_text(const Head& head, Framing framing = {}) {
 
 }  // namespace
 
-TEST_CASE("a request head keeps target and field lines byte for byte", "[R74][R126]") {
+TEST_CASE("a request head keeps target and field lines byte for byte") {
     const http::RequestHead head{
         "POST", "/a/../%7e//b?q=%41", HttpVersion::http11, {{"hOST", "api"}, {"X", "\xe9"}, {"X", "2"}}};
     const std::string lines = "POST /a/../%7e//b?q=%41 HTTP/1.1\r\nhOST: api\r\nX: \xe9\r\nX: 2\r\n";
@@ -40,12 +40,11 @@ TEST_CASE("a request head keeps target and field lines byte for byte", "[R74][R1
     CHECK(head_text(head, chunked) == lines + "Transfer-Encoding: chunked\r\n\r\n");
 }
 
-TEST_CASE("a request is always sent as HTTP/1.1", "[R127]") {
+TEST_CASE("a request is always sent as HTTP/1.1") {
     CHECK(head_text(http::RequestHead{"GET", "/", HttpVersion::http10, {}}) == "GET / HTTP/1.1\r\n\r\n");
 }
 
-TEST_CASE("a serialized message has one framing header, and Content-Length keeps its position and spelling",
-          "[R76][R114]") {
+TEST_CASE("a serialized message has one framing header, and Content-Length keeps its position and spelling") {
     const http::Fields fields{
         {"content-length", "999"}, {"X", "y"}, {"TRANSFER-ENCODING", "chunked"}, {"Content-Length", "9"}};
     CHECK(head_text(http::RequestHead{"POST", "/", HttpVersion::http11, fields}, {5}) ==
@@ -56,7 +55,7 @@ TEST_CASE("a serialized message has one framing header, and Content-Length keeps
     CHECK(head_text(head) == "HTTP/1.1 200 OK\r\nX: y\r\n\r\n");
 }
 
-TEST_CASE("a response head keeps the order and case of repeated fields", "[R74][R76]") {
+TEST_CASE("a response head keeps the order and case of repeated fields") {
     auto head = ok;
     head.fields = {{"x-ODD", "1"}, {"Set-Cookie", "a"}, {"Vary", "b"}, {"Set-Cookie", "c"}, {"Empty", ""}};
     const std::string lines = "HTTP/1.1 200 OK\r\nx-ODD: 1\r\nSet-Cookie: a\r\nVary: b\r\nSet-Cookie: c\r\nEmpty: \r\n";

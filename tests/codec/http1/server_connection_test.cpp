@@ -83,7 +83,7 @@ TEST_CASE_METHOD(Server, "the request handler receives the request line and head
     CHECK(requests[0].fields == http::Fields{{"Host", "api"}, {"Idempotency-Key", "\"abc\""}});
 }
 
-TEST_CASE_METHOD(Server, "pipelined requests are served in order", "[R129]") {
+TEST_CASE_METHOD(Server, "pipelined requests are served in order") {
     exchange(
         payment +
         "POST /second HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\none"
@@ -94,7 +94,7 @@ TEST_CASE_METHOD(Server, "pipelined requests are served in order", "[R129]") {
     CHECK(requests[1].target == "/second");
 }
 
-TEST_CASE("a connection that ends before the head is complete does not reach the handler", "[R65]") {
+TEST_CASE("a connection that ends before the head is complete does not reach the handler") {
     const auto input = GENERATE(as<std::string>{}, "", "\r\n") + payment;
     for (std::size_t size = 0; size < input.size(); ++size) {
         Server server;
@@ -138,7 +138,7 @@ TEST_CASE_METHOD(Server, "sending request headers slowly does not extend the tim
     CHECK(!sender.finished());
 }
 
-TEST_CASE_METHOD(Server, "an invalid head is rejected and ends the connection", "[R118][R119][R131]") {
+TEST_CASE_METHOD(Server, "an invalid head is rejected and ends the connection") {
     const auto row = GENERATE(values<std::pair<std::string, int>>({
         {"GET / HTTP/1.1\r\nHost : api\r\n\r\n" + payment, 400},
         {"GET / HTTP/1.1\r\n\r\n" + payment, 400},
@@ -155,8 +155,7 @@ TEST_CASE_METHOD(Server, "an invalid head is rejected and ends the connection", 
     CHECK(requests.empty());
 }
 
-TEST_CASE_METHOD(Server, "a response uses only the body framing and keep-alive behaviour that the client supports",
-                 "[R76][R127]") {
+TEST_CASE_METHOD(Server, "a response uses only the body framing and keep-alive behaviour that the client supports") {
     struct Row {
         std::string version, connection;
         codec::BodyLength length;
@@ -177,7 +176,7 @@ TEST_CASE_METHOD(Server, "a response uses only the body framing and keep-alive b
     CHECK(exchange(request + request) == (row.served == 2 ? response + response : response));
 }
 
-TEST_CASE_METHOD(Server, "a response without a body has Content-Length only if the length is known", "[R76]") {
+TEST_CASE_METHOD(Server, "a response without a body has Content-Length only if the length is known") {
     length = GENERATE(codec::BodyLength(5), codec::BodyLength());
     const std::string framing = length ? "Content-Length: 5\r\n\r\n" : "\r\n";
     SECTION("HEAD") { CHECK(exchange("HEAD / HTTP/1.1\r\nHost: a\r\n\r\n") == "HTTP/1.1 200 OK\r\n" + framing); }

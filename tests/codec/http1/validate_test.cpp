@@ -54,7 +54,7 @@ Fields transfer_encoding(std::string_view value) { return Fields{{"Transfer-Enco
 
 }  // namespace
 
-TEST_CASE("each request target form is accepted only for the methods that allow it", "[R118]") {
+TEST_CASE("each request target form is accepted only for the methods that allow it") {
     const auto row = GENERATE(values<StatusRow>({
         {"OPTIONS * HTTP/1.1", accepted, "9112-3.2.4"},
         {"GET * HTTP/1.1", 400, "9112-3.2.4"},
@@ -84,14 +84,14 @@ TEST_CASE("each request target form is accepted only for the methods that allow 
     CHECK(line_status(row.raw) == row.status);
 }
 
-TEST_CASE("a target of 16 KiB is accepted and a longer one gets 414", "[R131]") {
+TEST_CASE("a target of 16 KiB is accepted and a longer one gets 414") {
     constexpr std::size_t limit = 16U << 10;
     CHECK(line_status("GET /" + std::string(limit - 1, 'a') + " HTTP/1.1") == accepted);
     CHECK(line_status("GET /" + std::string(limit, 'a') + " HTTP/1.1") == 414);
     CHECK(line_status("GET /" + std::string(60'000, 'a')) == 400);  // The version is missing.
 }
 
-TEST_CASE("HTTP/1.1 needs exactly one Host and HTTP/1.0 at most one", "[R118]") {
+TEST_CASE("HTTP/1.1 needs exactly one Host and HTTP/1.0 at most one") {
     const auto row = GENERATE(values<StatusRow>({
         {"GET / HTTP/1.1\r\nA: b\r\n\r\n", 400, "9112-3.2"},
         {"GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n", 400, "9112-3.2"},
@@ -108,7 +108,7 @@ TEST_CASE("HTTP/1.1 needs exactly one Host and HTTP/1.0 at most one", "[R118]") 
     CHECK(request_status(row.raw) == row.status);
 }
 
-TEST_CASE("the Host header must contain a valid host and an optional port", "[R118]") {
+TEST_CASE("the Host header must contain a valid host and an optional port") {
     const auto row = GENERATE(values<StatusRow>({
         {"example.com", accepted, "3986-3.2.2"},
         {"example.com.", accepted, "3986-3.2.2"},
@@ -157,12 +157,12 @@ TEST_CASE("the Host header must contain a valid host and an optional port", "[R1
     CHECK(host_status(row.raw) == row.status);
 }
 
-TEST_CASE("a request without framing fields has no body", "[R136]") {
+TEST_CASE("a request without framing fields has no body") {
     CHECK(describe_framing(request_with(Fields{})) == no_body);
     CHECK(describe_framing(request_with(Fields{}, HttpVersion::http10)) == no_body);
 }
 
-TEST_CASE("the Content-Length of a request must be a single decimal number", "[R115]") {
+TEST_CASE("the Content-Length of a request must be a single decimal number") {
     CHECK(describe_framing(request_with(content_length("0"))) == length(0));
     CHECK(describe_framing(request_with(content_length("5"))) == length(5));
     CHECK(describe_framing(request_with(content_length("0005"))) == length(5));
@@ -179,12 +179,12 @@ TEST_CASE("the Content-Length of a request must be a single decimal number", "[R
     CHECK(framing.error_status == 400);
 }
 
-TEST_CASE("duplicate Content-Length headers are rejected even if their values are equal", "[R115]") {
+TEST_CASE("duplicate Content-Length headers are rejected even if their values are equal") {
     CHECK(request_with(Fields{{"Content-Length", "5"}, {"Content-Length", "6"}}).error_status == 400);
     CHECK(request_with(Fields{{"Content-Length", "5"}, {"content-length", "5"}}).error_status == 400);
 }
 
-TEST_CASE("the Transfer-Encoding of a request must be exactly chunked", "[R116]") {
+TEST_CASE("the Transfer-Encoding of a request must be exactly chunked") {
     struct Row {
         std::string_view value;
         int status;  // 0: accepted
@@ -219,7 +219,7 @@ TEST_CASE("the Transfer-Encoding of a request must be exactly chunked", "[R116]"
     if (row.status == 0) CHECK(describe_framing(framing) == chunked);
 }
 
-TEST_CASE("multiple Transfer-Encoding headers are validated as one list", "[R116]") {
+TEST_CASE("multiple Transfer-Encoding headers are validated as one list") {
     CHECK(request_with(Fields{{"Transfer-Encoding", "chunked"}, {"X", "y"}, {"transfer-encoding", "chunked"}})
               .error_status == 400);
     CHECK(request_with(Fields{{"Transfer-Encoding", "gzip"}, {"Transfer-Encoding", "chunked"}}).error_status == 501);
@@ -228,17 +228,17 @@ TEST_CASE("multiple Transfer-Encoding headers are validated as one list", "[R116
     CHECK(request_with(Fields{{"Transfer-Encoding", "chunked"}, {"Transfer-Encoding", ""}}).error_status == 400);
 }
 
-TEST_CASE("Transfer-Encoding with Content-Length is rejected in either order", "[R114]") {
+TEST_CASE("Transfer-Encoding with Content-Length is rejected in either order") {
     CHECK(request_with(Fields{{"Transfer-Encoding", "chunked"}, {"Content-Length", "5"}}).error_status == 400);
     CHECK(request_with(Fields{{"Content-Length", "5"}, {"Transfer-Encoding", "chunked"}}).error_status == 400);
     CHECK(request_with(Fields{{"Content-Length", "0"}, {"Transfer-Encoding", ""}}).error_status == 400);
 }
 
-TEST_CASE("Transfer-Encoding in an HTTP/1.0 request is rejected", "[R116]") {
+TEST_CASE("Transfer-Encoding in an HTTP/1.0 request is rejected") {
     CHECK(request_with(transfer_encoding("chunked"), HttpVersion::http10).error_status == 400);
 }
 
-TEST_CASE("HEAD, 1xx, 204 and 304 responses have no body regardless of their framing headers", "[R76]") {
+TEST_CASE("HEAD, 1xx, 204 and 304 responses have no body regardless of their framing headers") {
     const auto fields = GENERATE(
         values<Fields>({Fields{}, Fields{{"Content-Length", "10"}}, Fields{{"Transfer-Encoding", "chunked"}}}));
     CHECK(describe_framing(response_with("HEAD", 200, fields)) == no_body);
@@ -249,7 +249,7 @@ TEST_CASE("HEAD, 1xx, 204 and 304 responses have no body regardless of their fra
     }
 }
 
-TEST_CASE("a response body is delimited by chunked encoding, Content-Length or connection close", "[R76]") {
+TEST_CASE("a response body is delimited by chunked encoding, Content-Length or connection close") {
     CHECK(describe_framing(response_with("POST", 200, transfer_encoding("chunked"))) == chunked);
     CHECK(describe_framing(response_with("POST", 200, content_length("12"))) == length(12));
     CHECK(describe_framing(response_with("POST", 200, content_length("0"))) == length(0));
@@ -257,7 +257,7 @@ TEST_CASE("a response body is delimited by chunked encoding, Content-Length or c
     CHECK(describe_framing(response_with("GET", 404, Fields{}, HttpVersion::http10)) == until_close);
 }
 
-TEST_CASE("ambiguous framing is rejected unless the response cannot have a body", "[R120]") {
+TEST_CASE("ambiguous framing is rejected unless the response cannot have a body") {
     const auto fields = GENERATE(values<Fields>({
         Fields{{"Content-Length", "5"}, {"Content-Length", "6"}},
         Fields{{"Content-Length", "5"}, {"Content-Length", "5"}},
@@ -283,7 +283,7 @@ TEST_CASE("ambiguous framing is rejected unless the response cannot have a body"
     }
 }
 
-TEST_CASE("keep-alive depends on the HTTP version and the Connection header", "[R127]") {
+TEST_CASE("keep-alive depends on the HTTP version and the Connection header") {
     struct Row {
         HttpVersion version;
         Fields fields;

@@ -62,7 +62,7 @@ TEST_CASE("an upstream that is created for authorize.url gets a unique name") {
     CHECK(config.upstreams[2].name == "authorize http://auth.internal'");
 }
 
-TEST_CASE("the explain command shows the authorize and jwt settings", "[R36]") {
+TEST_CASE("the explain command shows the authorize and jwt settings") {
     const auto config = load_valid(
         "server: { listeners: [{ bind: 127.0.0.1:8080 }] }\n"
         "upstreams: { app: { servers: [http://127.0.0.1:9000] } }\n"
@@ -101,7 +101,7 @@ TEST_CASE("the explain command shows the authorize and jwt settings", "[R36]") {
               .find("rejected (400 principal-missing): the request is missing jwt:sub") != std::string::npos);
 }
 
-TEST_CASE("the explain command reports that the proxy handles a CORS preflight", "[R2][R100]") {
+TEST_CASE("the explain command reports that the proxy handles a CORS preflight") {
     const auto config = load_valid(
         "server: { listeners: [{ bind: 127.0.0.1:8080 }] }\n"
         "upstreams: { app: { servers: [http://127.0.0.1:9000] } }\n"

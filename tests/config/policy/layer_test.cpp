@@ -58,7 +58,7 @@ TEST_CASE("a named policy can inherit from another") {
     CHECK(policy_value(config.routes[0], "ttl").origin == "policy a:3");
 }
 
-TEST_CASE("inherited settings are dropped when the route disables their feature", "[R62]") {
+TEST_CASE("inherited settings are dropped when the route disables their feature") {
     const auto config =
         load_valid(with_policy("{ policy: eager, scope: [route], unknown_outcome: hold, "
                                "in_flight: { action: reject } }",
@@ -144,7 +144,7 @@ TEST_CASE("a blank replay.marker disables the header that marks replayed respons
     CHECK(load_valid(with_policy("{ scope: [route], replay: { marker: } }")).routes[0].policy->replay.marker.empty());
 }
 
-TEST_CASE("a policy never applies to safe methods", "[R1][R2][R6]") {
+TEST_CASE("a policy never applies to safe methods") {
     const auto enforced = [](const std::string& match) {
         return load_valid(with_policy("{ scope: [route] }", "{}", match)).routes[0].enforced_methods;
     };
@@ -155,18 +155,18 @@ TEST_CASE("a policy never applies to safe methods", "[R1][R2][R6]") {
     CHECK(load_valid(with_policy("{ scope: [route], mode: off }")).routes[0].enforced_methods.empty());
 }
 
-TEST_CASE("scope has no default and must be set explicitly", "[R35]") {
+TEST_CASE("scope has no default and must be set explicitly") {
     CHECK(load_errors(with_policy("{ ttl: 24h }")).find("scope is required") != std::string::npos);
     CHECK(load_errors(with_policy("{ scope: [route] }")).empty());
 }
 
-TEST_CASE("spoofable client address headers are rejected in a scope", "[R38]") {
+TEST_CASE("spoofable client address headers are rejected in a scope") {
     const auto header = GENERATE(as<std::string>{}, "X-Forwarded-For", "x-forwarded-for?", "Forwarded");
     const auto errors = load_errors(with_policy("{ scope: [route, \"header:" + header + "\"] }"));
     CHECK(errors.find("client_ip") != std::string::npos);
 }
 
-TEST_CASE("ttl accepts values from one second to ten years", "[R108]") {
+TEST_CASE("ttl accepts values from one second to ten years") {
     CHECK(load_errors(with_policy("{ scope: [route], ttl: 365d }")).empty());
     CHECK(load_errors(with_policy("{ scope: [route], ttl: 3650d }")).empty());
     CHECK(load_errors(with_policy("{ scope: [route], ttl: 1s, lease: 1s }")).empty());

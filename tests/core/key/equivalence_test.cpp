@@ -58,7 +58,7 @@ const std::vector<std::pair<std::string, std::string>> compressed{
 
 }  // namespace
 
-TEST_CASE("percent-encoding is significant only for delimiters", "[R43]") {
+TEST_CASE("percent-encoding is significant only for delimiters") {
     const Groups targets{{"/a~b", "/%61%7eb"},
                          {"/a%2Fb", "/a%2fb"},
                          {"/a/b"},
@@ -76,7 +76,7 @@ TEST_CASE("percent-encoding is significant only for delimiters", "[R43]") {
     check_groups(targets, [](const std::string& target) { return digest(post({}, target)); });
 }
 
-TEST_CASE("equivalent spellings of Content-Type have the same fingerprint", "[R45]") {
+TEST_CASE("equivalent spellings of Content-Type have the same fingerprint") {
     const Groups types{{"application/json; charset=utf-8", "Application/JSON;charset=UTF-8", "application/json",
                         "application/json ; Charset=\"utf8\";"},
                        {"application/json; charset=utf-16"},
@@ -92,7 +92,7 @@ TEST_CASE("equivalent spellings of Content-Type have the same fingerprint", "[R4
     check_groups(types, [](const std::string& type) { return digest(post({{"Content-Type", type}})); });
 }
 
-TEST_CASE("the host name is part of the fingerprint, but the address of the proxy is not", "[R43]") {
+TEST_CASE("the host name is part of the fingerprint, but the address of the proxy is not") {
     const Groups hosts{{"a.example", "A.Example.:8443"},
                        {"b.example"},
                        {"10.0.0.1:1", "10.0.0.2", "[::1]:2", "localhost", "oncegate-2:8080"}};
@@ -100,13 +100,13 @@ TEST_CASE("the host name is part of the fingerprint, but the address of the prox
     CHECK(digest(post({{"Host", "b.example"}}, "http://a.example/")) == digest(post({{"Host", "a.example"}})));
 }
 
-TEST_CASE("operation headers are compared regardless of their order and the spelling of their names", "[R44]") {
+TEST_CASE("operation headers are compared regardless of their order and the spelling of their names") {
     const Groups names{{"X-HTTP-Method-Override", "x_http_method_override"}, {"SOAPAction"}, {"Accept", "Date"}};
     check_groups(names, [](const std::string& name) { return digest(post({{name, "1"}})); });
     CHECK(digest(post({{"Depth", "0"}, {"Overwrite", "T"}})) == digest(post({{"Overwrite", "T"}, {"Depth", "0"}})));
 }
 
-TEST_CASE("the boundaries of other multipart types and of nested parts are ignored", "[R46]") {
+TEST_CASE("the boundaries of other multipart types and of nested parts are ignored") {
     // The first character of each sample is the boundary.
     const Groups bodies{{"a--a\r\n\r\nx\r\n--a--", "bpreamble\r\n--b \r\n\r\nx\r\n--b--\r\n"},
                         {"a--a\r\n\r\ny\r\n--a--"},
@@ -125,7 +125,7 @@ TEST_CASE("the boundaries of other multipart types and of nested parts are ignor
     });
 }
 
-TEST_CASE("a compressed body matches its content only if it is complete and has no trailing data", "[R41]") {
+TEST_CASE("a compressed body matches its content only if it is complete and has no trailing data") {
     const auto expected = digest(post({}), plain);
     for (const auto& sample : compressed) {
         CAPTURE(sample.first);
@@ -144,7 +144,7 @@ TEST_CASE("a compressed body matches its content only if it is complete and has 
     }
 }
 
-TEST_CASE("a key in a compressed body is either read or reported as invalid", "[R8]") {
+TEST_CASE("a key in a compressed body is either read or reported as invalid") {
     core::KeyRule rule;
     rule.from = {{{core::KeyLocation::Kind::json, "/id"}}};
     for (const auto& sample : compressed) {

@@ -55,7 +55,7 @@ std::string multipart(const std::string& boundary, const std::string& amount) {
 
 }  // namespace
 
-TEST_CASE("JSON comparison ignores member order, whitespace and number notation", "[R47][R48]") {
+TEST_CASE("JSON comparison ignores member order, whitespace and number notation") {
     const auto rule = body_rule(BodyComparison::json);
     const auto original = compute(rule, R"({"a":1,"b":2})");
     CHECK(compute(rule, R"({ "b":2, "a":1.0 })") == original);
@@ -65,12 +65,12 @@ TEST_CASE("JSON comparison ignores member order, whitespace and number notation"
     CHECK(compute(rule, R"({"id":9007199254740993})").digest != compute(rule, R"({"id":9007199254740992})").digest);
 }
 
-TEST_CASE("byte comparison is sensitive to JSON whitespace", "[R42]") {
+TEST_CASE("byte comparison is sensitive to JSON whitespace") {
     const FingerprintRule rule;
     CHECK(differing_part(compute(rule, R"({"a":1})"), compute(rule, R"({"a": 1})")) == "body");
 }
 
-TEST_CASE("JSON comparison falls back to bytes if the body cannot be parsed", "[R49]") {
+TEST_CASE("JSON comparison falls back to bytes if the body cannot be parsed") {
     const auto rule = body_rule(BodyComparison::json);
     for (const std::string body :
          {"", "{", "{\"a\":1,\"a\":1}", "\xEF\xBB\xBF{}", "\"\\ud83d\"", "NaN", "\"\xE9\"", "a=b"}) {
@@ -86,7 +86,7 @@ TEST_CASE("JSON comparison falls back to bytes if the body cannot be parsed", "[
     CHECK(compute(rule, large).digest != compute(rule, large + " ").digest);
 }
 
-TEST_CASE("ignored JSON pointers are excluded from the fingerprint", "[R47][R50]") {
+TEST_CASE("ignored JSON pointers are excluded from the fingerprint") {
     const auto rule = body_rule(BodyComparison::json, {"/metadata/sent_at"});
     const auto original = compute(rule, R"({"amount":5,"metadata":{"sent_at":"10:00"}})");
     CHECK(compute(rule, R"({"amount":5.0,"metadata":{"sent_at":"10:07"}})") == original);
@@ -96,7 +96,7 @@ TEST_CASE("ignored JSON pointers are excluded from the fingerprint", "[R47][R50]
     CHECK(original.spec != compute(body_rule(BodyComparison::json), "{}").spec);
 }
 
-TEST_CASE("a fingerprint that includes json:/POINTER compares only the selected JSON members", "[R50]") {
+TEST_CASE("a fingerprint that includes json:/POINTER compares only the selected JSON members") {
     const auto rule = pointer_rule({"/amount", "/to/iban"});
     const auto original = compute(rule, R"({"amount":5,"to":{"iban":"DE1","name":"A"},"note":"x"})");
     CHECK(compute(rule, R"({"to":{"name":"B","iban":"DE1"},"amount":5.00})") == original);
@@ -106,7 +106,7 @@ TEST_CASE("a fingerprint that includes json:/POINTER compares only the selected 
     CHECK(compute(rule, R"({"amount":5,"to":{"iban":"DE2"}})").digest != original.digest);
 }
 
-TEST_CASE("an absent member, null and invalid JSON have different fingerprints", "[R50]") {
+TEST_CASE("an absent member, null and invalid JSON have different fingerprints") {
     const auto rule = pointer_rule({"/amount"});
     const std::vector<std::string> bodies{
         R"({})", R"({"amount":null})", R"({"amount":0})", R"({"amount":""})", "not json", "not json either", ""};
@@ -120,7 +120,7 @@ TEST_CASE("an absent member, null and invalid JSON have different fingerprints",
     CHECK(compute(rule, R"([1])") == compute(rule, R"({})"));
 }
 
-TEST_CASE("fingerprint.ignore also applies inside members selected with json:/POINTER", "[R50]") {
+TEST_CASE("fingerprint.ignore also applies inside members selected with json:/POINTER") {
     auto rule = pointer_rule({"/order"});
     rule.body = BodyComparison::json;
     rule.ignore = {"/order/sent_at"};
@@ -128,7 +128,7 @@ TEST_CASE("fingerprint.ignore also applies inside members selected with json:/PO
     CHECK(compute(rule, R"({"order":{"id":1}})").digest != compute(rule, R"({"order":{"id":2}})").digest);
 }
 
-TEST_CASE("form comparison ignores the multipart boundary and URL encoding", "[R46]") {
+TEST_CASE("form comparison ignores the multipart boundary and URL encoding") {
     const auto rule = body_rule(BodyComparison::automatic);
     const auto original = compute(rule, multipart("one", "5"), post("multipart/form-data; boundary=one"));
     CHECK(compute(rule, multipart("two", "5"), post("multipart/form-data; boundary=two")) == original);
@@ -141,7 +141,7 @@ TEST_CASE("form comparison ignores the multipart boundary and URL encoding", "[R
     CHECK(differing_part(compute(rule, "a=b", pairs), compute(rule, "a=b", post("text/plain"))) == "header");
 }
 
-TEST_CASE("the boundary is significant if a multipart body is compared as bytes", "[R46]") {
+TEST_CASE("the boundary is significant if a multipart body is compared as bytes") {
     for (const auto comparison : {BodyComparison::automatic, BodyComparison::bytes, BodyComparison::json}) {
         const auto rule = body_rule(comparison);
         CHECK(differing_part(compute(rule, "x", post("multipart/form-data; boundary=one")),
@@ -149,7 +149,7 @@ TEST_CASE("the boundary is significant if a multipart body is compared as bytes"
     }
 }
 
-TEST_CASE("form comparison falls back to bytes if the body is not a valid form", "[R46]") {
+TEST_CASE("form comparison falls back to bytes if the body is not a valid form") {
     const auto rule = body_rule(BodyComparison::automatic);
     CHECK(compute(rule, "{}") == compute(rule, "{}"));
     CHECK(differing_part(compute(rule, "{}"), compute(rule, "{ }")) == "body");
@@ -158,7 +158,7 @@ TEST_CASE("form comparison falls back to bytes if the body is not a valid form",
           "body");
 }
 
-TEST_CASE("the full request body is needed only for fingerprint rules that parse it", "[R42]") {
+TEST_CASE("the full request body is needed only for fingerprint rules that parse it") {
     CHECK_FALSE(reads_body(FingerprintRule{}, post().fields));
     CHECK(reads_body(body_rule(BodyComparison::json), post().fields));
     CHECK(reads_body(body_rule(BodyComparison::automatic), post("multipart/form-data").fields));
@@ -175,7 +175,7 @@ TEST_CASE("the full request body is needed only for fingerprint rules that parse
     CHECK(fingerprint(bytes, post(), BodyView{hash("x"), {}}) == compute(bytes, "x"));
 }
 
-TEST_CASE("fingerprint specs with JSON, form and pointer settings are unchanged by encoding and decoding", "[R51]") {
+TEST_CASE("fingerprint specs with JSON, form and pointer settings are unchanged by encoding and decoding") {
     auto rule = body_rule(BodyComparison::json, {"/metadata/sent_at", "/a b/100%/~0~1", "/\xC3\xA9\n\t", "/", "/%20"});
     rule.include = {{Kind::method, {}, false}, {Kind::json, "/to/iban", false}, {Kind::json, "/x y", false}};
     const auto spec = fingerprint_spec(rule);
@@ -195,7 +195,7 @@ TEST_CASE("fingerprint specs with JSON, form and pointer settings are unchanged 
     CHECK(form->body == BodyComparison::automatic);
 }
 
-TEST_CASE("the JSON fingerprint settings stored with a record reproduce its fingerprint", "[R51]") {
+TEST_CASE("the JSON fingerprint settings stored with a record reproduce its fingerprint") {
     const auto recorded = compute(body_rule(BodyComparison::json, {"/t"}), R"({"a":1,"t":1})");
     const auto rule = parse_fingerprint_spec(recorded.spec);
     REQUIRE(rule);
@@ -204,7 +204,7 @@ TEST_CASE("the JSON fingerprint settings stored with a record reproduce its fing
     CHECK(differing_part(recorded, compute(*rule, R"({"a":2})")) == "body");
 }
 
-TEST_CASE("the byte fingerprint format is stable across versions", "[R51]") {
+TEST_CASE("the byte fingerprint format is stable across versions") {
     // Existing records contain SHA-256 over the length-prefixed spec and the hashes of the parts.
     FingerprintRule rule;
     rule.include = {{Kind::body, {}, false}};
@@ -220,7 +220,7 @@ TEST_CASE("the byte fingerprint format is stable across versions", "[R51]") {
     CHECK(actual.digest == expected.finish());
 }
 
-TEST_CASE("a fingerprint mismatch reports which part of the request differs but not its value", "[R41][R55]") {
+TEST_CASE("a fingerprint mismatch reports which part of the request differs but not its value") {
     const auto rule = body_rule(BodyComparison::json);
     const auto original = compute(rule, R"({"card":"4242"})");
     for (const std::string body : {R"({"card":"4000"})", "4000", ""}) {

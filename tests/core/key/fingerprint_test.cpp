@@ -33,12 +33,12 @@ Fingerprint compute(const RequestHead& head, std::string_view body = "{}") {
 
 }  // namespace
 
-TEST_CASE("fingerprints are hashed with SHA-256", "[R54]") {
+TEST_CASE("fingerprints are hashed with SHA-256") {
     CHECK(to_hex(hash("")) == "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
     CHECK(to_hex(hash("abc")) == "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
 }
 
-TEST_CASE("a change in any default fingerprint part is detected and identified", "[R41][R42][R43][R44]") {
+TEST_CASE("a change in any default fingerprint part is detected and identified") {
     const auto original = compute(post("/v1/payments?a=1"));
     CHECK(compute(post("/v1/payments?a=1")) == original);
 
@@ -53,7 +53,7 @@ TEST_CASE("a change in any default fingerprint part is detected and identified",
     CHECK(differing_part(original, original).empty());
 }
 
-TEST_CASE("headers that vary between retries do not affect the fingerprint", "[R45]") {
+TEST_CASE("headers that vary between retries do not affect the fingerprint") {
     const auto original = compute(post("/p"));
     const auto retried = post("/p", {{"Date", "Mon, 30 Nov 2026 10:00:00 GMT"},
                                      {"traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
@@ -65,18 +65,18 @@ TEST_CASE("headers that vary between retries do not affect the fingerprint", "[R
     CHECK(compute(retried) == original);
 }
 
-TEST_CASE("fingerprints distinguish part boundaries and empty from absent values", "[R54]") {
+TEST_CASE("fingerprints distinguish part boundaries and empty from absent values") {
     CHECK(compute(post("/ab?c")).digest != compute(post("/a?bc")).digest);
     CHECK(compute(post("/a?")).digest != compute(post("/a")).digest);
     CHECK(compute(post("/a", {{"Content-Type", ""}})).digest != compute(post("/a", {})).digest);
 }
 
-TEST_CASE("escaped and repeated slashes are significant in a path", "[R126]") {
+TEST_CASE("escaped and repeated slashes are significant in a path") {
     CHECK(compute(post("/a%2Fb")).digest != compute(post("/a/b")).digest);
     CHECK(compute(post("/a//b")).digest != compute(post("/a/b")).digest);
 }
 
-TEST_CASE("a fingerprint spec round-trips", "[R51]") {
+TEST_CASE("a fingerprint spec round-trips") {
     FingerprintRule rule;
     CHECK(fingerprint_spec(rule) == "2 auto method host path query header:content-type operation body");
     rule.include = {{FingerprintPart::Kind::header, "X-Tenant", false}, {FingerprintPart::Kind::body, {}, false}};
@@ -89,7 +89,7 @@ TEST_CASE("a fingerprint spec round-trips", "[R51]") {
     CHECK(parse_fingerprint_spec(fingerprint_spec(rule))->off);
 }
 
-TEST_CASE("a fingerprint spec with an unknown version or request part is rejected", "[R51]") {
+TEST_CASE("a fingerprint spec with an unknown version or request part is rejected") {
     CHECK_FALSE(parse_fingerprint_spec("1 bytes method"));
     CHECK_FALSE(parse_fingerprint_spec("3 json body"));
     CHECK_FALSE(parse_fingerprint_spec("2 xml body"));
@@ -99,7 +99,7 @@ TEST_CASE("a fingerprint spec with an unknown version or request part is rejecte
     CHECK_FALSE(parse_fingerprint_spec(""));
 }
 
-TEST_CASE("a fingerprint spec that is not in canonical form is rejected", "[R51]") {
+TEST_CASE("a fingerprint spec that is not in canonical form is rejected") {
     CHECK_FALSE(parse_fingerprint_spec("2  bytes method"));
     CHECK_FALSE(parse_fingerprint_spec("2 bytes header:Content-Type"));
     CHECK_FALSE(parse_fingerprint_spec("2 bytes header:x%41"));
@@ -108,7 +108,7 @@ TEST_CASE("a fingerprint spec that is not in canonical form is rejected", "[R51]
     CHECK_FALSE(parse_fingerprint_spec("2 json json:/a%2"));
 }
 
-TEST_CASE("a retry is compared using the fingerprint settings stored with the original record", "[R51]") {
+TEST_CASE("a retry is compared using the fingerprint settings stored with the original record") {
     FingerprintRule old_rule;
     old_rule.include = {{FingerprintPart::Kind::body, {}, false}};
     const auto recorded = fingerprint(old_rule, post("/old"), BodyView{hash("body"), "body"});
@@ -117,7 +117,7 @@ TEST_CASE("a retry is compared using the fingerprint settings stored with the or
     CHECK(fingerprint(*rule, post("/new?x"), BodyView{hash("body"), "body"}) == recorded);
 }
 
-TEST_CASE("length prefixes make adjacent hash inputs unambiguous", "[R54]") {
+TEST_CASE("length prefixes make adjacent hash inputs unambiguous") {
     Sha256 first;
     first.update_prefixed("ab");
     first.update_prefixed("c");

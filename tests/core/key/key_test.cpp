@@ -61,7 +61,7 @@ std::string random_uuid(std::mt19937& random) {
 
 }  // namespace
 
-TEST_CASE("key.syntax 'string' returns the unescaped value of a Structured Field String", "[R11][R18][R21]") {
+TEST_CASE("key.syntax 'string' returns the unescaped value of a Structured Field String") {
     CHECK(try_parse(KeySyntax::string, "\"8e03978e-40d5-43e8-bc93-6894a57f9324\"") ==
           "8e03978e-40d5-43e8-bc93-6894a57f9324");
     CHECK(try_parse(KeySyntax::string, R"("a\"b")") == "a\"b");
@@ -70,8 +70,7 @@ TEST_CASE("key.syntax 'string' returns the unescaped value of a Structured Field
     CHECK(try_parse(KeySyntax::string, "\"a, b\"") == "a, b");
 }
 
-TEST_CASE("key.syntax 'string' rejects anything but a single Structured Field String",
-          "[R15][R16][R17][R18][R19][R22]") {
+TEST_CASE("key.syntax 'string' rejects anything but a single Structured Field String") {
     const auto value = GENERATE(values<std::string_view>({
         "8e03978e-40d5-43e8-bc93-6894a57f9324",
         "a8e03978-40d5-43e8-bc93-6894a57f9324",
@@ -101,14 +100,14 @@ TEST_CASE("key.syntax 'string' rejects anything but a single Structured Field St
     CHECK(try_parse(KeySyntax::string, value) == std::nullopt);
 }
 
-TEST_CASE("an empty key is rejected in every syntax", "[R24]") {
+TEST_CASE("an empty key is rejected in every syntax") {
     const auto syntax = GENERATE(KeySyntax::string, KeySyntax::bare, KeySyntax::any);
     CHECK(try_parse(syntax, "") == std::nullopt);
     CHECK(try_parse(syntax, "\"\"") == std::nullopt);
     CHECK(try_parse(syntax, " ") == std::nullopt);
 }
 
-TEST_CASE("a repeated key header is rejected even if the values are equal", "[R12][R13][R14][R32]") {
+TEST_CASE("a repeated key header is rejected even if the values are equal") {
     const auto syntax = GENERATE(KeySyntax::string, KeySyntax::bare, KeySyntax::any);
     using Pair = std::pair<std::string_view, std::string_view>;
     const auto lines =
@@ -119,7 +118,7 @@ TEST_CASE("a repeated key header is rejected even if the values are equal", "[R1
     CHECK(key.error().kind == KeyError::Kind::invalid);
 }
 
-TEST_CASE("bare keys from common SDKs are accepted unchanged", "[R29][R141]") {
+TEST_CASE("bare keys from common SDKs are accepted unchanged") {
     const auto syntax = GENERATE(KeySyntax::bare, KeySyntax::any);
     const auto value = GENERATE(values<std::string_view>({
         "stripe-node-retry-8e03978e-40d5-43e8-bc93-6894a57f9324",
@@ -145,7 +144,7 @@ TEST_CASE("bare keys from common SDKs are accepted unchanged", "[R29][R141]") {
     CHECK(try_parse(syntax, value) == std::string(value));
 }
 
-TEST_CASE("bare keys must be printable ASCII without commas, double quotes or backslashes", "[R32][R142]") {
+TEST_CASE("bare keys must be printable ASCII without commas, double quotes or backslashes") {
     const auto syntax = GENERATE(KeySyntax::bare, KeySyntax::any);
     const auto value = GENERATE(values<std::string_view>(
         {"a,b", "k, k-2", "a\"b", "ab\"", "a\\b", "\xE9", "\xC3\xA9", "a\tb", "a\001b", "a\x7F"}));
@@ -153,23 +152,21 @@ TEST_CASE("bare keys must be printable ASCII without commas, double quotes or ba
     CHECK(try_parse(syntax, value) == std::nullopt);
 }
 
-TEST_CASE("key.syntax 'bare' rejects a quoted key", "[R142]") {
-    CHECK(try_parse(KeySyntax::bare, "\"abc\"") == std::nullopt);
-}
+TEST_CASE("key.syntax 'bare' rejects a quoted key") { CHECK(try_parse(KeySyntax::bare, "\"abc\"") == std::nullopt); }
 
-TEST_CASE("key.syntax 'any' treats quoted and unquoted keys as equal", "[R30]") {
+TEST_CASE("key.syntax 'any' treats quoted and unquoted keys as equal") {
     CHECK(try_parse(KeySyntax::any, "\"abc\"") == "abc");
     CHECK(try_parse(KeySyntax::any, "abc") == "abc");
     CHECK(try_parse(KeySyntax::any, "\"abc\";v=1") == "abc");
 }
 
-TEST_CASE("key.syntax 'any' rejects a malformed quoted key", "[R31]") {
+TEST_CASE("key.syntax 'any' rejects a malformed quoted key") {
     const auto value = GENERATE(values<std::string_view>({"\"abc", "\"a\"b", "\"a\", \"b\"", "\"a\nb\"", " \"abc"}));
     INFO(value);
     CHECK(try_parse(KeySyntax::any, value) == std::nullopt);
 }
 
-TEST_CASE("UUID parsing does not depend on the first digit", "[R33]") {
+TEST_CASE("UUID parsing does not depend on the first digit") {
     std::mt19937 random(20261130);
     constexpr std::string_view digits = "0123456789abcdef";
     for (int i = 0; i < 2000; ++i) {
@@ -184,12 +181,12 @@ TEST_CASE("UUID parsing does not depend on the first digit", "[R33]") {
     }
 }
 
-TEST_CASE("keys are case-sensitive", "[R27]") {
+TEST_CASE("keys are case-sensitive") {
     CHECK(try_parse(KeySyntax::any, "A") == "A");
     CHECK(try_parse(KeySyntax::any, "a") == "a");
 }
 
-TEST_CASE("ignore_uuid_case converts only UUIDs to lower case", "[R27]") {
+TEST_CASE("ignore_uuid_case converts only UUIDs to lower case") {
     KeyRule rule;
     rule.syntax = KeySyntax::any;
     rule.ignore_uuid_case = true;
@@ -202,7 +199,7 @@ TEST_CASE("ignore_uuid_case converts only UUIDs to lower case", "[R27]") {
     }
 }
 
-TEST_CASE("length limits count the characters of the parsed key", "[R25][R26]") {
+TEST_CASE("length limits count the characters of the parsed key") {
     auto rule = rule_with(KeySyntax::string);
     CHECK(parse_key(rule, "\"" + std::string(255, 'k') + "\"").has_value());
     const auto too_long = parse_key(rule, "\"" + std::string(256, 'k') + "\"");
@@ -220,7 +217,7 @@ TEST_CASE("length limits count the characters of the parsed key", "[R25][R26]") 
     CHECK(contains(too_short.error().detail, "key.min_length"));
 }
 
-TEST_CASE("key.pattern must match the whole idempotency key", "[R26]") {
+TEST_CASE("key.pattern must match the whole idempotency key") {
     auto rule = rule_with(KeySyntax::any);
     rule.pattern_text = "[0-9a-f]{8}";
     rule.pattern = KeyPattern::compile(rule.pattern_text).value();
@@ -236,7 +233,7 @@ TEST_CASE("key.pattern must match the whole idempotency key", "[R26]") {
     }
 }
 
-TEST_CASE("every alternative in key.pattern is matched against the whole key", "[R26]") {
+TEST_CASE("every alternative in key.pattern is matched against the whole key") {
     const auto pattern = KeyPattern::compile("ab|cd").value();
     REQUIRE(pattern);
     CHECK(pattern->matches("ab"));
@@ -245,7 +242,7 @@ TEST_CASE("every alternative in key.pattern is matched against the whole key", "
     CHECK(!pattern->matches("xcd"));
 }
 
-TEST_CASE("an invalid or oversized pattern is rejected with an error message", "[R26]") {
+TEST_CASE("an invalid or oversized pattern is rejected with an error message") {
     const auto expression =
         GENERATE(values<std::string_view>({"(", "a{2,1}", "(?=a)", "\\1", "((a{1000}){1000}){1000}"}));
     INFO(expression);
@@ -254,20 +251,20 @@ TEST_CASE("an invalid or oversized pattern is rejected with an error message", "
     CHECK(!pattern.error().message.empty());
 }
 
-TEST_CASE("pattern matching does not backtrack catastrophically", "[R26]") {
+TEST_CASE("pattern matching does not backtrack catastrophically") {
     const auto pattern = KeyPattern::compile("(a+)+b").value();
     REQUIRE(pattern);
     CHECK(!pattern->matches(std::string(20'000, 'a')));  // a backtracking matcher would take exponential time
 }
 
-TEST_CASE("a request without a key reports a missing key error", "[R4]") {
+TEST_CASE("a request without a key reports a missing key error") {
     const auto key = read_key(rule_with(KeySyntax::string), request(Fields{{"Host", "x"}}));
     REQUIRE(!key);
     CHECK(key.error().kind == KeyError::Kind::missing);
     CHECK(contains(key.error().detail, "Idempotency-Key: \""));
 }
 
-TEST_CASE("the key header name is configurable and case-insensitive", "[R7]") {
+TEST_CASE("the key header name is configurable and case-insensitive") {
     auto rule = rule_with(KeySyntax::bare);
     rule.from = {{KeyLocation{KeyLocation::Kind::header, "PayPal-Request-Id"}}};
     CHECK(*read_key(rule, request(Fields{{"paypal-request-ID", "k1"}})) == "k1");
@@ -277,7 +274,7 @@ TEST_CASE("the key header name is configurable and case-insensitive", "[R7]") {
     CHECK(contains(other.error().detail, "PayPal-Request-Id"));
 }
 
-TEST_CASE("a key error shows the expected format and the setting but not the key", "[R40][R141]") {
+TEST_CASE("a key error shows the expected format and the setting but not the key") {
     const auto syntax = GENERATE(KeySyntax::string, KeySyntax::bare, KeySyntax::any);
     const auto value = GENERATE(values<std::string_view>({"zz9secret,zz9secret", "\"zz9secret", "zz9secret\xE9"}));
     const auto detail = error_detail(rule_with(syntax), keyed_request(value));
@@ -287,7 +284,7 @@ TEST_CASE("a key error shows the expected format and the setting but not the key
     CHECK(!contains(detail, "zz9secret"));
 }
 
-TEST_CASE("with key.syntax 'string', the error for an unquoted key suggests quoting it", "[R16][R141]") {
+TEST_CASE("with key.syntax 'string', the error for an unquoted key suggests quoting it") {
     const auto digit =
         error_detail(rule_with(KeySyntax::string), keyed_request("8e03978e-40d5-43e8-bc93-6894a57f9324"));
     const auto letter =
@@ -299,7 +296,7 @@ TEST_CASE("with key.syntax 'string', the error for an unquoted key suggests quot
     }
 }
 
-TEST_CASE("a compound key requires all parts and preserves their boundaries", "[R8]") {
+TEST_CASE("a compound key requires all parts and preserves their boundaries") {
     auto rule = rule_with(KeySyntax::bare);
     rule.from = {
         {KeyLocation{KeyLocation::Kind::header, "ce-source"}, KeyLocation{KeyLocation::Kind::header, "ce-id"}}};
@@ -319,7 +316,7 @@ TEST_CASE("a compound key requires all parts and preserves their boundaries", "[
     CHECK(empty_part.error().kind == KeyError::Kind::invalid);
 }
 
-TEST_CASE("the idempotency key is read from the first key.from source that is fully present in the request", "[R8]") {
+TEST_CASE("the idempotency key is read from the first key.from source that is fully present in the request") {
     auto rule = rule_with(KeySyntax::bare);
     const KeyLocation source{KeyLocation::Kind::header, "ce-source"};
     const KeyLocation id{KeyLocation::Kind::header, "ce-id"};
@@ -332,7 +329,7 @@ TEST_CASE("the idempotency key is read from the first key.from source that is fu
     CHECK(!parse_key(rule, compound).has_value());
 }
 
-TEST_CASE("a key header listed in Connection is still read", "[R121]") {
+TEST_CASE("a key header listed in Connection is still read") {
     const auto head = request(Fields{{"Connection", "close, Idempotency-Key"}, {"Idempotency-Key", "\"a\""}});
     CHECK(*read_key(rule_with(KeySyntax::string), head) == "a");
 }

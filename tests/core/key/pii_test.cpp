@@ -127,7 +127,7 @@ TEST_CASE("Korean registration numbers are detected by date and check digit") {
     CHECK(find_personal_data("010229-3000009") == PersonalData::none);
 }
 
-TEST_CASE("random UUIDs are not detected as personal data", "[R33]") {
+TEST_CASE("random UUIDs are not detected as personal data") {
     std::mt19937 random(20261201);
     for (int i = 0; i < 10'000; ++i) {
         const auto uuid = random_uuid(random);
@@ -136,7 +136,7 @@ TEST_CASE("random UUIDs are not detected as personal data", "[R33]") {
     }
 }
 
-TEST_CASE("all-digit UUIDs are not detected as personal data", "[R33]") {
+TEST_CASE("all-digit UUIDs are not detected as personal data") {
     std::mt19937 random(20261202);
     for (int i = 0; i < 10'000; ++i) {
         auto uuid = random_uuid(random);

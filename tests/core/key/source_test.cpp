@@ -63,7 +63,7 @@ RequestHead structured_event() {
 
 }  // namespace
 
-TEST_CASE("a key is read from the query", "[R8][R39]") {
+TEST_CASE("a key is read from the query") {
     const auto rule = make_rule(Kind::query, "ClientToken");
     CHECK(outcome(read_from_query(rule, "/?Action=Run&ClientToken=t-1")) == "[t-1]");
     CHECK(outcome(read_from_query(rule, "/?Client%54oken=a+b%2Fc")) == "[a b/c]");
@@ -75,13 +75,13 @@ TEST_CASE("a key is read from the query", "[R8][R39]") {
     CHECK(outcome(read_from_query(rule, "/?ClientToken=")) == "invalid");
 }
 
-TEST_CASE("a repeated query parameter or form field is rejected even if the values are equal", "[R12][R13]") {
+TEST_CASE("a repeated query parameter or form field is rejected even if the values are equal") {
     CHECK(outcome(read_from_query(make_rule(Kind::query, "k"), "/?k=a&k=b")) == "invalid");
     CHECK(outcome(read_from_query(make_rule(Kind::query, "k"), "/?k=a&%6B=a")) == "invalid");
     CHECK(outcome(read_from_form(make_rule(Kind::form, "k"), "k=a&x=1&k=a")) == "invalid");
 }
 
-TEST_CASE("a key is read from a JSON string regardless of Content-Type", "[R8]") {
+TEST_CASE("a key is read from a JSON string regardless of Content-Type") {
     const auto rule = make_rule(Kind::json, "/data/id");
     CHECK(outcome(read_from_json(rule, R"({"data":{"id":"evt_1"}})")) == "[evt_1]");
     CHECK(outcome(read_from_json(rule, R"({"data":{"id":"evt_1"}})")) == "[evt_1]");
@@ -90,7 +90,7 @@ TEST_CASE("a key is read from a JSON string regardless of Content-Type", "[R8]")
     CHECK(outcome(read_key(rule, head, R"({"data":{"id":"evt_1"}})")) == "[evt_1]");
 }
 
-TEST_CASE("a JSON number is read as its exact decimal value", "[R8]") {
+TEST_CASE("a JSON number is read as its exact decimal value") {
     const auto key = [](const std::string& number) {
         return outcome(read_from_json(make_rule(Kind::json, "/id"), "{\"id\":" + number + "}"));
     };
@@ -101,14 +101,14 @@ TEST_CASE("a JSON number is read as its exact decimal value", "[R8]") {
     CHECK(key("-0.0") == "[0]");
 }
 
-TEST_CASE("the first alternative with a key is used, also if it is a JSON number", "[R8]") {
+TEST_CASE("the first alternative with a key is used, also if it is a JSON number") {
     const auto rule = rule_from({{KeyLocation{Kind::json, "/a"}}, {KeyLocation{Kind::json, "/b"}}});
     CHECK(outcome(read_from_json(rule, R"({"a":1,"b":"x"})")) == "[1]");
     CHECK(outcome(read_from_json(rule, R"({"a":1,"b":2})")) == "[1]");
     CHECK(outcome(read_from_json(rule, R"({"a":[],"b":2})")) == "[2]");
 }
 
-TEST_CASE("an optional key that cannot be read is invalid", "[R8]") {
+TEST_CASE("an optional key that cannot be read is invalid") {
     auto rule = make_rule(Kind::json, "/id");
     rule.required = false;
     for (const char* body : {R"({"id":true})", R"({"id":["x"]})", R"({"id":{}})", R"({"id":"x","a":1,"a":1})",
@@ -120,7 +120,7 @@ TEST_CASE("an optional key that cannot be read is invalid", "[R8]") {
         CHECK(outcome(read_from_json(rule, body)) == "missing");
 }
 
-TEST_CASE("an optional key is invalid if only a lenient parser finds it", "[R8]") {
+TEST_CASE("an optional key is invalid if only a lenient parser finds it") {
     const auto read = [](Kind kind, const char* name, const Fields& fields, std::string_view body) {
         auto rule = make_rule(kind, name);
         rule.required = false;
@@ -170,7 +170,7 @@ TEST_CASE("every spelling of the form field _method is read") {
     CHECK_FALSE(read("multipart/form-data; charset =cp037", "a=1").has_value());
 }
 
-TEST_CASE("a required key is missing if its JSON member is absent or unusable", "[R8]") {
+TEST_CASE("a required key is missing if its JSON member is absent or unusable") {
     const auto rule = make_rule(Kind::json, "/id");
     const auto body = GENERATE(
         values<std::string_view>({"{}", R"({"id":true})", R"({"id":null})", R"({"id":{"id":"x"}})", R"({"id":["x"]})",
@@ -179,14 +179,14 @@ TEST_CASE("a required key is missing if its JSON member is absent or unusable", 
     CHECK(outcome(read_from_json(rule, body)) == "missing");
 }
 
-TEST_CASE("the error for a missing JSON key explains the cause", "[R8]") {
+TEST_CASE("the error for a missing JSON key explains the cause") {
     const auto rule = make_rule(Kind::json, "/id");
     CHECK(contains(read_from_json(rule, "id=1").error().detail, "could not be parsed as JSON"));
     CHECK(contains(read_from_json(rule, R"({"id":[42]})").error().detail, "/id is not a string"));
     CHECK(contains(read_from_json(rule, "{}").error().detail, "as a string at /id in a JSON body"));
 }
 
-TEST_CASE("a key is read from URL-encoded and multipart forms", "[R8]") {
+TEST_CASE("a key is read from URL-encoded and multipart forms") {
     const auto rule = make_rule(Kind::form, "ClientToken");
     CHECK(outcome(read_from_form(rule, "Action=Run&ClientToken=t-1")) == "[t-1]");
     CHECK(outcome(read_from_form(rule, "Action=Run")) == "missing");
@@ -197,12 +197,12 @@ TEST_CASE("a key is read from URL-encoded and multipart forms", "[R8]") {
           "missing");
 }
 
-TEST_CASE("a body with two Content-Type headers is not parsed as a form", "[R8]") {
+TEST_CASE("a body with two Content-Type headers is not parsed as a form") {
     const Fields fields{{"Content-Type", "application/x-www-form-urlencoded"}, {"Content-Type", "application/json"}};
     CHECK(outcome(read_key(make_rule(Kind::form, "k"), request("/", fields), "k=a")) == "missing");
 }
 
-TEST_CASE("header syntax rules do not apply to a key in JSON", "[R141]") {
+TEST_CASE("header syntax rules do not apply to a key in JSON") {
     const auto syntax = GENERATE(KeySyntax::bare, KeySyntax::any);
     const auto rule = make_rule(Kind::json, "/id", syntax);
     CHECK(outcome(read_from_json(rule, R"({"id":"a, b"})")) == "[a, b]");
@@ -213,7 +213,7 @@ TEST_CASE("header syntax rules do not apply to a key in JSON", "[R141]") {
     CHECK(outcome(read_from_json(rule, R"({"id":"A"})")) == "[A]");
 }
 
-TEST_CASE("a decoded key is rejected if it is blank, has control characters or is not UTF-8", "[R19][R24]") {
+TEST_CASE("a decoded key is rejected if it is blank, has control characters or is not UTF-8") {
     const auto rule = make_rule(Kind::json, "/id");
     for (const auto* body : {R"({"id":""})", R"({"id":"  "})", R"({"id":"a\u0000"})", R"({"id":"a\u001fb"})",
                              R"({"id":"a\tb"})", R"({"id":"a\u007f"})", R"({"id":"\u0085"})"}) {
@@ -227,7 +227,7 @@ TEST_CASE("a decoded key is rejected if it is blank, has control characters or i
     }
 }
 
-TEST_CASE("key length limits count characters instead of bytes", "[R25][R26]") {
+TEST_CASE("key length limits count characters instead of bytes") {
     auto rule = make_rule(Kind::json, "/id");
     rule.min_length = 3;
     rule.max_length = 3;
@@ -237,7 +237,7 @@ TEST_CASE("key length limits count characters instead of bytes", "[R25][R26]") {
     CHECK(outcome(read_from_json(rule, R"({"id":"abcd"})")) == "invalid");
 }
 
-TEST_CASE("an idempotency key has the same value regardless of where in the request it is sent", "[R8][R30]") {
+TEST_CASE("an idempotency key has the same value regardless of where in the request it is sent") {
     const auto rule = rule_from({{KeyLocation{Kind::header, "Idempotency-Key"}},
                                  {KeyLocation{Kind::query, "key"}},
                                  {KeyLocation{Kind::json, "/key"}}},
@@ -252,7 +252,7 @@ TEST_CASE("an idempotency key has the same value regardless of where in the requ
     CHECK(outcome(read_key(rule, request("/?key=8e03978e-40d5-43e8-bc93-6894a57f9324", quoted), body)) == expected);
 }
 
-TEST_CASE("the first key.from source that is present in the request takes precedence", "[R8]") {
+TEST_CASE("the first key.from source that is present in the request takes precedence") {
     const auto rule = rule_from({{KeyLocation{Kind::query, "ClientToken"}}, {KeyLocation{Kind::form, "ClientToken"}}});
     const auto read = [&](const char* target, const char* body) {
         return read_key(rule, request(target, {{"Content-Type", "application/x-www-form-urlencoded"}}), body);
@@ -264,7 +264,7 @@ TEST_CASE("the first key.from source that is present in the request takes preced
     CHECK(outcome(read("/?ClientToken=a", "ClientToken=b&ClientToken=c")) == "[a]");
 }
 
-TEST_CASE("an invalid idempotency key is rejected without trying the next key.from source", "[R8]") {
+TEST_CASE("an invalid idempotency key is rejected without trying the next key.from source") {
     const auto rule = rule_from({{KeyLocation{Kind::header, "Idempotency-Key"}}, {KeyLocation{Kind::query, "key"}}});
     CHECK(outcome(read_key(rule, request("/?key=a", {{"Idempotency-Key", "a,b"}}))) == "invalid");
     CHECK(outcome(read_key(rule, request("/?key=a", {{"Idempotency-Key", "a"}, {"Idempotency-Key", "a"}}))) ==
@@ -272,7 +272,7 @@ TEST_CASE("an invalid idempotency key is rejected without trying the next key.fr
     CHECK(outcome(read_key(rule, request("/?key=", {{"Idempotency-Key", "a"}}))) == "[a]");
 }
 
-TEST_CASE("a CloudEvent has the same key in binary and structured mode", "[R8]") {
+TEST_CASE("a CloudEvent has the same key in binary and structured mode") {
     const auto binary = read_key(cloudevents(), binary_event("/pay", "1"), "{}");
     const auto structured =
         read_key(cloudevents(), structured_event(), R"({"id":"1","source":"/pay","data":{"id":"2"}})");
@@ -282,7 +282,7 @@ TEST_CASE("a CloudEvent has the same key in binary and structured mode", "[R8]")
     CHECK(key_parts(*binary) == std::vector<std::string_view>{"/pay", "1"});
 }
 
-TEST_CASE("CloudEvents headers are decoded according to the HTTP binding", "[R8]") {
+TEST_CASE("CloudEvents headers are decoded according to the HTTP binding") {
     using Pair = std::pair<std::string_view, std::string_view>;
     const auto id = GENERATE(values<Pair>({
         {"Euro%20%E2%82%AC%20%F0%9F%98%80", "Euro \xE2\x82\xAC \xF0\x9F\x98\x80"},  // example from the specification
@@ -301,14 +301,14 @@ TEST_CASE("CloudEvents headers are decoded according to the HTTP binding", "[R8]
     CHECK(key_parts(*key).back() == id.second);
 }
 
-TEST_CASE("CloudEvents headers that violate the HTTP binding are rejected", "[R8][R142]") {
+TEST_CASE("CloudEvents headers that violate the HTTP binding are rejected") {
     const auto id = GENERATE(values<std::string_view>(
         {"%C0%A0", "%00", "%1F", "%7F", "%C2%85", "\xC3\xA9", "a\tb", "1, 2", "\"a", "\"a\"b", "%20", "\"\""}));
     INFO(id);
     CHECK(outcome(read_key(cloudevents(), binary_event("/s", id))) == "invalid");
 }
 
-TEST_CASE("the body of a CloudEvent in binary mode is not searched for an idempotency key", "[R8]") {
+TEST_CASE("the body of a CloudEvent in binary mode is not searched for an idempotency key") {
     const std::string data = R"({"id":"ch_1","source":"card"})";
     const auto key = read_key(cloudevents(), binary_event("/pay", "1"), data);
     REQUIRE(key.has_value());
@@ -318,12 +318,12 @@ TEST_CASE("the body of a CloudEvent in binary mode is not searched for an idempo
     CHECK(outcome(read_key(cloudevents(), both, R"({"id":"2","source":"/pay"})")) == outcome(key));
 }
 
-TEST_CASE("no idempotency key is extracted from a batch of CloudEvents", "[R8]") {
+TEST_CASE("no idempotency key is extracted from a batch of CloudEvents") {
     const auto batch = request("/", {{"Content-Type", "application/cloudevents-batch+json"}});
     CHECK(outcome(read_key(cloudevents(), batch, R"([{"id":"1","source":"/pay"}])")) == "missing");
 }
 
-TEST_CASE("the error for an incomplete compound key lists the missing parts", "[R8]") {
+TEST_CASE("the error for an incomplete compound key lists the missing parts") {
     const auto key = read_key(cloudevents(), request("/", {{"ce-source", "zz9"}}), R"({"id":"zz9"})");
     CHECK(outcome(key) == "missing");
     CHECK(contains(key.error().detail, "The request contains ce-source but not ce-id."));
@@ -333,7 +333,7 @@ TEST_CASE("the error for an incomplete compound key lists the missing parts", "[
     CHECK(read_key(cloudevents(), request("/", {{"ce-source", "/s"}}), R"({"id":"1","source":"/s"})").has_value());
 }
 
-TEST_CASE("a compound key can be split into its original parts", "[R8]") {
+TEST_CASE("a compound key can be split into its original parts") {
     const auto rule = rule_from({{KeyLocation{Kind::json, "/a"}, KeyLocation{Kind::json, "/b"}}});
     const auto one = read_from_json(rule, R"({"a":"1:x","b":"y"})");
     const auto other = read_from_json(rule, R"({"a":"1","b":":xy"})");
@@ -344,7 +344,7 @@ TEST_CASE("a compound key can be split into its original parts", "[R8]") {
     CHECK(key_parts("plain") == std::vector<std::string_view>{"plain"});
 }
 
-TEST_CASE("only JSON and form key locations need the request body", "[R8]") {
+TEST_CASE("only JSON and form key locations need the request body") {
     CHECK_FALSE(reads_body(make_rule(Kind::header, "Idempotency-Key")));
     CHECK_FALSE(reads_body(make_rule(Kind::query, "key")));
     CHECK(reads_body(make_rule(Kind::json, "/id")));
@@ -352,7 +352,7 @@ TEST_CASE("only JSON and form key locations need the request body", "[R8]") {
     CHECK(reads_body(cloudevents()));
 }
 
-TEST_CASE("the error for personal data in a key reports its kind but not the key", "[R40]") {
+TEST_CASE("the error for personal data in a key reports its kind but not the key") {
     auto rule = make_rule(Kind::header, "Idempotency-Key", KeySyntax::any);
     const auto read = [&](std::string_view value) {
         return read_key(rule, request("/", {{"Idempotency-Key", value}}));

@@ -35,18 +35,18 @@ constexpr std::string_view special_chars = "a \"b\" \\ <c>&'d'\nend";
 
 }  // namespace
 
-TEST_CASE("a template expands the code, detail and status placeholders", "[R95]") {
+TEST_CASE("a template expands the code, detail and status placeholders") {
     const auto response = render_template("text/plain", "{status} {code}: {detail} {} {x y} {", "it differs");
     CHECK(response.body == "409 key-reused: it differs {} {x y} {");
     CHECK(response.status == 409);
     CHECK(response.reason == "Conflict");
 }
 
-TEST_CASE("the detail placeholder defaults to the standard explanation", "[R95]") {
+TEST_CASE("the detail placeholder defaults to the standard explanation") {
     CHECK(render_template("text/plain", "{detail}").body == explanation(ProblemKind::key_reused));
 }
 
-TEST_CASE("an error template changes no response header except Content-Type", "[R96][R99]") {
+TEST_CASE("an error template changes no response header except Content-Type") {
     const auto response = render_template("application/vnd.api+json", "{\"errors\": [{\"code\": \"{code}\"}]}");
     CHECK(response.fields ==
           Fields{{"Content-Type", "application/vnd.api+json"},
@@ -56,7 +56,7 @@ TEST_CASE("an error template changes no response header except Content-Type", "[
                  {"WWW-Authenticate", "Bearer"}});
 }
 
-TEST_CASE("an error without a custom template is rendered as RFC 9457 problem details", "[R95]") {
+TEST_CASE("an error without a custom template is rendered as RFC 9457 problem details") {
     Problem problem;
     problem.kind = ProblemKind::in_flight;
     const ErrorTemplates templates{{ProblemKind::key_reused, ErrorTemplate{"text/plain", "x"}}};
@@ -65,7 +65,7 @@ TEST_CASE("an error without a custom template is rendered as RFC 9457 problem de
     CHECK(response.body == render(problem, page).body);
 }
 
-TEST_CASE("placeholder values are escaped for JSON", "[R95]") {
+TEST_CASE("placeholder values are escaped for JSON") {
     const auto type = GENERATE("application/json", "Application/JSON; charset=utf-8", "text/json",
                                "application/vnd.api+json", "application/problem+json");
     INFO(type);
@@ -75,19 +75,19 @@ TEST_CASE("placeholder values are escaped for JSON", "[R95]") {
     CHECK(body.at("s").as_int64() == 409);
 }
 
-TEST_CASE("placeholder values are escaped for XML and HTML", "[R95]") {
+TEST_CASE("placeholder values are escaped for XML and HTML") {
     const auto type = GENERATE("application/xml", "text/xml", "application/soap+xml", "image/svg+xml", "text/html");
     INFO(type);
     CHECK(render_template(type, "<e>{detail}</e>", std::string(special_chars)).body ==
           "<e>a &quot;b&quot; \\ &lt;c&gt;&amp;&#39;d&#39;\nend</e>");
 }
 
-TEST_CASE("placeholder values are not escaped for other content types", "[R95]") {
+TEST_CASE("placeholder values are not escaped for other content types") {
     CHECK(render_template("text/plain", "{detail}", std::string(special_chars)).body == special_chars);
     CHECK(render_template("application/jsonlines", "{detail}", std::string(special_chars)).body == special_chars);
 }
 
-TEST_CASE("placeholders are not expanded recursively", "[R95]") {
+TEST_CASE("placeholders are not expanded recursively") {
     CHECK(render_template("text/plain", "{detail}", "{status}").body == "{status}");
 }
 
@@ -107,7 +107,7 @@ TEST_CASE("the error for an unknown placeholder lists the valid ones") {
     CHECK(!validation_error("text/plain", "{Code}").empty());
 }
 
-TEST_CASE("a JSON error template must expand to valid JSON", "[R143]") {
+TEST_CASE("a JSON error template must expand to valid JSON") {
     CHECK(!validation_error("application/json", "{\"detail\": {detail}}").empty());
     CHECK(!validation_error("application/json", "{\"detail\": \"{detail}\"").empty());
     CHECK(!validation_error("application/vnd.api+json", "{detail}").empty());
@@ -115,7 +115,7 @@ TEST_CASE("a JSON error template must expand to valid JSON", "[R143]") {
     CHECK(validation_error("text/plain", "{\"detail\": {detail}").empty());
 }
 
-TEST_CASE("an empty error template is rejected", "[R143]") { CHECK(!validation_error("text/plain", "").empty()); }
+TEST_CASE("an empty error template is rejected") { CHECK(!validation_error("text/plain", "").empty()); }
 
 TEST_CASE("a media type requires a type and a subtype") {
     for (const auto good : {"application/json", "text/html; charset=utf-8", "application/vnd.api+json"}) {

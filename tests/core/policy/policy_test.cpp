@@ -7,7 +7,7 @@ namespace policy_policy_test {
 using oncegate::core::Policy;
 using oncegate::core::StatusSet;
 
-TEST_CASE("a status set is formatted as a compact list of codes and ranges", "[R91]") {
+TEST_CASE("a status set is formatted as a compact list of codes and ranges") {
     CHECK(StatusSet{}.describe().empty());
     CHECK(StatusSet{404}.describe() == "404");
     CHECK(StatusSet{308, 307}.describe() == "307, 308");
@@ -17,7 +17,7 @@ TEST_CASE("a status set is formatted as a compact list of codes and ranges", "[R
     CHECK(StatusSet().add(100, 599).describe() == "100-599");
 }
 
-TEST_CASE("the status lists have the documented defaults", "[R91][R144]") {
+TEST_CASE("the status lists have the documented defaults") {
     const Policy policy;
     CHECK(policy.record.free_statuses.describe() ==
           "307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429, 408?, 503?");

@@ -29,7 +29,7 @@ std::string text(const json::value& value) { return json::value_to<std::string>(
 
 }  // namespace
 
-TEST_CASE("each problem kind has the documented status and type", "[R4][R41][R58][R95][R97]") {
+TEST_CASE("each problem kind has the documented status and type") {
     struct Row {
         ProblemKind kind;
         int status;
@@ -65,7 +65,7 @@ TEST_CASE("each problem kind has the documented status and type", "[R4][R41][R58
     }
 }
 
-TEST_CASE("a problem document has the RFC 9457 members and the SDK compatibility members", "[R95][R143]") {
+TEST_CASE("a problem document has the RFC 9457 members and the SDK compatibility members") {
     for (const auto kind : all_problem_kinds()) {
         INFO(fragment(kind));
         const auto response = render_problem(kind);
@@ -86,7 +86,7 @@ TEST_CASE("a problem document has the RFC 9457 members and the SDK compatibility
     }
 }
 
-TEST_CASE("problem titles and explanations are non-empty and unique", "[R97]") {
+TEST_CASE("problem titles and explanations are non-empty and unique") {
     std::set<std::string_view> titles, explanations;
     for (const auto kind : all_problem_kinds()) {
         CHECK(!title(kind).empty());
@@ -98,7 +98,7 @@ TEST_CASE("problem titles and explanations are non-empty and unique", "[R97]") {
     CHECK(explanations.size() == all_problem_kinds().size());
 }
 
-TEST_CASE("a problem response has Cache-Control and Link headers but no framing headers", "[R96][R99]") {
+TEST_CASE("a problem response has Cache-Control and Link headers but no framing headers") {
     for (const auto kind : all_problem_kinds()) {
         const auto fields = render_problem(kind).fields;
         CHECK(fields ==
@@ -109,7 +109,7 @@ TEST_CASE("a problem response has Cache-Control and Link headers but no framing 
     }
 }
 
-TEST_CASE("Retry-After is rounded up to whole seconds", "[R58]") {
+TEST_CASE("Retry-After is rounded up to whole seconds") {
     const auto retry_after = [](milliseconds time) {
         Problem problem;
         problem.kind = ProblemKind::in_flight;
@@ -124,7 +124,7 @@ TEST_CASE("Retry-After is rounded up to whole seconds", "[R58]") {
     CHECK(retry_after(milliseconds(3'600'000)) == "3600");
 }
 
-TEST_CASE("a 401 problem includes WWW-Authenticate if a challenge is set", "[R95]") {
+TEST_CASE("a 401 problem includes WWW-Authenticate if a challenge is set") {
     Problem problem;
     problem.kind = ProblemKind::unauthorized;
     problem.www_authenticate = "Bearer error=\"invalid_token\"";
@@ -132,7 +132,7 @@ TEST_CASE("a 401 problem includes WWW-Authenticate if a challenge is set", "[R95
     CHECK(!render_problem(ProblemKind::unauthorized).fields.contains("WWW-Authenticate"));
 }
 
-TEST_CASE("a status override changes the status line and body but not the problem type", "[R55]") {
+TEST_CASE("a status override changes the status line and body but not the problem type") {
     Problem problem;
     problem.kind = ProblemKind::key_reused;
     problem.status = 400;
@@ -144,14 +144,14 @@ TEST_CASE("a status override changes the status line and body but not the proble
     CHECK(text(body.at("type")) == std::string(page) + "#key-reused");
 }
 
-TEST_CASE("special characters in the detail are escaped", "[R95]") {
+TEST_CASE("special characters in the detail are escaped") {
     const std::string detail = "a \"quoted\" \\ back\nslash\t\x01 </script> caf\xC3\xA9";
     const auto body = json::parse(render_problem(ProblemKind::key_invalid, detail).body).as_object();
     CHECK(text(body.at("detail")) == detail);
     CHECK(text(body.at("error").at("message")) == detail);
 }
 
-TEST_CASE("no problem kind uses status 410", "[R102]") {
+TEST_CASE("no problem kind uses status 410") {
     for (const auto kind : all_problem_kinds()) CHECK(default_status(kind) != 410);
 }
 

@@ -24,7 +24,7 @@ const auto owner = sequential_bytes<OwnerToken>(100);
 
 }  // namespace
 
-TEST_CASE("an attempt token round-trips", "[R68]") {
+TEST_CASE("an attempt token round-trips") {
     for (const std::uint32_t attempt : {1U, 2U, 0x01020304U, 0xFFFFFFFFU}) {
         const auto token = attempt_token(id, owner, attempt);
         CHECK(token.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_") ==
@@ -37,7 +37,7 @@ TEST_CASE("an attempt token round-trips", "[R68]") {
     }
 }
 
-TEST_CASE("malformed and non-canonical attempt tokens are rejected", "[R68]") {
+TEST_CASE("malformed and non-canonical attempt tokens are rejected") {
     const auto token = attempt_token(id, owner, 1);
     REQUIRE(token.size() == 71);
     CHECK_FALSE(read_attempt_token(""));

@@ -36,7 +36,7 @@ Policy make_policy(UnknownOutcome rule) {
 
 }  // namespace
 
-TEST_CASE("any failure before the request is sent releases the key", "[R61]") {
+TEST_CASE("any failure before the request is sent releases the key") {
     for (const auto cause : {Failure::Cause::unreachable, Failure::Cause::broken, Failure::Cause::timeout}) {
         for (const auto rule :
              {UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail}) {
@@ -45,7 +45,7 @@ TEST_CASE("any failure before the request is sent releases the key", "[R61]") {
     }
 }
 
-TEST_CASE("a failure after the first request byte is sent upstream leaves the outcome unknown", "[R62]") {
+TEST_CASE("a failure after the first request byte is sent upstream leaves the outcome unknown") {
     for (const auto cause : {Failure::Cause::broken, Failure::Cause::timeout}) {
         CHECK(classify_first(make_policy(UnknownOutcome::hold), Failure{cause, SendState::maybe_processed}) ==
               Disposition::unknown);
@@ -56,8 +56,7 @@ TEST_CASE("a failure after the first request byte is sent upstream leaves the ou
     }
 }
 
-TEST_CASE("by default a response is recorded unless its status is in free_statuses or unknown_statuses",
-          "[R91][R144]") {
+TEST_CASE("by default a response is recorded unless its status is in free_statuses or unknown_statuses") {
     const Policy policy;
     const std::vector<int> free_statuses{307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429};
     const std::vector<int> unknown_statuses{408, 502, 503, 504};
@@ -70,7 +69,7 @@ TEST_CASE("by default a response is recorded unless its status is in free_status
     }
 }
 
-TEST_CASE("a conditional status releases the key only with evidence, and a listed status always does", "[R91]") {
+TEST_CASE("a conditional status releases the key only with evidence, and a listed status always does") {
     const auto classify_503 = [](const Policy& policy, Evidence evidence) {
         UpstreamResponse response;
         response.status = 503;
@@ -98,19 +97,19 @@ TEST_CASE("a conditional status releases the key only with evidence, and a liste
     CHECK(classify_503(policy, Evidence::refusal) == Disposition::complete);
 }
 
-TEST_CASE("unknown_outcome: fail records an upstream 502 or 504", "[R63]") {
+TEST_CASE("unknown_outcome: fail records an upstream 502 or 504") {
     CHECK(classify_first(make_policy(UnknownOutcome::fail), make_response(502)) == Disposition::complete);
     CHECK(classify_first(make_policy(UnknownOutcome::fail), make_response(504)) == Disposition::complete);
 }
 
-TEST_CASE("a failed attempt releases the idempotency key only if it is the first attempt", "[R62]") {
+TEST_CASE("a failed attempt releases the idempotency key only if it is the first attempt") {
     const auto policy = make_policy(UnknownOutcome::retry);
     CHECK(classify(policy, make_response(429), {2}) == Disposition::unknown);
     CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, {2}) == Disposition::unknown);
     CHECK(classify(policy, make_response(201), {2}) == Disposition::complete);
 }
 
-TEST_CASE("a checkpoint is looked up only before releasing a key whose attempt token was sent upstream", "[R61][R62]") {
+TEST_CASE("a checkpoint is looked up only before releasing a key whose attempt token was sent upstream") {
     Policy policy;
     const UpstreamOutcome unsent = Failure{Failure::Cause::unreachable, SendState::not_sent};
     CHECK_FALSE(may_have_checkpoint(policy, make_response(503), Disposition::release));
@@ -121,7 +120,7 @@ TEST_CASE("a checkpoint is looked up only before releasing a key whose attempt t
     CHECK_FALSE(may_have_checkpoint(policy, unsent, Disposition::release));
 }
 
-TEST_CASE("a response that cannot be stored completes the record as not replayable", "[R86][R83]") {
+TEST_CASE("a response that cannot be stored completes the record as not replayable") {
     UpstreamResponse response;
     response.status = 200;
     response.storability = Storability::too_large;
@@ -137,7 +136,7 @@ static std::optional<std::string> probe_target(const AskRule& rule, std::string_
     return probe ? std::optional(probe->target) : std::nullopt;
 }
 
-TEST_CASE("the idempotency key is percent-encoded in the outcome probe URL (ask.get)", "[R62]") {
+TEST_CASE("the idempotency key is percent-encoded in the outcome probe URL (ask.get)") {
     AskRule rule;
     rule.get = "/payments/by-key/{key}/status?full=1";
     CHECK(probe_target(rule, "a b;c?\xC3\xA9") == "/payments/by-key/a%20b%3Bc%3F%C3%A9/status?full=1");
@@ -150,7 +149,7 @@ TEST_CASE("the idempotency key is percent-encoded in the outcome probe URL (ask.
     CHECK(probe_target(rule, "..") == "/by?key=..");
 }
 
-TEST_CASE("a key that could allow path traversal is not inserted into an outcome probe path", "[R62]") {
+TEST_CASE("a key that could allow path traversal is not inserted into an outcome probe path") {
     using namespace std::string_view_literals;
     AskRule rule;
     for (const auto key : {"x/../../admin"sv, "a/b"sv, "..\\admin"sv, "..%2Fadmin"sv, "%2e%2e"sv, "a\0b"sv}) {
@@ -163,7 +162,7 @@ TEST_CASE("a key that could allow path traversal is not inserted into an outcome
     CHECK(probe_target(rule, "x/..") == "/receipts?full=1&key=x%2F..");
 }
 
-TEST_CASE("an outcome probe response is classified by its status and the age of the record", "[R62]") {
+TEST_CASE("an outcome probe response is classified by its status and the age of the record") {
     AskRule rule;
     rule.done = {200, 204};
     rule.not_done = {404};
@@ -175,7 +174,7 @@ TEST_CASE("an outcome probe response is classified by its status and the age of 
     CHECK(classify_probe(rule, std::nullopt, 2h) == ProbeResult::inconclusive);
 }
 
-TEST_CASE("each unknown outcome has a human-readable reason", "[R62]") {
+TEST_CASE("each unknown outcome has a human-readable reason") {
     CHECK(reason_text(Failure{Failure::Cause::timeout, SendState::maybe_processed}) == "the upstream timed out");
     CHECK(reason_text(Failure{Failure::Cause::broken, SendState::maybe_processed}) ==
           "the upstream connection failed after the request was sent");
@@ -184,7 +183,7 @@ TEST_CASE("each unknown outcome has a human-readable reason", "[R62]") {
     CHECK(reason_text(make_response(502)) == "the upstream returned status 502");
 }
 
-TEST_CASE("the Idempotency-Outcome header overrides the status code rules only if upstream_decides is set", "[R91]") {
+TEST_CASE("the Idempotency-Outcome header overrides the status code rules only if upstream_decides is set") {
     Policy policy;
     CHECK(classify_first(policy, make_response(200, "free")) == Disposition::complete);
     policy.record.upstream_decides = true;
@@ -195,7 +194,7 @@ TEST_CASE("the Idempotency-Outcome header overrides the status code rules only i
     CHECK(classify(policy, make_response(200, "free"), {2}) == Disposition::unknown);
 }
 
-TEST_CASE("a request that the upstream refused before processing it is treated as never sent", "[R61]") {
+TEST_CASE("a request that the upstream refused before processing it is treated as never sent") {
     const auto cause = GENERATE(Failure::Cause::unreachable, Failure::Cause::broken, Failure::Cause::timeout);
     auto policy =
         make_policy(GENERATE(UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail));

@@ -59,13 +59,12 @@ void for_every_case(Check check) {
 
 }  // namespace
 
-TEST_CASE("a request is forwarded after its idempotency key is claimed in the store", "[R57]") {
+TEST_CASE("a request is forwarded after its idempotency key is claimed in the store") {
     const Policy policy;
     CHECK(std::holds_alternative<Forward>(decide(policy, nullptr, {})));
 }
 
-TEST_CASE("a retry takes over a key or probes the upstream only if it matches a record with an unknown outcome",
-          "[R62][R63]") {
+TEST_CASE("a retry takes over a key or probes the upstream only if it matches a record with an unknown outcome") {
     for_every_case([](const Policy& policy, const Record& record, const DecisionInput& input, const Action& action) {
         const bool expired = record.state == State::tombstone && policy.after_ttl == AfterTtl::execute;
         CHECK(std::holds_alternative<Forward>(action) == expired);
@@ -77,21 +76,21 @@ TEST_CASE("a retry takes over a key or probes the upstream only if it matches a 
     });
 }
 
-TEST_CASE("a fingerprint mismatch is rejected in every state of an unexpired record", "[R41][R53]") {
+TEST_CASE("a fingerprint mismatch is rejected in every state of an unexpired record") {
     for_every_case([](const Policy&, const Record& record, const DecisionInput& input, const Action& action) {
         if (input.fingerprint_matches || record.state == State::tombstone) return;
         CHECK(is_rejected_as(action, ProblemKind::key_reused));
     });
 }
 
-TEST_CASE("only a completed record with a matching fingerprint is replayed", "[R74]") {
+TEST_CASE("only a completed record with a matching fingerprint is replayed") {
     for_every_case([](const Policy&, const Record& record, const DecisionInput& input, const Action& action) {
         const bool expected = record.state == State::completed && input.fingerprint_matches;
         CHECK(std::holds_alternative<Replay>(action) == expected);
     });
 }
 
-TEST_CASE("a duplicate waits only if the policy allows it and time remains", "[R59]") {
+TEST_CASE("a duplicate waits only if the policy allows it and time remains") {
     for_every_case([](const Policy& policy, const Record& record, const DecisionInput& input, const Action& action) {
         const bool expected = record.state == State::in_flight && input.fingerprint_matches &&
                               policy.in_flight.action == InFlightRule::Action::wait && input.may_wait;
@@ -99,15 +98,14 @@ TEST_CASE("a duplicate waits only if the policy allows it and time remains", "[R
     });
 }
 
-TEST_CASE("a different request with the same key is not a mismatch if fingerprinting is off", "[R50]") {
+TEST_CASE("a different request with the same key is not a mismatch if fingerprinting is off") {
     Policy policy;
     policy.fingerprint.off = true;
     const auto record = make_record(State::completed);
     CHECK(std::holds_alternative<Replay>(decide(policy, &record, {.fingerprint_matches = false})));
 }
 
-TEST_CASE("the unknown_outcome setting decides how a retry is handled when the original outcome is unknown",
-          "[R62][R63]") {
+TEST_CASE("the unknown_outcome setting decides how a retry is handled when the original outcome is unknown") {
     const auto record = make_record(State::unknown);
     const auto decide_with = [&](UnknownOutcome rule) {
         Policy policy;
@@ -143,7 +141,7 @@ TEST_CASE("no probe is sent after a timeout until the request can no longer be r
     CHECK(probes(Failure{Failure::Cause::broken}, 0));
 }
 
-TEST_CASE("a duplicate of an in-flight request is rejected if it cannot wait", "[R58][R59]") {
+TEST_CASE("a duplicate of an in-flight request is rejected if it cannot wait") {
     const auto record = make_record(State::in_flight);
     Policy policy;
     CHECK(is_rejected_as(decide(policy, &record, {}), ProblemKind::in_flight));
@@ -151,19 +149,19 @@ TEST_CASE("a duplicate of an in-flight request is rejected if it cannot wait", "
     CHECK(is_rejected_as(decide(policy, &record, {.may_wait = false}), ProblemKind::in_flight));
 }
 
-TEST_CASE("a retry is rejected if the record is not replayable", "[R86]") {
+TEST_CASE("a retry is rejected if the record is not replayable") {
     const auto record = make_record(State::not_replayable);
     CHECK(is_rejected_as(decide(Policy(), &record, {}), ProblemKind::not_replayable));
 }
 
-TEST_CASE("after_ttl: reject reports an expired key regardless of the fingerprint", "[R106]") {
+TEST_CASE("after_ttl: reject reports an expired key regardless of the fingerprint") {
     const auto record = make_record(State::tombstone);
     Policy policy;
     policy.after_ttl = AfterTtl::reject;
     CHECK(is_rejected_as(decide(policy, &record, {.fingerprint_matches = false}), ProblemKind::key_expired));
 }
 
-TEST_CASE("after_ttl: execute allows an expired key to be claimed again", "[R106]") {
+TEST_CASE("after_ttl: execute allows an expired key to be claimed again") {
     const auto record = make_record(State::tombstone);
     CHECK(std::holds_alternative<Forward>(decide(Policy(), &record, {.fingerprint_matches = false})));
 }

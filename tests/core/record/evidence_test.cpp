@@ -21,7 +21,7 @@ Evidence evidence_of(int status, http::Fields fields, std::optional<std::chrono:
 
 }  // namespace
 
-TEST_CASE("a response is a refusal if it has Retry-After or begins within 250 ms", "[R91]") {
+TEST_CASE("a response is a refusal if it has Retry-After or begins within 250 ms") {
     CHECK(evidence_of(503, {}, 250ms) == Evidence::refusal);
     CHECK(evidence_of(503, {}, 251ms) == Evidence::none);
     CHECK(evidence_of(408, {}, std::nullopt) == Evidence::none);
@@ -30,7 +30,7 @@ TEST_CASE("a response is a refusal if it has Retry-After or begins within 250 ms
         CHECK(evidence_of(503, {{"retry-after", value}}, 1h) == Evidence::refusal);
 }
 
-TEST_CASE("a gateway's error after forwarding is not a refusal", "[R91]") {
+TEST_CASE("a gateway's error after forwarding is not a refusal") {
     const std::string reset = "upstream connect error or disconnect/reset before headers. ";
     const http::Fields envoy{{"server", "istio-envoy"}};
     CHECK(evidence_of(503, {}, 1ms, reset + "reset reason: connection termination") == Evidence::gateway_error);
@@ -49,7 +49,7 @@ TEST_CASE("a gateway's error after forwarding is not a refusal", "[R91]") {
     CHECK(evidence_of(503, {{"Via", "1.1 varnish"}, {"Proxy-Status", "cdn"}}) == Evidence::refusal);
 }
 
-TEST_CASE("Proxy-Status is evidence only with one member, a connection error and attempts=0", "[R91]") {
+TEST_CASE("Proxy-Status is evidence only with one member, a connection error and attempts=0") {
     const auto is_proof = [](int status, std::string_view value) {
         return evidence_of(status, {{"Proxy-Status", value}}) == Evidence::not_forwarded;
     };

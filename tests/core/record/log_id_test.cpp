@@ -21,7 +21,7 @@ RecordId make_id(std::uint8_t seed) {
 
 }  // namespace
 
-TEST_CASE("log IDs are deterministic and depend on the secret", "[R40]") {
+TEST_CASE("log IDs are deterministic and depend on the secret") {
     const LogIdCodec codec("secret");
     const LogIdCodec same_secret("secret");
     const LogIdCodec other_secret("Secret");
@@ -37,7 +37,7 @@ TEST_CASE("log IDs are deterministic and depend on the secret", "[R40]") {
     CHECK(codec.hash_fingerprint(id) != to_hex(id, 16));
 }
 
-TEST_CASE("a log ID decodes to its record only with the same secret", "[R40]") {
+TEST_CASE("a log ID decodes to its record only with the same secret") {
     const LogIdCodec codec("secret");
     const auto id = make_id(7);
     const auto decoded = codec.decode(codec.encode_record(id));
@@ -48,7 +48,7 @@ TEST_CASE("a log ID decodes to its record only with the same secret", "[R40]") {
         CHECK_FALSE(codec.decode(invalid));
 }
 
-TEST_CASE("the shared secret for log IDs can be set only once", "[R40]") {
+TEST_CASE("the shared secret for log IDs can be set only once") {
     LogIdCodec codec("random at first");
     const auto id = make_id(3);
     codec.set_shared_secret("shared");

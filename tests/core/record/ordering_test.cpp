@@ -43,7 +43,7 @@ std::string error_message(const std::string& body) {
 
 }  // namespace
 
-TEST_CASE("numbers sort by value regardless of length, sign and notation", "[R48]") {
+TEST_CASE("numbers sort by value regardless of length, sign and notation") {
     check_ascending({"-1e999999999999999999999",
                      "-123456789012345678901234567891",
                      "-123456789012345678901234567890",
@@ -119,7 +119,7 @@ TEST_CASE("messages whose sequence values have different types are ordered indep
     CHECK(sequence_key("1", R"("2024-02-29T10:00:00Z")").entity != sequence_key("1", R"("1700000000")").entity);
 }
 
-TEST_CASE("the entity ID used for message ordering depends on the route, scope and entity value", "[R34]") {
+TEST_CASE("the entity ID used for message ordering depends on the route, scope and entity value") {
     const auto baseline = sequence_key(R"("a")", "1").entity;
     CHECK(sequence_key(R"("a")", "2").entity == baseline);
     CHECK(sequence_key(R"("b")", "1").entity != baseline);

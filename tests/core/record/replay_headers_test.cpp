@@ -10,8 +10,7 @@ using namespace oncegate::http;
 constexpr std::string_view now = "Mon, 30 Nov 2026 18:00:00 GMT";
 constexpr std::string_view original_date = "Mon, 30 Nov 2026 12:00:00 GMT";
 
-TEST_CASE("a replayed response has the stored headers followed by the header that marks it as a replay",
-          "[R74][R79][R80][R81][R82]") {
+TEST_CASE("a replayed response has the stored headers followed by the header that marks it as a replay") {
     const Fields stored{{"Set-Cookie", "a=1"}, {"Date", original_date}, {"content-TYPE", "x"},
                         {"set-cookie", "b=2"}, {"Link", "<a>"},         {"link", "<b>"}};
     CHECK(for_replay(stored, ReplayRule{}, now) == Fields{{"Set-Cookie", "a=1"},
@@ -23,7 +22,7 @@ TEST_CASE("a replayed response has the stored headers followed by the header tha
                                                           {"Idempotent-Replayed", "true"}});
 }
 
-TEST_CASE("the replay marker appears once and can be renamed or disabled", "[R81]") {
+TEST_CASE("the replay marker appears once and can be renamed or disabled") {
     const Fields stored{{"idempotent-replayed", "false"}, {"A", "b"}, {"Idempotent-Replayed", "true"}};
     CHECK(for_replay(stored, ReplayRule{}, now) == Fields{{"A", "b"}, {"Idempotent-Replayed", "true"}});
     ReplayRule custom_marker;
@@ -34,7 +33,7 @@ TEST_CASE("the replay marker appears once and can be renamed or disabled", "[R81
     CHECK(for_replay(Fields{{"A", "b"}}, no_marker, now) == Fields{{"A", "b"}});
 }
 
-TEST_CASE("replay.date: now replaces the first Date header and removes the others", "[R80]") {
+TEST_CASE("replay.date: now replaces the first Date header and removes the others") {
     ReplayRule rule;
     rule.date = ReplayRule::Date::now;
     rule.marker.clear();
@@ -43,7 +42,7 @@ TEST_CASE("replay.date: now replaces the first Date header and removes the other
     CHECK(for_replay(Fields{{"A", "b"}}, rule, now) == Fields{{"A", "b"}, {"Date", now}});
 }
 
-TEST_CASE("a replay omits excluded headers", "[R82]") {
+TEST_CASE("a replay omits excluded headers") {
     ReplayRule rule;
     rule.marker.clear();
     rule.exclude_headers = {"Set-Cookie", "x-trace"};
@@ -51,7 +50,7 @@ TEST_CASE("a replay omits excluded headers", "[R82]") {
           Fields{{"A", "b"}});
 }
 
-TEST_CASE("a replay sets should-retry headers to false", "[R146]") {
+TEST_CASE("a replay sets should-retry headers to false") {
     ReplayRule rule;
     rule.marker.clear();
     CHECK(for_replay(Fields{{"X-Should-Retry", "true"}, {"stripe-should-retry", "True"}}, rule, now) ==

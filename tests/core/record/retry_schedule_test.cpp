@@ -60,7 +60,7 @@ TEST_CASE("a duplicate asynchronous request is acknowledged in every state of an
     CHECK(std::holds_alternative<Forward>(decide(policy, nullptr, {})));
 }
 
-TEST_CASE("a resent dead letter is delivered unless that could be a forbidden duplicate", "[R57][R62]") {
+TEST_CASE("a resent dead letter is delivered unless that could be a forbidden duplicate") {
     const auto retry = async_policy(UnknownOutcome::retry);
     const auto hold = async_policy(UnknownOutcome::hold);
     for (const auto& policy : {retry, hold}) {
@@ -94,7 +94,7 @@ TEST_CASE("asynchronous delivery completes only on success and never releases th
     CHECK(classify(policy, Failure{Failure::Cause::timeout, SendState::maybe_processed}, {1}) == Disposition::unknown);
 }
 
-TEST_CASE("a due request is sent, deferred or dropped according to the state of its record", "[R63]") {
+TEST_CASE("a due request is sent, deferred or dropped according to the state of its record") {
     const auto step = [](State state) {
         const auto record = make_record(state);
         return due_action(&record, created_ms).kind;
@@ -117,7 +117,7 @@ TEST_CASE("the delivery scheduler rechecks an in-flight record at lease expiry a
     CHECK(due_action(&record, created_ms).pause == milliseconds(1));
 }
 
-TEST_CASE("retryable failures are always retried and unknown outcomes only if the policy allows it", "[R62][R63]") {
+TEST_CASE("retryable failures are always retried and unknown outcomes only if the policy allows it") {
     for (const auto rule : {UnknownOutcome::hold, UnknownOutcome::retry}) {
         CHECK(next_step(rule, Disposition::complete) == RetryDecision::Kind::done);
         CHECK(next_step(rule, Disposition::complete_unreplayable) == RetryDecision::Kind::done);
@@ -160,7 +160,7 @@ TEST_CASE("backoff doubles up to the maximum and the last failure creates a dead
     CHECK(pause(999) == 30'000);  // the doubling must not overflow
 }
 
-TEST_CASE("the delivery attempt count is bounded by the dequeue count and the attempt number", "[R63]") {
+TEST_CASE("the delivery attempt count is bounded by the dequeue count and the attempt number") {
     Policy completer;
     completer.completer.emplace();
     CHECK(delivery_attempts(completer, 1, 2) == 1);   // one attempt by the client and one by the proxy

@@ -32,7 +32,7 @@ RecordId record_id(const std::vector<ScopePart>& parts, const RequestHead& head,
 
 }  // namespace
 
-TEST_CASE("the same key has a different record ID for each route and principal", "[R34]") {
+TEST_CASE("the same key has a different record ID for each route and principal") {
     const std::vector<ScopePart> parts{{Kind::route, {}, false}, {Kind::header, "Authorization", false}};
     const auto alice = request({{"Authorization", "Bearer alice"}});
     const auto bob = request({{"Authorization", "Bearer bob"}});
@@ -42,7 +42,7 @@ TEST_CASE("the same key has a different record ID for each route and principal",
     CHECK(all.size() == 4);
 }
 
-TEST_CASE("a missing scope part is reported by name", "[R37]") {
+TEST_CASE("a missing scope part is reported by name") {
     const std::vector<ScopePart> parts{{Kind::route, {}, false}, {Kind::header, "Authorization", false}};
     const auto missing = read_scope(parts, {"r", request()});
     REQUIRE(missing.has_error());
@@ -50,7 +50,7 @@ TEST_CASE("a missing scope part is reported by name", "[R37]") {
     CHECK(read_scope(parts, {"r", request({{"Authorization", ""}})}).has_error());
 }
 
-TEST_CASE("a method scope separates keys by request method", "[R34]") {
+TEST_CASE("a method scope separates keys by request method") {
     const std::vector<ScopePart> parts{{Kind::method, {}, false}};
     auto patch = request();
     patch.method = "PATCH";
@@ -59,19 +59,19 @@ TEST_CASE("a method scope separates keys by request method", "[R34]") {
     CHECK(scope_part_name(parts.front()) == "method");
 }
 
-TEST_CASE("a host scope requires a Host header unless it is optional", "[R37]") {
+TEST_CASE("a host scope requires a Host header unless it is optional") {
     CHECK(read_scope({{Kind::host, {}, false}}, {"r", request({})}).has_error());
     CHECK(read_scope({{Kind::host, {}, true}}, {"r", request({})}).has_value());
 }
 
-TEST_CASE("requests that omit an optional scope value share one scope, separate from all others", "[R37]") {
+TEST_CASE("requests that omit an optional scope value share one scope, separate from all others") {
     const std::vector<ScopePart> parts{{Kind::header, "X-Tenant", true}};
     const auto absent = record_id(parts, request());
     CHECK(absent == record_id(parts, request({{"X-Tenant", ""}})));
     CHECK(absent != record_id(parts, request({{"X-Tenant", "t"}})));
 }
 
-TEST_CASE("record IDs preserve the boundaries between scope parts and the key", "[R54]") {
+TEST_CASE("record IDs preserve the boundaries between scope parts and the key") {
     const std::vector<ScopePart> parts{{Kind::header, "A", true}, {Kind::header, "B", true}};
     CHECK(record_id(parts, request({{"A", "xy"}, {"B", "z"}})) != record_id(parts, request({{"A", "x"}, {"B", "yz"}})));
     CHECK(record_id(parts, request({{"A", "x"}})) != record_id(parts, request({{"B", "x"}})));
@@ -79,19 +79,19 @@ TEST_CASE("record IDs preserve the boundaries between scope parts and the key", 
           record_id({{Kind::route, {}, false}}, request(), "a", "bc"));
 }
 
-TEST_CASE("host and path are normalized in a scope", "[R34]") {
+TEST_CASE("host and path are normalized in a scope") {
     const std::vector<ScopePart> parts{{Kind::host, {}, false}, {Kind::path, {}, false}};
     auto equivalent = request({{"Host", "API.example.com:443"}});
     equivalent.target = "/v1/./p%61yments?x=1";
     CHECK(record_id(parts, request()) == record_id(parts, equivalent));
 }
 
-TEST_CASE("header names in a scope are case-insensitive", "[R7]") {
+TEST_CASE("header names in a scope are case-insensitive") {
     CHECK(record_id({{Kind::header, "Authorization", false}}, request({{"authorization", "x"}})) ==
           record_id({{Kind::header, "AUTHORIZATION", false}}, request({{"Authorization", "x"}})));
 }
 
-TEST_CASE("keys can be scoped by client address or certificate", "[R34][R37]") {
+TEST_CASE("keys can be scoped by client address or certificate") {
     const std::vector<ScopePart> by_address{{Kind::client_ip, {}, false}};
     const std::vector<ScopePart> by_certificate{{Kind::client_cert, {}, false}};
     const auto head = request();
@@ -111,12 +111,12 @@ TEST_CASE("keys can be scoped by client address or certificate", "[R34][R37]") {
     CHECK(read_scope({{Kind::client_cert, {}, true}}, {"r", head}).has_value());
 }
 
-TEST_CASE("scope part names match the configuration syntax", "[R37]") {
+TEST_CASE("scope part names match the configuration syntax") {
     CHECK(scope_part_name({Kind::route, {}, false}) == "route");
     CHECK(scope_part_name({Kind::jwt, "sub", false}) == "jwt:sub");
 }
 
-TEST_CASE("a host scope ignores case, port and a trailing dot", "[R34]") {
+TEST_CASE("a host scope ignores case, port and a trailing dot") {
     const std::vector<ScopePart> parts{{Kind::host, {}, false}};
     const auto plain = record_id(parts, request());
     CHECK(record_id(parts, request({{"Host", "API.example.com."}})) == plain);
@@ -124,7 +124,7 @@ TEST_CASE("a host scope ignores case, port and a trailing dot", "[R34]") {
     CHECK(record_id(parts, request({{"Host", "other.example.com"}})) != plain);
 }
 
-TEST_CASE("keys can be scoped by a scalar JWT claim", "[R35][R36]") {
+TEST_CASE("keys can be scoped by a scalar JWT claim") {
     const boost::json::object claims{{"sub", "alice"}, {"tenant", 42},    {"root", true}, {"ratio", 0.5},
                                      {"empty", ""},    {"none", nullptr}, {"list", {1}},  {"map", {{"a", 1}}}};
     const auto head = request();
@@ -145,7 +145,7 @@ TEST_CASE("keys can be scoped by a scalar JWT claim", "[R35][R36]") {
     }
 }
 
-TEST_CASE("a JWT claim that cannot distinguish clients is rejected even if it is optional", "[R37]") {
+TEST_CASE("a JWT claim that cannot distinguish clients is rejected even if it is optional") {
     const boost::json::object claims{{"list", {1, 2}}, {"map", {{"a", 1}}}, {"rounded", 1e20}};
     const auto head = request();
     ScopeSource source{"r", head};
@@ -155,13 +155,13 @@ TEST_CASE("a JWT claim that cannot distinguish clients is rejected even if it is
         CHECK(read_scope({{Kind::jwt, name, optional}}, source).has_error());
 }
 
-TEST_CASE("a JWT scope requires a token unless it is optional", "[R37]") {
+TEST_CASE("a JWT scope requires a token unless it is optional") {
     const auto head = request();
     CHECK(read_scope({{Kind::jwt, "sub", false}}, {"r", head}).has_error());
     CHECK(read_scope({{Kind::jwt, "sub", true}}, {"r", head}).has_value());
 }
 
-TEST_CASE("an auth scope uses the authorization response and ignores client headers", "[R35][R37]") {
+TEST_CASE("an auth scope uses the authorization response and ignores client headers") {
     const auto head = request({{"X-Tenant", "spoofed"}});
     const Fields auth_headers{{"x-tenant", "acme"}, {"X-Empty", ""}};
     ScopeSource source{"r", head};
@@ -172,7 +172,7 @@ TEST_CASE("an auth scope uses the authorization response and ignores client head
     CHECK(read_scope({{Kind::auth, "X-Other", false}}, source).has_error());
 }
 
-TEST_CASE("an auth:HEADER scope matches only while the authorization service returns the same header values", "[R35]") {
+TEST_CASE("an auth:HEADER scope matches only while the authorization service returns the same header values") {
     const std::vector<ScopePart> parts{
         {Kind::route, {}, false}, {Kind::auth, "X-Tenant", false}, {Kind::auth, "X-Team", true}};
     const auto head = request();

@@ -48,7 +48,7 @@ const std::string two_fields = field("amount", "100") + field("currency", "EUR")
 
 }  // namespace
 
-TEST_CASE("escaping does not affect the digest of a URL-encoded form", "[R46]") {
+TEST_CASE("escaping does not affect the digest of a URL-encoded form") {
     using Pair = std::pair<std::string_view, std::string_view>;
     const auto bodies = GENERATE(values<Pair>({
         {"a=1&b=2", "%61=%31&b=2"},
@@ -66,7 +66,7 @@ TEST_CASE("escaping does not affect the digest of a URL-encoded form", "[R46]") 
     CHECK(hash_pairs(bodies.first).has_value());
 }
 
-TEST_CASE("field names, values, order and count affect the digest of a URL-encoded form", "[R46]") {
+TEST_CASE("field names, values, order and count affect the digest of a URL-encoded form") {
     using Pair = std::pair<std::string_view, std::string_view>;
     const auto bodies = GENERATE(values<Pair>({
         {"a=1&b=2", "b=2&a=1"},
@@ -83,7 +83,7 @@ TEST_CASE("field names, values, order and count affect the digest of a URL-encod
     CHECK(hash_pairs(bodies.first) != hash_pairs(bodies.second));
 }
 
-TEST_CASE("a form's media type is case-insensitive and its charset is ignored", "[R46]") {
+TEST_CASE("a form's media type is case-insensitive and its charset is ignored") {
     CHECK(form_digest("Application/X-WWW-Form-URLencoded; charset=UTF-8", "a=1") == hash_pairs("a=1"));
     CHECK_FALSE(form_digest("application/json", "a=1"));
     CHECK_FALSE(form_digest("", "a=1"));
@@ -91,7 +91,7 @@ TEST_CASE("a form's media type is case-insensitive and its charset is ignored", 
     CHECK_FALSE(form_digest("multipart/mixed; boundary=b", "--b--"));
 }
 
-TEST_CASE("the boundary does not affect the digest of a multipart form", "[R46]") {
+TEST_CASE("the boundary does not affect the digest of a multipart form") {
     const auto body = crlf(two_fields);
     const auto expected = form_digest(multipart("b"), body);
     REQUIRE(expected);
@@ -101,7 +101,7 @@ TEST_CASE("the boundary does not affect the digest of a multipart form", "[R46]"
     CHECK(form_digest("Multipart/Form-Data;BOUNDARY=b; charset=utf-8", body) == expected);
 }
 
-TEST_CASE("preamble, epilogue, padding and header case do not affect a multipart digest", "[R46]") {
+TEST_CASE("preamble, epilogue, padding and header case do not affect a multipart digest") {
     const auto expected = hash_parts(two_fields);
     REQUIRE(expected);
     CHECK(hash_parts("This is a multipart message.\n" + two_fields) == expected);
@@ -112,7 +112,7 @@ TEST_CASE("preamble, epilogue, padding and header case do not affect a multipart
                                  "content-disposition:FORM-DATA;name=amount")) == expected);
 }
 
-TEST_CASE("fields, file names and part headers affect a multipart digest", "[R46]") {
+TEST_CASE("fields, file names and part headers affect a multipart digest") {
     const std::string file =
         "--b\nContent-Disposition: form-data; name=\"f\"; filename=\"a.txt\"\nContent-Type: "
         "text/plain\n\nhello\n--b--\n";
@@ -132,7 +132,7 @@ TEST_CASE("fields, file names and part headers affect a multipart digest", "[R46
     CHECK(hash_parts(field("a", "1") + "--b--") != hash_pairs("a=1"));
 }
 
-TEST_CASE("backslash and percent escapes of a quote in a field name are equivalent", "[R46]") {
+TEST_CASE("backslash and percent escapes of a quote in a field name are equivalent") {
     const auto expected = hash_parts(field("a\\\"b", "1") + "--b--");
     REQUIRE(expected);
     CHECK(hash_parts(field("a%22b", "1") + "--b--") == expected);
@@ -140,7 +140,7 @@ TEST_CASE("backslash and percent escapes of a quote in a field name are equivale
     CHECK(form_values(multipart("b"), crlf(field("a%22b", "1") + "--b--"), "a\"b") == Values{"1"});
 }
 
-TEST_CASE("a multipart form part may contain any bytes except the boundary delimiter", "[R46]") {
+TEST_CASE("a multipart form part may contain any bytes except the boundary delimiter") {
     const std::string body =
         "--b\r\nContent-Disposition: form-data; name=\"f\"\r\n\r\n"
         "\r\n--a\r\n--\r\n-b\r--b\n--b" +
@@ -152,13 +152,13 @@ TEST_CASE("a multipart form part may contain any bytes except the boundary delim
           Values{""});
 }
 
-TEST_CASE("an empty form is valid", "[R46]") {
+TEST_CASE("an empty form is valid") {
     CHECK(hash_parts("--b--"));
     CHECK(hash_parts("--b--\n"));
     CHECK(hash_pairs(""));
 }
 
-TEST_CASE("a malformed multipart body has no digest and no fields", "[R46]") {
+TEST_CASE("a malformed multipart body has no digest and no fields") {
     const auto body = GENERATE_COPY(values<std::string>({
         "",
         "no delimiter at all",
@@ -184,7 +184,7 @@ TEST_CASE("a malformed multipart body has no digest and no fields", "[R46]") {
     CHECK_FALSE(form_values(multipart("b"), crlf(body), "a"));
 }
 
-TEST_CASE("a part that exceeds the header or parameter limits is rejected", "[R46]") {
+TEST_CASE("a part that exceeds the header or parameter limits is rejected") {
     const std::string disposition = "--b\nContent-Disposition: form-data; name=\"a\"";
     const auto hash_with = [&](std::string extra) { return hash_parts(disposition + extra + "\n\n1\n--b--"); };
     const auto repeat = [](const std::string& text, int count) {
@@ -200,11 +200,11 @@ TEST_CASE("a part that exceeds the header or parameter limits is rejected", "[R4
     CHECK_FALSE(hash_with("\nX: " + std::string(20000, 'x')));
 }
 
-TEST_CASE("a multipart body with bare LF line endings is rejected", "[R46]") {
+TEST_CASE("a multipart body with bare LF line endings is rejected") {
     CHECK_FALSE(form_digest(multipart("b"), two_fields));
 }
 
-TEST_CASE("a boundary that violates RFC 2046 is rejected", "[R46]") {
+TEST_CASE("a boundary that violates RFC 2046 is rejected") {
     const auto body = crlf(two_fields);
     const std::string longest(70, 'x');
     CHECK(form_digest(multipart(longest), replace_all(body, "--b", "--" + longest)));
@@ -215,7 +215,7 @@ TEST_CASE("a boundary that violates RFC 2046 is rejected", "[R46]") {
     CHECK_FALSE(form_digest(multipart(boundary), body));
 }
 
-TEST_CASE("form fields and query parameters are looked up by their decoded name", "[R8]") {
+TEST_CASE("form fields and query parameters are looked up by their decoded name") {
     CHECK(form_values(urlencoded, "x=1&Client%54oken=a+b%2B&y", "ClientToken") == Values{"a b+"});
     CHECK(form_values(urlencoded, "x=1", "ClientToken")->empty());
     CHECK(form_values(urlencoded, "clienttoken=1", "ClientToken")->empty());
@@ -226,7 +226,7 @@ TEST_CASE("form fields and query parameters are looked up by their decoded name"
     CHECK(query_values("", "ClientToken").empty());
 }
 
-TEST_CASE("form lookup limits the number and size of returned values", "[R13]") {
+TEST_CASE("form lookup limits the number and size of returned values") {
     std::string body;
     for (int i = 0; i < 1000; ++i) body += "k=v&";
     CHECK(form_values(urlencoded, body, "k")->size() == form_values_max);
@@ -236,7 +236,7 @@ TEST_CASE("form lookup limits the number and size of returned values", "[R13]") 
     CHECK(form_values(urlencoded, "k=" + std::string((1 << 20) - 2, 'v'), "k")->front().size() == form_value_bytes_max);
 }
 
-TEST_CASE("adversarial multipart bodies are parsed in linear time", "[R46]") {
+TEST_CASE("adversarial multipart bodies are parsed in linear time") {
     // A quadratic reader would need minutes for these eight megabytes.
     constexpr std::size_t bytes = 8U << 20;
     std::string near_delimiters = crlf("--b\nContent-Disposition: form-data; name=\"f\"\n\n");
@@ -249,7 +249,7 @@ TEST_CASE("adversarial multipart bodies are parsed in linear time", "[R46]") {
     CHECK(std::chrono::steady_clock::now() - start < std::chrono::seconds(60));
 }
 
-TEST_CASE("a form that exceeds the pair, part or size limit is rejected", "[R46]") {
+TEST_CASE("a form that exceeds the pair, part or size limit is rejected") {
     const auto repeat = [](std::string_view text, std::size_t count) {
         std::string result;
         for (; count > 0; --count) result += text;
@@ -328,7 +328,7 @@ std::string encode_multipart(const Form& form, const std::string& boundary, std:
 
 }  // namespace
 
-TEST_CASE("the digest of a random URL-encoded form depends on its values but not its escaping", "[R46]") {
+TEST_CASE("the digest of a random URL-encoded form depends on its values but not its escaping") {
     std::mt19937 random(20261203);
     for (int i = 0; i < 2000; ++i) {
         auto form = random_form(random);
@@ -343,7 +343,7 @@ TEST_CASE("the digest of a random URL-encoded form depends on its values but not
     }
 }
 
-TEST_CASE("the digest of a random multipart form depends on its values but not its boundary", "[R46]") {
+TEST_CASE("the digest of a random multipart form depends on its values but not its boundary") {
     std::mt19937 random(20261204);
     for (int i = 0; i < 2000; ++i) {
         auto form = random_form(random);

@@ -29,14 +29,14 @@ std::string scheme(const Fields& fields, std::string_view peer = "10.0.0.1", std
 
 }  // namespace
 
-TEST_CASE("forwarding headers from an untrusted peer are ignored", "[R134]") {
+TEST_CASE("forwarding headers from an untrusted peer are ignored") {
     CHECK(address({{"X-Forwarded-For", "198.51.100.1"}, {"Forwarded", "for=198.51.100.2"}}, "192.0.2.7") ==
           "192.0.2.7");
     CHECK(address({}, "192.0.2.7") == "192.0.2.7");
     CHECK(address({{"X-Forwarded-For", "198.51.100.1"}}, "") == "");
 }
 
-TEST_CASE("the rightmost untrusted address in X-Forwarded-For is the client", "[R134]") {
+TEST_CASE("the rightmost untrusted address in X-Forwarded-For is the client") {
     struct Row {
         std::string_view list;
         std::string_view client;
@@ -71,13 +71,13 @@ TEST_CASE("the rightmost untrusted address in X-Forwarded-For is the client", "[
     CHECK(address({{"X-Forwarded-For", row.list}}) == row.client);
 }
 
-TEST_CASE("multiple X-Forwarded-For lines are read as one list", "[R134]") {
+TEST_CASE("multiple X-Forwarded-For lines are read as one list") {
     CHECK(address({{"X-Forwarded-For", "203.0.113.9"}, {"x-forwarded-for", "198.51.100.1, 10.0.0.2"}}) ==
           "198.51.100.1");
     CHECK(address({{"X-Forwarded-For", "198.51.100.1"}, {"X-Forwarded-For", "10.0.0.2"}}) == "198.51.100.1");
 }
 
-TEST_CASE("Forwarded is used if X-Forwarded-For is absent", "[R134]") {
+TEST_CASE("Forwarded is used if X-Forwarded-For is absent") {
     struct Row {
         std::string_view value;
         std::string_view client;
@@ -110,7 +110,7 @@ TEST_CASE("Forwarded is used if X-Forwarded-For is absent", "[R134]") {
     CHECK(address({{"Forwarded", row.value}}) == row.client);
 }
 
-TEST_CASE("random forwarding headers always produce a valid address and scheme", "[R134]") {
+TEST_CASE("random forwarding headers always produce a valid address and scheme") {
     const std::string alphabet = "for=proto\"\\;,:[]_. 10123fd\t";
     std::minstd_rand random(20261130);
     for (int round = 0; round < 20'000; ++round) {
@@ -124,12 +124,12 @@ TEST_CASE("random forwarding headers always produce a valid address and scheme",
     }
 }
 
-TEST_CASE("X-Forwarded-For takes precedence over Forwarded", "[R134]") {
+TEST_CASE("X-Forwarded-For takes precedence over Forwarded") {
     CHECK(address({{"Forwarded", "for=203.0.113.9"}, {"X-Forwarded-For", "198.51.100.1"}}) == "198.51.100.1");
     CHECK(address({{"Forwarded", "for=203.0.113.9"}, {"X-Forwarded-For", "unknown"}}) == "10.0.0.1");
 }
 
-TEST_CASE("the client scheme is determined by the listener or a trusted proxy", "[R134]") {
+TEST_CASE("the client scheme is determined by the listener or a trusted proxy") {
     CHECK(scheme({}, "192.0.2.7", "https") == "https");
     CHECK(scheme({{"X-Forwarded-Proto", "http"}}, "10.0.0.1", "https") == "https");
     CHECK(scheme({{"X-Forwarded-Proto", "https"}}, "192.0.2.7") == "http");

@@ -9,7 +9,7 @@ namespace routing_connection_options_test {
 
 using namespace oncegate::http;
 
-TEST_CASE("standard hop-by-hop fields are recognised by name", "[R75]") {
+TEST_CASE("standard hop-by-hop fields are recognised by name") {
     for (const auto* name :
          {"Connection", "keep-alive", "Proxy-Connection", "TE", "Trailer", "TRANSFER-ENCODING", "Upgrade",
           "Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization", "HTTP2-Settings", "Close"}) {
@@ -24,7 +24,7 @@ TEST_CASE("standard hop-by-hop fields are recognised by name", "[R75]") {
     }
 }
 
-TEST_CASE("known_field returns the ID and traits of a field", "[R75]") {
+TEST_CASE("known_field returns the ID and traits of a field") {
     CHECK(known_field("via").id == FieldId::via);
     CHECK(known_field("TE").id == FieldId::te);
     CHECK(known_field("idempotency-recovery-point").id == FieldId::idempotency_recovery_point);
@@ -35,7 +35,7 @@ TEST_CASE("known_field returns the ID and traits of a field", "[R75]") {
     CHECK(known_field("Transfer-Encoding").is(FieldTrait::framing));
 }
 
-TEST_CASE("options from all Connection lines match field names case-insensitively", "[R121]") {
+TEST_CASE("options from all Connection lines match field names case-insensitively") {
     const Fields fields{{"Connection", "close, X-Foo"}, {"A", "b"}, {"connection", ",x-BAR ,, X-Foo, Authorization"}};
     const ConnectionOptions options(fields);
     for (const auto* name : {"X-Foo", "x-foo", "X-BAR", "authorization"}) {
@@ -48,7 +48,7 @@ TEST_CASE("options from all Connection lines match field names case-insensitivel
     }
 }
 
-TEST_CASE("Connection cannot mark protected end-to-end fields as hop-by-hop", "[R121]") {
+TEST_CASE("Connection cannot mark protected end-to-end fields as hop-by-hop") {
     const Fields fields{{"Connection",
                          "Host, Via, Forwarded, X-Forwarded-For, X-Forwarded-Proto, X-Forwarded-Host, Cache-Control, "
                          "Idempotency-Key"}};
@@ -60,14 +60,14 @@ TEST_CASE("Connection cannot mark protected end-to-end fields as hop-by-hop", "[
     }
 }
 
-TEST_CASE("the upgrade option is detected among other connection options", "[R135]") {
+TEST_CASE("the upgrade option is detected among other connection options") {
     CHECK(ConnectionOptions(Fields{{"Connection", "keep-alive, Upgrade"}}).upgrade());
     CHECK(ConnectionOptions(Fields{{"Connection", "close"}, {"Connection", "UPGRADE"}}).upgrade());
     CHECK_FALSE(ConnectionOptions(Fields{{"Connection", "upgrades"}, {"Upgrade", "x"}}).upgrade());
     CHECK_FALSE(ConnectionOptions(Fields{}).upgrade());
 }
 
-TEST_CASE("header lookup scales to a Connection header with ten thousand options", "[R121]") {
+TEST_CASE("header lookup scales to a Connection header with ten thousand options") {
     std::string list;
     Fields fields;
     for (int i = 0; i < 10'000; ++i) list.append(i == 0 ? "" : ",").append("x-").append(std::to_string(i));

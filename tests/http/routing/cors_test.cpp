@@ -33,7 +33,7 @@ Fields apply_cors(const CorsHeaders& cors, Fields fields) {
 
 }  // namespace
 
-TEST_CASE("a valid origin has a lower-case scheme and host and an optional port", "[R100]") {
+TEST_CASE("a valid origin has a lower-case scheme and host and an optional port") {
     const auto origin = GENERATE("https://shop.example", "http://localhost:3000", "https://a.b-c.example:8443",
                                  "http://127.0.0.1:8080", "http://[::1]:3000", "https://[2001:db8::1]",
                                  "capacitor://localhost", "chrome-extension://gighmmpiobklfepjocnamgkkbiglidom");
@@ -41,7 +41,7 @@ TEST_CASE("a valid origin has a lower-case scheme and host and an optional port"
     CHECK(validate_origin(origin).has_value());
 }
 
-TEST_CASE("origins that are malformed, non-canonical or null are rejected", "[R100]") {
+TEST_CASE("origins that are malformed, non-canonical or null are rejected") {
     const auto origin = GENERATE(
         "", "null", "shop.example", "https://", "https://shop.example/", "https://shop.example/app",
         "HTTPS://shop.example", "https://Shop.example", "https://*.shop.example", "https://shop.example:443",
@@ -52,13 +52,13 @@ TEST_CASE("origins that are malformed, non-canonical or null are rejected", "[R1
     CHECK(!validate_origin(origin).has_value());
 }
 
-TEST_CASE("an origin may use the default port of a different scheme", "[R100]") {
+TEST_CASE("an origin may use the default port of a different scheme") {
     CHECK(validate_origin("http://shop.example:443").has_value());
     CHECK(validate_origin("https://shop.example:80").has_value());
     CHECK(validate_origin("https://shop.example:65535").has_value());
 }
 
-TEST_CASE("a preflight is OPTIONS with one origin and one requested method", "[R2][R100]") {
+TEST_CASE("a preflight is OPTIONS with one origin and one requested method") {
     const Fields fields{{"Origin", "https://a"}, {"Access-Control-Request-Method", "POST"}};
     CHECK(preflight_method(make_request("OPTIONS", fields)) == "POST");
     CHECK(!preflight_method(make_request("POST", fields)));
@@ -73,13 +73,13 @@ TEST_CASE("a preflight is OPTIONS with one origin and one requested method", "[R
                                                      {"access-control-request-method", "PUT"}})));
 }
 
-TEST_CASE("a repeated Origin header is treated as missing", "[R100]") {
+TEST_CASE("a repeated Origin header is treated as missing") {
     CHECK(request_origin(make_request("POST", {{"Origin", "https://a"}})) == "https://a");
     CHECK(!request_origin(make_request("POST", {{"Origin", "https://a"}, {"origin", "https://b"}})));
     CHECK(!request_origin(make_request("POST", {})));
 }
 
-TEST_CASE("origins are compared byte by byte", "[R100]") {
+TEST_CASE("origins are compared byte by byte") {
     const std::vector<std::string> allowed{"https://shop.example", "http://localhost:3000"};
     CHECK(allowed_origin(allowed, Credentials::omitted, "https://shop.example") == "https://shop.example");
     CHECK(allowed_origin(allowed, Credentials::included, "http://localhost:3000") == "http://localhost:3000");
@@ -90,14 +90,14 @@ TEST_CASE("origins are compared byte by byte", "[R100]") {
     }
 }
 
-TEST_CASE("a wildcard origin applies only if credentials are omitted", "[R100]") {
+TEST_CASE("a wildcard origin applies only if credentials are omitted") {
     CHECK(allowed_origin({"*"}, Credentials::omitted, "https://any.example") == "*");
     CHECK(allowed_origin({"*"}, Credentials::omitted, "null") == "*");
     CHECK(!allowed_origin({"*"}, Credentials::included, "https://any.example"));
     CHECK(!allowed_origin({"*"}, Credentials::included, "*"));
 }
 
-TEST_CASE("a response to an allowed origin includes the CORS headers", "[R100]") {
+TEST_CASE("a response to an allowed origin includes the CORS headers") {
     CHECK(apply_cors(make_cors("https://a"), {{"Content-Type", "text/plain"}}) ==
           Fields{{"Content-Type", "text/plain"},
                  {"Vary", "Origin"},
@@ -108,11 +108,11 @@ TEST_CASE("a response to an allowed origin includes the CORS headers", "[R100]")
     CHECK(!apply_cors(make_cors("https://a"), {}).contains("Access-Control-Allow-Credentials"));
 }
 
-TEST_CASE("only Vary is added to a response for a disallowed origin", "[R100]") {
+TEST_CASE("only Vary is added to a response for a disallowed origin") {
     CHECK(apply_cors(make_cors(""), {{"Age", "1"}}) == Fields{{"Age", "1"}, {"Vary", "Origin"}});
 }
 
-TEST_CASE("the route's CORS headers replace those from the upstream", "[R100]") {
+TEST_CASE("the route's CORS headers replace those from the upstream") {
     const Fields upstream{{"access-control-allow-origin", "*"},
                           {"Access-Control-Allow-Credentials", "true"},
                           {"ACCESS-CONTROL-EXPOSE-HEADERS", "X-Secret"},
@@ -124,7 +124,7 @@ TEST_CASE("the route's CORS headers replace those from the upstream", "[R100]") 
     CHECK(out.combined("Access-Control-Expose-Headers") == "Retry-After, Link");
 }
 
-TEST_CASE("Origin is appended to Vary unless Vary already covers it", "[R100]") {
+TEST_CASE("Origin is appended to Vary unless Vary already covers it") {
     const auto vary = [](Fields fields) {
         return apply_cors(make_cors("https://a"), std::move(fields)).combined("Vary");
     };
@@ -135,7 +135,7 @@ TEST_CASE("Origin is appended to Vary unless Vary already covers it", "[R100]") 
     CHECK(vary({{"Vary", "X-Origin"}}) == "X-Origin, Origin");
 }
 
-TEST_CASE("a preflight response includes Access-Control headers only for an allowed origin", "[R100]") {
+TEST_CASE("a preflight response includes Access-Control headers only for an allowed origin") {
     PreflightResponse response;
     response.cors = make_cors("https://a");
     response.methods = "POST, PATCH";
@@ -151,7 +151,7 @@ TEST_CASE("a preflight response includes Access-Control headers only for an allo
           Fields{{"Vary", "Origin, Access-Control-Request-Method, Access-Control-Request-Headers"}});
 }
 
-TEST_CASE("add_field_name skips duplicates case-insensitively", "[R100]") {
+TEST_CASE("add_field_name skips duplicates case-insensitively") {
     std::string list;
     for (const auto name : {"Link", "", "link", "Retry-After", "LINK"}) add_field_name(list, name);
     CHECK(list == "Link, Retry-After");

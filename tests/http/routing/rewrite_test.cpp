@@ -41,7 +41,7 @@ Fields client_fields(Fields fields) { return for_client(response(std::move(field
 
 }  // namespace
 
-TEST_CASE("protected end-to-end fields are forwarded even if Connection lists them", "[R121]") {
+TEST_CASE("protected end-to-end fields are forwarded even if Connection lists them") {
     const auto fields = upstream_fields(Fields{
         {"Host", "a"},
         {"Connection", "Host, Via, Forwarded, X-Forwarded-For, X-Forwarded-Proto, X-Forwarded-Host, Cache-Control"},
@@ -52,8 +52,7 @@ TEST_CASE("protected end-to-end fields are forwarded even if Connection lists th
     CHECK(fields.find("Cache-Control") == "no-transform");
 }
 
-TEST_CASE("a forwarded request preserves end-to-end fields in order and drops hop-by-hop fields",
-          "[R75][R121][R133][R150]") {
+TEST_CASE("a forwarded request preserves end-to-end fields in order and drops hop-by-hop fields") {
     const auto fields = upstream_fields(Fields{{"host", "api.example.com"},
                                                {"Connection", "keep-alive, X-Foo"},
                                                {"X-Foo", "1"},
@@ -79,7 +78,7 @@ TEST_CASE("a forwarded request preserves end-to-end fields in order and drops ho
     CHECK(!upstream_fields(Fields{{"Host", "a"}, {"Content-Length", "5"}}).contains("Content-Length"));
 }
 
-TEST_CASE("proxy-only fields are stripped from client requests", "[R121]") {
+TEST_CASE("proxy-only fields are stripped from client requests") {
     const auto fields = upstream_fields(Fields{{"Host", "a"},
                                                {"Idempotency-Attempt", "9"},
                                                {"idempotency-token", "forged"},
@@ -91,13 +90,13 @@ TEST_CASE("proxy-only fields are stripped from client requests", "[R121]") {
     CHECK(fields.find("Idempotency-Key") == "k");
 }
 
-TEST_CASE("the method and target are forwarded unchanged", "[R126]") {
+TEST_CASE("the method and target are forwarded unchanged") {
     const auto head = for_upstream(request(Fields{{"Host", "a"}}, "/a/%7Eb/../c//d?x=%20&y", "PATCH"), peer, pseudonym);
     CHECK(head.method == "PATCH");
     CHECK(head.target == "/a/%7Eb/../c//d?x=%20&y");
 }
 
-TEST_CASE("an absolute-form target becomes origin-form and its authority replaces Host", "[R118]") {
+TEST_CASE("an absolute-form target becomes origin-form and its authority replaces Host") {
     const auto head =
         for_upstream(request(Fields{{"A", "b"}, {"hOst", "two.example"}, {"C", "d"}}, "http://one.example:81/x//y?z"),
                      peer, pseudonym);
@@ -112,7 +111,7 @@ TEST_CASE("an absolute-form target becomes origin-form and its authority replace
     CHECK(for_upstream(request(Fields{{"Host", "a"}}, "*", "OPTIONS"), peer, pseudonym).target == "*");
 }
 
-TEST_CASE("the received HTTP version and the proxy's pseudonym are appended to Via", "[R122]") {
+TEST_CASE("the received HTTP version and the proxy's pseudonym are appended to Via") {
     CHECK(upstream_fields(Fields{{"Host", "a"}}).find("Via") == "1.1 oncegate-3f9a1c");
     CHECK(upstream_fields(Fields{{"Host", "a"}, {"Via", "1.0 fred"}}).combined("Via") ==
           "1.0 fred, 1.1 oncegate-3f9a1c");
@@ -122,7 +121,7 @@ TEST_CASE("the received HTTP version and the proxy's pseudonym are appended to V
     CHECK(for_upstream(http10_request, peer, pseudonym).version == HttpVersion::http11);
 }
 
-TEST_CASE("a loop is detected if Via already contains the proxy's pseudonym", "[R122]") {
+TEST_CASE("a loop is detected if Via already contains the proxy's pseudonym") {
     const auto is_loop = [](std::string_view via) { return has_via_loop(Fields{{"Via", via}}, pseudonym); };
     CHECK(is_loop("1.1 oncegate-3f9a1c"));
     CHECK(is_loop("1.0 fred, HTTP/1.1 OnceGate-3F9A1C (a comment)"));
@@ -139,14 +138,14 @@ TEST_CASE("a loop is detected if Via already contains the proxy's pseudonym", "[
     CHECK(!has_via_loop(Fields{{"X-Via", "1.1 oncegate-3f9a1c"}}, pseudonym));
 }
 
-TEST_CASE("X-Forwarded fields report the client address, scheme and requested host", "[R134]") {
+TEST_CASE("X-Forwarded fields report the client address, scheme and requested host") {
     const auto fields = upstream_fields(Fields{{"Host", "api.example.com:8080"}}, Peer{"192.0.2.7", "https"});
     CHECK(fields.find("X-Forwarded-For") == "192.0.2.7");
     CHECK(fields.find("X-Forwarded-Proto") == "https");
     CHECK(fields.find("X-Forwarded-Host") == "api.example.com:8080");
 }
 
-TEST_CASE("for an untrusted peer, X-Forwarded-For is extended and the scheme and host are overwritten", "[R134]") {
+TEST_CASE("for an untrusted peer, X-Forwarded-For is extended and the scheme and host are overwritten") {
     const auto fields = upstream_fields(Fields{{"Host", "inner"},
                                                {"x-forwarded-for", "198.51.100.1"},
                                                {"X-Forwarded-For", "198.51.100.2"},
@@ -158,7 +157,7 @@ TEST_CASE("for an untrusted peer, X-Forwarded-For is extended and the scheme and
     CHECK(fields.combined("X-Forwarded-Host") == "inner");
 }
 
-TEST_CASE("valid X-Forwarded-Proto and X-Forwarded-Host values from a trusted proxy are preserved", "[R134]") {
+TEST_CASE("valid X-Forwarded-Proto and X-Forwarded-Host values from a trusted proxy are preserved") {
     struct Row {
         std::string_view proto;
         std::string_view host;
@@ -185,7 +184,7 @@ TEST_CASE("valid X-Forwarded-Proto and X-Forwarded-Host values from a trusted pr
     CHECK(defaults.find("X-Forwarded-Host") == "inner");
 }
 
-TEST_CASE("a peer without an address is appended to X-Forwarded-For as unknown", "[R134]") {
+TEST_CASE("a peer without an address is appended to X-Forwarded-For as unknown") {
     CHECK(upstream_fields(Fields{{"Host", "a"}, {"X-Forwarded-For", "198.51.100.1"}}, Peer{}).find("X-Forwarded-For") ==
           "198.51.100.1, unknown");
     CHECK(upstream_fields(Fields{{"Host", "a"}, {"X-Forwarded-For", ""}}).find("X-Forwarded-For") == "192.0.2.7");
@@ -208,7 +207,7 @@ TEST_CASE("a forwarding rule can preserve, replace or omit Host") {
     CHECK_FALSE(for_upstream(request(Fields{}), peer, pseudonym, {"", Upgrade::drop}).fields.contains("Host"));
 }
 
-TEST_CASE("the proxy appends exactly one element to the Forwarded header", "[R134]") {
+TEST_CASE("the proxy appends exactly one element to the Forwarded header") {
     struct Row {
         Peer sender;
         std::string_view host;
@@ -226,13 +225,13 @@ TEST_CASE("the proxy appends exactly one element to the Forwarded header", "[R13
               .combined("Forwarded") == "for=\"_a,b\", for=x, " + std::string(row.element));
 }
 
-TEST_CASE("forwarding headers omit the host if the request has no Host header", "[R134]") {
+TEST_CASE("forwarding headers omit the host if the request has no Host header") {
     const auto fields = upstream_fields(Fields{{"A", "b"}});
     CHECK(!fields.contains("X-Forwarded-Host"));
     CHECK(fields.find("Forwarded") == "for=192.0.2.7;proto=http");
 }
 
-TEST_CASE("Max-Forwards is decremented only for OPTIONS and TRACE", "[R125]") {
+TEST_CASE("Max-Forwards is decremented only for OPTIONS and TRACE") {
     const auto hops = [](std::string_view method, std::string_view value) {
         return std::string(
             *for_upstream(request(Fields{{"Host", "a"}, {"Max-Forwards", value}}, "/", method), peer, pseudonym)
@@ -246,7 +245,7 @@ TEST_CASE("Max-Forwards is decremented only for OPTIONS and TRACE", "[R125]") {
     CHECK(hops("POST", "3") == "3");
 }
 
-TEST_CASE("a forwarded response preserves field order and drops hop-by-hop and internal fields", "[R74][R75][R81]") {
+TEST_CASE("a forwarded response preserves field order and drops hop-by-hop and internal fields") {
     const auto head = for_client(response(Fields{{"Set-Cookie", "a=1"},
                                                  {"Connection", "close, X-Hop"},
                                                  {"X-Hop", "1"},
@@ -274,13 +273,13 @@ TEST_CASE("a forwarded response preserves field order and drops hop-by-hop and i
                                 {"X-Empty", ""}});
 }
 
-TEST_CASE("Date is added to a forwarded response if it is missing", "[R79]") {
+TEST_CASE("Date is added to a forwarded response if it is missing") {
     CHECK(client_fields(Fields{{"A", "b"}}) == Fields{{"A", "b"}, {"Date", now}});
     CHECK(client_fields(Fields{{"date", earlier}}) == Fields{{"date", earlier}});
     CHECK(client_fields(Fields{{"Connection", "Date"}, {"Date", earlier}}) == Fields{{"Date", now}});
 }
 
-TEST_CASE("an HTTP date is an IMF-fixdate", "[R79]") {
+TEST_CASE("an HTTP date is an IMF-fixdate") {
     CHECK(http_date(784111777) == "Sun, 06 Nov 1994 08:49:37 GMT");  // the example of RFC 9110 section 5.6.7
     CHECK(http_date(0) == "Thu, 01 Jan 1970 00:00:00 GMT");
     CHECK(http_date(951782400) == "Tue, 29 Feb 2000 00:00:00 GMT");
@@ -288,7 +287,7 @@ TEST_CASE("an HTTP date is an IMF-fixdate", "[R79]") {
     CHECK(http_date(-1) == "Wed, 31 Dec 1969 23:59:59 GMT");
 }
 
-TEST_CASE("control and authentication fields are removed from trailers", "[R78][R121]") {
+TEST_CASE("control and authentication fields are removed from trailers") {
     const Fields received{
         {"X-Checksum", "1"},           {"Idempotency-Attempt", "3"},   {"idempotency-outcome", "free"},
         {"Connection", "close"},       {"X-Forwarded-For", "1.1.1.1"}, {"Authorization", "x"},
@@ -296,7 +295,7 @@ TEST_CASE("control and authentication fields are removed from trailers", "[R78][
     CHECK(forwarded_trailers(received) == Fields{{"X-Checksum", "1"}, {"Server-Timing", "a"}});
 }
 
-TEST_CASE("fields forbidden by RFC 9110 section 6.5.1 are removed from trailers", "[R78]") {
+TEST_CASE("fields forbidden by RFC 9110 section 6.5.1 are removed from trailers") {
     for (const auto* name : {"Content-Length",
                              "Content-Type",
                              "Content-Encoding",
@@ -329,13 +328,13 @@ TEST_CASE("fields forbidden by RFC 9110 section 6.5.1 are removed from trailers"
     }
 }
 
-TEST_CASE("a trailer listed in Connection is not forwarded", "[R121]") {
+TEST_CASE("a trailer listed in Connection is not forwarded") {
     const Fields head{{"Connection", "close, x-checksum"}};
     CHECK(forwarded_trailers(Fields{{"X-Checksum", "1"}, {"Server-Timing", "a"}}, head) ==
           Fields{{"Server-Timing", "a"}});
 }
 
-TEST_CASE("Idempotency-Key is forwarded even if Connection lists it", "[R121]") {
+TEST_CASE("Idempotency-Key is forwarded even if Connection lists it") {
     RequestHead received;
     received.method = "POST";
     received.target = "/";
@@ -346,7 +345,7 @@ TEST_CASE("Idempotency-Key is forwarded even if Connection lists it", "[R121]") 
     CHECK_FALSE(head.fields.contains("X-Hop"));
 }
 
-TEST_CASE("a malformed Forwarded header is replaced with the proxy's element", "[R134]") {
+TEST_CASE("a malformed Forwarded header is replaced with the proxy's element") {
     const auto forwarded = [](std::string_view received) {
         return std::string(*upstream_fields(Fields{{"Host", "a"}, {"Forwarded", received}}).find("Forwarded"));
     };
@@ -354,7 +353,7 @@ TEST_CASE("a malformed Forwarded header is replaced with the proxy's element", "
     CHECK(forwarded("for=9.9.9.9").starts_with("for=9.9.9.9, for="));
 }
 
-TEST_CASE("an unclosed comment in Via does not prevent loop detection", "[R122]") {
+TEST_CASE("an unclosed comment in Via does not prevent loop detection") {
     CHECK(has_via_loop(Fields{{"Via", "1.1 x (, 1.1 oncegate-3f9a1c"}}, pseudonym));
     CHECK(!has_via_loop(Fields{{"Via", "1.1 x (1.1 oncegate-3f9a1c, really)"}}, pseudonym));
 }

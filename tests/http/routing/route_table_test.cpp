@@ -46,7 +46,7 @@ int find_route(const RouteTable& table, const RequestHead& head) {
 
 }  // namespace
 
-TEST_CASE("paths are normalised according to RFC 3986 and duplicate slashes are merged", "[R126]") {
+TEST_CASE("paths are normalised according to RFC 3986 and duplicate slashes are merged") {
     struct Row {
         std::string_view raw, normalised, section;
     };
@@ -86,7 +86,7 @@ TEST_CASE("paths are normalised according to RFC 3986 and duplicate slashes are 
     CHECK(normalise_path(row.normalised) == row.normalised);
 }
 
-TEST_CASE("path patterns match exact paths, subtrees and placeholders", "[R126]") {
+TEST_CASE("path patterns match exact paths, subtrees and placeholders") {
     struct Row {
         std::string_view pattern, path;
         bool matches;
@@ -178,13 +178,13 @@ TEST_CASE("host matching ignores case, the port and a trailing dot") {
     CHECK(find_route(table, request("GET", "/", "[::1]")) == 2);
 }
 
-TEST_CASE("the host of an absolute-form target selects the route", "[R118]") {
+TEST_CASE("the host of an absolute-form target selects the route") {
     const RouteTable table({route("/x", {}, "one.example"), route("/x", {}, "two.example")});
     CHECK(find_route(table, request("GET", "http://one.example/x", "two.example")) == 0);
     CHECK(find_route(table, request("GET", "http://two.example:80/x?q", "one.example")) == 1);
 }
 
-TEST_CASE("equivalent encodings of a path select the same route", "[R126]") {
+TEST_CASE("equivalent encodings of a path select the same route") {
     const RouteTable table({route("/v1/payments", {"POST"}), route("/**")});
     for (const auto* target :
          {"/v1/payments", "/v1/../v1/payments", "//v1//payments", "/%76%31/payments", "/v1/%2e/payments",
@@ -194,7 +194,7 @@ TEST_CASE("equivalent encodings of a path select the same route", "[R126]") {
     }
 }
 
-TEST_CASE("an encoded path separator is rejected if and only if decoding it would select another route", "[R126]") {
+TEST_CASE("an encoded path separator is rejected if and only if decoding it would select another route") {
     const RouteTable table(
         {route("/v1/payments", {"POST"}), route("/files/**"), route("/v1/{id}"), route("/open/{id}/x")});
     struct Row {
@@ -228,12 +228,12 @@ TEST_CASE("an encoded path separator is rejected if and only if decoding it woul
     CHECK(find_route(table, request("POST", row.target)) == row.route);
 }
 
-TEST_CASE("a path separator in the query string never makes the route ambiguous", "[R126]") {
+TEST_CASE("a path separator in the query string never makes the route ambiguous") {
     const RouteTable table({route("/v1/payments"), route("/**")});
     CHECK(find_route(table, request("POST", "/v1/payments?next=%2Fx%5C%00\\")) == 0);
 }
 
-TEST_CASE("asterisk-form and authority-form targets match only catch-all routes", "[R135]") {
+TEST_CASE("asterisk-form and authority-form targets match only catch-all routes") {
     const RouteTable table({route("/"), route("/v1/**"), route("/**")});
     CHECK(find_route(table, request("OPTIONS", "*")) == 2);
     CHECK(find_route(table, request("CONNECT", "example.com:443")) == 2);

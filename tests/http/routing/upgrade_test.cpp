@@ -41,7 +41,7 @@ ResponseHead upgrade_response(std::string_view protocols, int status = 101) {
 
 }  // namespace
 
-TEST_CASE("an upgrade is forwarded only if the route allows it", "[R135]") {
+TEST_CASE("an upgrade is forwarded only if the route allows it") {
     const auto dropped = upstream_fields(websocket(), Upgrade::drop);
     CHECK_FALSE(dropped.contains("Upgrade"));
     CHECK_FALSE(dropped.contains("Connection"));
@@ -52,7 +52,7 @@ TEST_CASE("an upgrade is forwarded only if the route allows it", "[R135]") {
     CHECK_FALSE(forwarded.contains("HTTP2-Settings"));
 }
 
-TEST_CASE("upgrades to protocols that can carry HTTP are never forwarded", "[R135]") {
+TEST_CASE("upgrades to protocols that can carry HTTP are never forwarded") {
     struct Row {
         std::string_view offered;
         std::string_view forwarded;  // empty if the upgrade is dropped
@@ -82,14 +82,14 @@ TEST_CASE("upgrades to protocols that can carry HTTP are never forwarded", "[R13
     CHECK(wants_upgrade(websocket(row.offered)) == !row.forwarded.empty());
 }
 
-TEST_CASE("multiple Upgrade lines are read as one list", "[R135]") {
+TEST_CASE("multiple Upgrade lines are read as one list") {
     auto head = websocket("h2c");
     head.fields.add("upgrade", "a");
     head.fields.add("Upgrade", "b/1");
     CHECK(tunnel_protocols(head.fields) == "a, b/1");
 }
 
-TEST_CASE("an upgrade requires HTTP/1.1 and the upgrade connection option", "[R135]") {
+TEST_CASE("an upgrade requires HTTP/1.1 and the upgrade connection option") {
     CHECK(wants_upgrade(websocket()));
     CHECK_FALSE(wants_upgrade(websocket("websocket", "keep-alive")));
     CHECK_FALSE(wants_upgrade(request({{"Host", "a"}, {"Connection", "upgrade"}})));
@@ -100,7 +100,7 @@ TEST_CASE("an upgrade requires HTTP/1.1 and the upgrade connection option", "[R1
     CHECK_FALSE(upstream_fields(websocket("websocket", "close"), Upgrade::keep).contains("Upgrade"));
 }
 
-TEST_CASE("the Upgrade header of a 101 or 426 response is forwarded to the client", "[R135]") {
+TEST_CASE("the Upgrade header of a 101 or 426 response is forwarded to the client") {
     const auto fields = for_client(upgrade_response("websocket"), {}, Upgrade::keep).fields;
     CHECK(fields.combined("Connection") == "upgrade");
     CHECK(fields.combined("Upgrade") == "websocket");
@@ -111,7 +111,7 @@ TEST_CASE("the Upgrade header of a 101 or 426 response is forwarded to the clien
     CHECK_FALSE(for_client(upgrade_response("websocket"), {}).fields.contains("Upgrade"));
 }
 
-TEST_CASE("a 101 response is valid only for a protocol that the request offered", "[R135]") {
+TEST_CASE("a 101 response is valid only for a protocol that the request offered") {
     const auto head = request(upstream_fields(websocket("chat/2, websocket"), Upgrade::keep));
     CHECK(is_valid_upgrade_response(head, upgrade_response("websocket")));
     CHECK(is_valid_upgrade_response(head, upgrade_response("WebSocket")));

@@ -43,7 +43,7 @@ constexpr const char* delivered = "oncegate_deliveries_total{result=\"delivered\
 
 }  // namespace
 
-TEST_CASE("an abandoned request is resent in the background and a later client retry gets its response", "[R63][R74]") {
+TEST_CASE("an abandoned request is resent in the background and a later client retry gets its response") {
     ScriptedPeer upstream({reset_after_request, respond_with_attempt});
     ProxyUnderTest proxy(upstream.port(), enable_completer);
     const auto request = pay("k", "{\"amount\":1}");
@@ -57,7 +57,7 @@ TEST_CASE("an abandoned request is resent in the background and a later client r
     CHECK(upstream.connections() == 2);
 }
 
-TEST_CASE("a request that a client retry has completed is not resent in the background", "[R63]") {
+TEST_CASE("a request that a client retry has completed is not resent in the background") {
     ScriptedPeer upstream({reset_after_request, respond_with_attempt, [](RawSocket&) {}});
     ProxyUnderTest proxy(upstream.port(), enable_completer);
     const auto request = pay("k", "{\"amount\":1}");
@@ -72,7 +72,7 @@ TEST_CASE("a request that a client retry has completed is not resent in the back
     CHECK(upstream.connections() == 2);
 }
 
-TEST_CASE("background retries respect their attempt limit even when a client retry delays one of them", "[R63]") {
+TEST_CASE("background retries respect their attempt limit even when a client retry delays one of them") {
     Gate resume;
     std::atomic<int> attempts = 0;
     ScriptedPeer upstream([&](RawSocket& proxy) {
@@ -117,7 +117,7 @@ TEST_CASE("the proxy does not poll the queue if no route stores requests") {
     CHECK(proxy.store().call_count("dequeue_due") == 0);
 }
 
-TEST_CASE("a large response to a background retry is recorded in full", "[R64][R74]") {
+TEST_CASE("a large response to a background retry is recorded in full") {
     const std::string large(1'000'000, 'x');
     ScriptedPeer upstream({reset_after_request, [&](RawSocket& proxy) {
                                proxy.read_message();
@@ -131,7 +131,7 @@ TEST_CASE("a large response to a background retry is recorded in full", "[R64][R
     CHECK(proxy.send(pay("k")).body == large);
 }
 
-TEST_CASE("a retryable status does not release the key if the checkpoint cannot be read", "[R62]") {
+TEST_CASE("a retryable status does not release the key if the checkpoint cannot be read") {
     const bool store_fails = GENERATE(false, true);
     std::atomic<int> second_attempts = 0;
     ScriptedPeer upstream([&](RawSocket& proxy) {
@@ -151,7 +151,7 @@ TEST_CASE("a retryable status does not release the key if the checkpoint cannot 
     CHECK(second_attempts == (store_fails ? 1 : 0));
 }
 
-TEST_CASE("a retry carries the name of the last checkpoint and is not sent if that cannot be read", "[R62]") {
+TEST_CASE("a retry carries the name of the last checkpoint and is not sent if that cannot be read") {
     const bool store_fails = GENERATE(false, true);
     std::atomic<int> attempts = 0;
     std::function<void(std::string_view)> put_checkpoint;

@@ -98,7 +98,7 @@ store::StoreError make_store_error(When when) {
 
 }  // namespace
 
-TEST_CASE("a message and its duplicates are acknowledged without waiting for delivery", "[R57]") {
+TEST_CASE("a message and its duplicates are acknowledged without waiting for delivery") {
     Gate arrived;
     Gate resume;
     ScriptedPeer upstream([&](RawSocket& proxy) {
@@ -134,7 +134,7 @@ TEST_CASE("a message and its duplicates are acknowledged without waiting for del
     CHECK(proxy.metrics().find("oncegate_requests_total{outcome=\"accepted\",route=\"pay\"} 3") != std::string::npos);
 }
 
-TEST_CASE("a failed delivery is retried with exponential backoff", "[R63]") {
+TEST_CASE("a failed delivery is retried with exponential backoff") {
     Receiver upstream({503, 0, 500, 200});
     ProxyUnderTest proxy(upstream.peer.port(), inbox());
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
@@ -175,7 +175,7 @@ TEST_CASE("a message becomes a dead letter after a permanent failure or the last
     CHECK(upstream.received().size() == attempts + 1);
 }
 
-TEST_CASE("a store failure at any step of a resend does not lose the message", "[R57][R72]") {
+TEST_CASE("a store failure at any step of a resend does not lose the message") {
     const auto step = GENERATE(as<std::string>{}, "claim", "find_request", "reschedule");
     const auto when = GENERATE(When::before_applying, When::after_applying);
     Receiver upstream({400, 200});
@@ -190,7 +190,7 @@ TEST_CASE("a store failure at any step of a resend does not lose the message", "
     CHECK(upstream.received().size() == 2);
 }
 
-TEST_CASE("unknown_outcome 'hold' does not resend a message that may have been processed", "[R62]") {
+TEST_CASE("unknown_outcome 'hold' does not resend a message that may have been processed") {
     Receiver upstream({0});
     ProxyUnderTest proxy(upstream.peer.port(), inbox({}, UnknownOutcome::hold));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
@@ -200,7 +200,7 @@ TEST_CASE("unknown_outcome 'hold' does not resend a message that may have been p
     CHECK(upstream.received().size() == 1);
 }
 
-TEST_CASE("unknown_outcome 'hold' resends a message after a retryable status", "[R61]") {
+TEST_CASE("unknown_outcome 'hold' resends a message after a retryable status") {
     Receiver upstream({503, 200});
     ProxyUnderTest proxy(upstream.peer.port(), inbox({}, UnknownOutcome::hold));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
@@ -210,7 +210,7 @@ TEST_CASE("unknown_outcome 'hold' resends a message after a retryable status", "
     CHECK(upstream.received().size() == 2);
 }
 
-TEST_CASE("a store failure at any step does not lose an acknowledged message", "[R57][R72]") {
+TEST_CASE("a store failure at any step does not lose an acknowledged message") {
     const auto step = GENERATE(as<std::string>{}, "claim", "complete", "mark_unknown", "lookup", "dequeue_due",
                                "reschedule", "find_earlier_request", "lock_entity", "advance_sequence");
     const auto when = GENERATE(When::before_applying, When::after_applying);
@@ -238,8 +238,7 @@ TEST_CASE("a store failure at any step does not lose an acknowledged message", "
     CHECK(upstream.received().size() == 2);
 }
 
-TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if rescheduling fails repeatedly",
-          "[R61][R72]") {
+TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if rescheduling fails repeatedly") {
     const auto when = GENERATE(When::before_applying, When::after_applying);
     Gate arrived;
     Gate resume;
@@ -278,8 +277,7 @@ TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if resch
     CHECK(resends == 1);
 }
 
-TEST_CASE("a message stays queued if its store write is unconfirmed, since a duplicate may have been acknowledged",
-          "[R57]") {
+TEST_CASE("a message stays queued if its store write is unconfirmed, since a duplicate may have been acknowledged") {
     Gate resume;
     Gate arrived;
     ScriptedPeer upstream([&](RawSocket& proxy) {
@@ -307,7 +305,7 @@ TEST_CASE("a message stays queued if its store write is unconfirmed, since a dup
     proxy.wait_for_metric(delivered(2));
 }
 
-TEST_CASE("a message for a removed route becomes a dead letter on the tenth dequeue", "[R57]") {
+TEST_CASE("a message for a removed route becomes a dead letter on the tenth dequeue") {
     Receiver upstream({200});
     ProxyUnderTest proxy(upstream.peer.port(), inbox());
     auto request = std::make_shared<store::StoredRequest>();
@@ -340,7 +338,7 @@ TEST_CASE("a message for a removed route becomes a dead letter on the tenth dequ
     CHECK(std::get<std::vector<store::DeliveryStatus>>(listed.at(0)).size() == 1);
 }
 
-TEST_CASE("a message that is too large to store gets 413", "[R131]") {
+TEST_CASE("a message that is too large to store gets 413") {
     Receiver upstream({200});
     ProxyUnderTest proxy(upstream.peer.port(), inbox());
     const std::string body((8U << 20) + 1, 'x');

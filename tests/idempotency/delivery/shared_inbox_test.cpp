@@ -114,7 +114,7 @@ void attempt_from_other_instance(ProxyUnderTest& proxy, const std::vector<store:
 
 }  // namespace
 
-TEST_CASE("a proxy instance that no longer owns a message's key does not cause a second delivery", "[R62][R68]") {
+TEST_CASE("a proxy instance that no longer owns a message's key does not cause a second delivery") {
     Receiver upstream;
     ProxyUnderTest proxy(upstream.peer.port(), serial_delivery([](core::Policy& policy) {
                              policy.unknown_outcome = core::UnknownOutcome::hold;
@@ -133,7 +133,7 @@ TEST_CASE("a proxy instance that no longer owns a message's key does not cause a
     CHECK(upstream.messages == 1);
 }
 
-TEST_CASE("an ordered message whose lease expired reacquires its entity's ordering lock before it is sent", "[R66]") {
+TEST_CASE("an ordered message whose lease expired reacquires its entity's ordering lock before it is sent") {
     Receiver upstream;
     ProxyUnderTest proxy(upstream.peer.port(), serial_delivery([](core::Policy& policy) {
                              policy.lease = milliseconds(1000);  // The lease must expire only when renewals fail.

@@ -51,7 +51,7 @@ bool html_contains(const config::Config& config, std::string_view text) {
 
 }  // namespace
 
-TEST_CASE("the JSON policy discovery page lists the policy of keyed routes and omits pass-through routes", "[R103]") {
+TEST_CASE("the JSON policy discovery page lists the policy of keyed routes and omits pass-through routes") {
     const auto route = only_route(make_config());
     const auto expected = json::parse(R"({
         "route": "pay <all>", "mode": "enforce", "host": null, "path": "/**", "headers": [], "methods": ["POST"],
@@ -76,7 +76,7 @@ TEST_CASE("the JSON policy discovery page lists the policy of keyed routes and o
     CHECK(json::value(route) == expected);
 }
 
-TEST_CASE("the JSON policy discovery page lists the limits and every problem type", "[R97][R103]") {
+TEST_CASE("the JSON policy discovery page lists the limits and every problem type") {
     auto config = make_config();
     config.server.limits.request_body = 1234;
     const auto page = json::parse(idempotency::policy_page_json(config, page_url)).as_object();
@@ -92,7 +92,7 @@ TEST_CASE("the JSON policy discovery page lists the limits and every problem typ
     }
 }
 
-TEST_CASE("the policy discovery page lists all key sources and the date from which a key is required", "[R103]") {
+TEST_CASE("the policy discovery page lists all key sources and the date from which a key is required") {
     const auto config = make_config([](config::Route& route) {
         auto& key = route.policy->key;
         key.from = {{{KeyLocation::Kind::header, "ce-source"}, {KeyLocation::Kind::header, "ce-id"}},
@@ -116,7 +116,7 @@ TEST_CASE("the policy discovery page lists all key sources and the date from whi
     CHECK(html_contains(config, "match [a-z&lt;]+. Email addresses"));
 }
 
-TEST_CASE("the policy discovery page describes the fingerprint", "[R103]") {
+TEST_CASE("the policy discovery page describes the fingerprint") {
     const auto json_body = make_config([](config::Route& route) {
         auto& rule = route.policy->fingerprint;
         rule.include = {{core::FingerprintPart::Kind::json, "/amount", false},
@@ -135,7 +135,7 @@ TEST_CASE("the policy discovery page describes the fingerprint", "[R103]") {
     CHECK(html_contains(off, "Only the key is compared"));
 }
 
-TEST_CASE("the policy discovery page describes asynchronous delivery and background retries", "[R103]") {
+TEST_CASE("the policy discovery page describes asynchronous delivery and background retries") {
     const auto config = make_config([](config::Route& route) {
         route.policy->delivery = core::Delivery::async;
         route.policy->completer.emplace();
@@ -151,7 +151,7 @@ TEST_CASE("the policy discovery page describes asynchronous delivery and backgro
     CHECK(html_contains(completer, "If the client does not retry, the proxy resends the request"));
 }
 
-TEST_CASE("the policy discovery page marks shadow routes as not enforced and omits disabled routes", "[R103]") {
+TEST_CASE("the policy discovery page marks shadow routes as not enforced and omits disabled routes") {
     const auto shadow = make_config([](config::Route& route) { route.policy->mode = core::Mode::shadow; });
     CHECK(only_route(shadow).at("mode").as_string() == "shadow");
     CHECK(html_contains(shadow, "not enforced yet"));
@@ -161,7 +161,7 @@ TEST_CASE("the policy discovery page marks shadow routes as not enforced and omi
     CHECK(html_contains(off, "No route has an idempotency policy."));
 }
 
-TEST_CASE("the policy discovery page describes expiry, waiting, store outages and error formats", "[R103]") {
+TEST_CASE("the policy discovery page describes expiry, waiting, store outages and error formats") {
     const auto config = make_config([](config::Route& route) {
         auto& policy = *route.policy;
         policy.after_ttl = core::AfterTtl::reject;
@@ -191,7 +191,7 @@ TEST_CASE("the policy discovery page describes expiry, waiting, store outages an
     CHECK(html_contains(config, "<a href=\"https://docs.example/idem?a&amp;b\">"));
 }
 
-TEST_CASE("the HTML policy discovery page has an anchor and an explanation for every problem type", "[R97][R103]") {
+TEST_CASE("the HTML policy discovery page has an anchor and an explanation for every problem type") {
     const auto html = idempotency::policy_page_html(make_config());
     for (const auto kind : core::all_problem_kinds()) {
         const auto anchor = "id=\"" + std::string(core::fragment(kind)) + "\"";
@@ -204,7 +204,7 @@ TEST_CASE("the HTML policy discovery page has an anchor and an explanation for e
     CHECK(html.find("<script") == std::string::npos);
 }
 
-TEST_CASE("the policy discovery page does not reveal upstream or store details", "[R101][R103]") {
+TEST_CASE("the policy discovery page does not reveal upstream or store details") {
     auto config = make_config([](config::Route& route) {
         route.host.kind = config::HostRule::Kind::name;
         route.host.name = "secret-host.internal";
@@ -221,7 +221,7 @@ TEST_CASE("the policy discovery page does not reveal upstream or store details",
     CHECK(idempotency::policy_page_json(config, page_url).find("secret") == std::string::npos);
 }
 
-TEST_CASE("JSON is selected if Accept prefers it to HTML", "[R103]") {
+TEST_CASE("JSON is selected if Accept prefers it to HTML") {
     const auto accept = GENERATE(
         "application/json", "application/json, text/plain, */*", "Application/JSON;q=0.9, text/*;q=0.1",
         "text/html;q=0.5, application/json", "application/*", "application/problem+json", "text/html;q=0, */*",
@@ -230,7 +230,7 @@ TEST_CASE("JSON is selected if Accept prefers it to HTML", "[R103]") {
     CHECK(idempotency::prefers_json(accept));
 }
 
-TEST_CASE("HTML is selected for any other Accept value", "[R103]") {
+TEST_CASE("HTML is selected for any other Accept value") {
     const auto accept = GENERATE(
         "", "*/*", "text/html", "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8",
         "text/html, application/json", "application/json;q=0.9, text/html", "application/json;q=0",
@@ -239,7 +239,7 @@ TEST_CASE("HTML is selected for any other Accept value", "[R103]") {
     CHECK(!idempotency::prefers_json(accept));
 }
 
-TEST_CASE("the proxy listener serves the policy discovery page as HTML or JSON", "[R103]") {
+TEST_CASE("the proxy listener serves the policy discovery page as HTML or JSON") {
     test::RefusingPort closed_port;
     const test::ProxyUnderTest proxy(closed_port.port());
     const auto html = proxy.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\nAccept: text/html\r\n\r\n");
@@ -253,7 +253,7 @@ TEST_CASE("the proxy listener serves the policy discovery page as HTML or JSON",
     CHECK_NOTHROW(json::parse(as_json.body));
 }
 
-TEST_CASE("a HEAD request for the policy discovery page returns its length and no body", "[R103]") {
+TEST_CASE("a HEAD request for the policy discovery page returns its length and no body") {
     test::RefusingPort closed_port;
     const test::ProxyUnderTest proxy(closed_port.port());
     auto client = proxy.connect();

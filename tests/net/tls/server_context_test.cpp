@@ -336,7 +336,7 @@ TEST_CASE("a session cannot be resumed on a different listener") {
     CHECK_FALSE(second.peer.resumed());
 }
 
-TEST_CASE("session tickets do not allow early data", "[R132]") {
+TEST_CASE("session tickets do not allow early data") {
     asio::io_context io;
     const TestAuthority authority;
     auto pair = handshake(io, *load(options_with({authority.issue(spec_for("a.example"))})), {});

@@ -43,7 +43,7 @@ Handshake accept_with_full_stream(asio::io_context& io, const TlsFixture& fixtur
 
 }  // namespace
 
-TEST_CASE("a TLS read returns eof only after close_notify", "[R87]") {
+TEST_CASE("a TLS read returns eof only after close_notify") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TlsFixture fixture;
@@ -70,7 +70,7 @@ TEST_CASE("a TLS read returns eof only after close_notify", "[R87]") {
     CHECK(run(io, read_into(*reset.stream, text, 100)).error == asio::error::connection_reset);
 }
 
-TEST_CASE("a TLS peer that has half-closed can still receive a response", "[R64]") {
+TEST_CASE("a TLS peer that has half-closed can still receive a response") {
     asio::io_context io;
     const TlsFixture fixture;
     const bool clean = GENERATE(true, false);
@@ -88,7 +88,7 @@ TEST_CASE("a TLS peer that has half-closed can still receive a response", "[R64]
     CHECK(pair.peer.read(6) == "result");
 }
 
-TEST_CASE("closing a TLS stream sends close_notify, but resetting it does not", "[R147]") {
+TEST_CASE("closing a TLS stream sends close_notify, but resetting it does not") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TlsFixture fixture;
@@ -111,7 +111,7 @@ TEST_CASE("closing a TLS stream sends close_notify, but resetting it does not", 
     CHECK(text == "still here");
 }
 
-TEST_CASE("a close_notify that is blocked by a full send buffer is sent by the next read", "[R128]") {
+TEST_CASE("a close_notify that is blocked by a full send buffer is sent by the next read") {
     asio::io_context io;
     const TlsFixture fixture;
     bool full = false;
@@ -130,7 +130,7 @@ TEST_CASE("a close_notify that is blocked by a full send buffer is sent by the n
     CHECK(end.get() == TlsPeer::End::close_notify);
 }
 
-TEST_CASE("a TLS record is not counted as written if the socket accepted none of its bytes", "[R61]") {
+TEST_CASE("a TLS record is not counted as written if the socket accepted none of its bytes") {
     asio::io_context io;
     const TlsFixture fixture;
     bool full = false;
@@ -156,7 +156,7 @@ TEST_CASE("a TLS record is not counted as written if the socket accepted none of
     CHECK(pair.peer.read(7) == "request");
 }
 
-TEST_CASE("a TLS write to a stalled peer times out and reports an upper bound of the bytes sent", "[R62]") {
+TEST_CASE("a TLS write to a stalled peer times out and reports an upper bound of the bytes sent") {
     asio::io_context io;
     const TlsFixture fixture;
     auto pair = accept_tls(io, fixture);
@@ -180,7 +180,7 @@ TEST_CASE("a TLS write to a stalled peer times out and reports an upper bound of
     CHECK(result.bytes - received <= net::tls_record_bytes + 256);
 }
 
-TEST_CASE("a TLS write after a connection reset reports zero bytes written", "[R61]") {
+TEST_CASE("a TLS write after a connection reset reports zero bytes written") {
     asio::io_context io;
     const TlsFixture fixture;
     auto pair = connect_tls(io, fixture, TLS1_2_VERSION);

@@ -169,7 +169,7 @@ TEST_CASE("TLS key updates do not disrupt bidirectional transfers") {
     CHECK(received == upload);
 }
 
-TEST_CASE("a TLS connection counts as idle even if it has unread session tickets", "[R130]") {
+TEST_CASE("a TLS connection counts as idle even if it has unread session tickets") {
     const auto version = GENERATE(TLS1_2_VERSION, TLS1_3_VERSION);
     asio::io_context io;
     const TlsFixture fixture;
@@ -190,7 +190,7 @@ TEST_CASE("a TLS connection counts as idle even if it has unread session tickets
     CHECK_FALSE(pair.stream->is_idle());
 }
 
-TEST_CASE("a closed or reset TLS connection is not idle", "[R130]") {
+TEST_CASE("a closed or reset TLS connection is not idle") {
     asio::io_context io;
     const TlsFixture fixture;
     auto truncated = connect_tls(io, fixture);

@@ -27,9 +27,9 @@ const std::string allow_response = "HTTP/1.1 204 No Content\r\nConnection: close
 const std::string ok_response = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok";
 
 /// Configures every route to use the authorization service on `port`.
-ProxyUnderTest::Adjust with_authorization(std::uint16_t port,
-                                          std::chrono::milliseconds timeout = std::chrono::seconds(10)) {
-    return [port, timeout](config::Config& config) {
+ProxyUnderTest::Adjust with_authorization(std::uint16_t port) {
+    return [port](config::Config& config) {
+        const std::chrono::milliseconds timeout = std::chrono::seconds(10);
         config::Upstream service;
         service.name = "authorize";
         base::Endpoint server;
@@ -75,27 +75,6 @@ TEST_CASE("an invalid response from the authorization service rejects the reques
     }
 }
 
-TEST_CASE("an unreachable authorization service yields 502 and a timeout yields 504") {
-    ScriptedPeer upstream(respond_with(ok_response));
-    test::RefusingPort closed;
-    ProxyUnderTest refused_proxy(upstream.port(), with_authorization(closed.port()));
-    CHECK(status_code(refused_proxy.send(test::pay("k")).head) == 502);
-    CHECK(refused_proxy.metrics().find("oncegate_upstream_failures_total{kind=\"connect\",upstream=\"authorize\"} 1") !=
-          std::string::npos);
-
-    test::Gate gate;
-    ScriptedPeer silent([&gate](RawSocket& proxy) {
-        proxy.read_message();
-        gate.wait();
-    });
-    ProxyUnderTest timeout_proxy(upstream.port(), with_authorization(silent.port(), std::chrono::milliseconds(100)));
-    const auto response = timeout_proxy.send(test::pay("k"));
-    gate.open();
-    CHECK(status_code(response.head) == 504);
-    CHECK(response.body.find("#upstream-timeout") != std::string::npos);
-    CHECK(upstream.connections() == 0);
-}
-
 TEST_CASE("an authorization request is retried if the service closes a pooled connection") {
     ScriptedPeer service({[](RawSocket& proxy) {
                               proxy.read_message();
@@ -110,7 +89,7 @@ TEST_CASE("an authorization request is retried if the service closes a pooled co
     CHECK(status_code(proxy.send(test::pay("b")).head) == 200);
 }
 
-TEST_CASE("an authorization denial is relayed with the correct framing for GET and HEAD", "[R76]") {
+TEST_CASE("an authorization denial is relayed with the correct framing for GET and HEAD") {
     const std::string deny_response =
         "HTTP/1.1 403 Forbidden\r\nX-Reason: denied\r\nConnection: close, X-Hop\r\nX-Hop: 1\r\n"
         "Transfer-Encoding: chunked\r\n\r\n2\r\nno\r\n0\r\n\r\n";

@@ -18,7 +18,7 @@ http::Fields allowing(std::string_view max_age) {
     return {{"Access-Control-Allow-Origin", "*"}, {"Access-Control-Max-Age", max_age}, {"Set-Cookie", "a=b"}};
 }
 
-TEST_CASE("a preflight response is fresh for its maximum age, within limits", "[R100]") {
+TEST_CASE("a preflight response is fresh for its maximum age, within limits") {
     using Row = std::pair<std::string_view, std::chrono::seconds>;
     const auto row = GENERATE(values<Row>({{"60", 60s}, {"0", 5s}, {"-1", 5s}, {"86400", 600s}}));
     PreflightCache cache;
@@ -28,7 +28,7 @@ TEST_CASE("a preflight response is fresh for its maximum age, within limits", "[
     CHECK(cache.find(key(0), start + row.second) == http::Fields{{"Access-Control-Allow-Origin", "*"}});
 }
 
-TEST_CASE("an outage does not extend the life of a preflight response beyond two hours", "[R100]") {
+TEST_CASE("an outage does not extend the life of a preflight response beyond two hours") {
     PreflightCache cache;
     cache.store(key(0), allowing("60"), start);
     const auto end = start + 60s + 2h;
@@ -38,7 +38,7 @@ TEST_CASE("an outage does not extend the life of a preflight response beyond two
     CHECK_FALSE(cache.find(key(0), end).has_value());
 }
 
-TEST_CASE("the preflight cache limits the number and size of its entries", "[R100]") {
+TEST_CASE("the preflight cache limits the number and size of its entries") {
     PreflightCache cache;
     for (std::size_t number = 0; number <= PreflightCache::max_entries; ++number)
         cache.store(key(number), allowing("60"), start);

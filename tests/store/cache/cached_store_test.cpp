@@ -53,7 +53,7 @@ void complete(Client& client, const store::RecordId& id, const std::string& body
     REQUIRE(write_status(client.complete(make_completion(make_token(claim), body))) == WriteResult::applied);
 }
 
-TEST_CASE("a record read by a claim or lookup is cached unchanged", "[R73]") {
+TEST_CASE("a record read by a claim or lookup is cached unchanged") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Replica replica(sut->database());
     replica.poll();

@@ -125,7 +125,7 @@ TEST_CASE("only finished records with a known remaining lifetime are cached") {
     CHECK(cache.counts().bytes == 0);
 }
 
-TEST_CASE("a cache entry's lifetime is measured from the start of the store query", "[R73][R105]") {
+TEST_CASE("a cache entry's lifetime is measured from the start of the store query") {
     CacheFixture fixture(64U << 20, 1h);
     auto& cache = fixture.cache;
     const auto remaining_ttl = GENERATE(1ms, 500ms, 29s);

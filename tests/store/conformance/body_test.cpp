@@ -28,7 +28,7 @@ std::string random_bytes(std::size_t size, std::uint64_t seed) {
     return bytes;
 }
 
-TEST_CASE("binary fields preserve all byte values", "[R74]") {
+TEST_CASE("binary fields preserve all byte values") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto bytes = all_byte_values();
@@ -70,7 +70,7 @@ TEST_CASE("the store accepts arbitrary bytes in a record's reason text and a non
     CHECK(require_record(client.lookup(claim.id)).route == "route \xE2\x82\xAC");
 }
 
-TEST_CASE("a response with no headers and no body is still recorded", "[R74]") {
+TEST_CASE("a response with no headers and no body is still recorded") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -89,7 +89,7 @@ TEST_CASE("a response with no headers and no body is still recorded", "[R74]") {
     CHECK(record.response->body.empty());
 }
 
-TEST_CASE("a 10 MiB body can be stored inline", "[R74]") {
+TEST_CASE("a 10 MiB body can be stored inline") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -102,7 +102,7 @@ TEST_CASE("a 10 MiB body can be stored inline", "[R74]") {
     CHECK((record.response->body == body));
 }
 
-TEST_CASE("a 10 MiB body can be stored in chunks", "[R74]") {
+TEST_CASE("a 10 MiB body can be stored in chunks") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -158,7 +158,7 @@ TEST_CASE("writing a body chunk again overwrites it") {
           std::optional<std::string>("again"));
 }
 
-TEST_CASE("only the body chunks of the completed attempt can be read", "[R68]") {
+TEST_CASE("only the body chunks of the completed attempt can be read") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
@@ -183,7 +183,7 @@ TEST_CASE("only the body chunks of the completed attempt can be read", "[R68]") 
     CHECK(sut->chunks() == 0);
 }
 
-TEST_CASE("an attempt that owns its record again after a takeover still has the chunks that it wrote", "[R74]") {
+TEST_CASE("an attempt that owns its record again after a takeover still has the chunks that it wrote") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
@@ -204,7 +204,7 @@ TEST_CASE("an attempt that owns its record again after a takeover still has the 
     CHECK(chunk_data(client.get_chunk(record, 1)) == std::optional<std::string>("end"));
 }
 
-TEST_CASE("reusing an expired key deletes its old body chunks", "[R106]") {
+TEST_CASE("reusing an expired key deletes its old body chunks") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto first = make_claim(make_id(1));
@@ -220,7 +220,7 @@ TEST_CASE("reusing an expired key deletes its old body chunks", "[R106]") {
     CHECK(sut->chunks() == 0);
 }
 
-TEST_CASE("a reader of an expired record does not receive body chunks of the key's new record", "[R74][R106]") {
+TEST_CASE("a reader of an expired record does not receive body chunks of the key's new record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto record_body = [&](const std::string& body) {
@@ -247,7 +247,7 @@ TEST_CASE("a reader of an expired record does not receive body chunks of the key
     CHECK(chunk_data(client.get_chunk(second, 1)) == std::optional<std::string>("second ends"));
 }
 
-TEST_CASE("releasing a record deletes its body chunks", "[R92]") {
+TEST_CASE("releasing a record deletes its body chunks") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));

@@ -9,7 +9,7 @@ namespace {
 using core::State;
 using namespace std::chrono_literals;
 
-TEST_CASE("the first claim of a key succeeds as attempt 1", "[R57]") {
+TEST_CASE("the first claim of a key succeeds as attempt 1") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -32,7 +32,7 @@ TEST_CASE("the first claim of a key succeeds as attempt 1", "[R57]") {
     CHECK(record.response == nullptr);
 }
 
-TEST_CASE("a record stores the trace ID of its latest attempt in every state", "[R67]") {
+TEST_CASE("a record stores the trace ID of its latest attempt in every state") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto stored_trace = [&](const store::Claim& claim) {
@@ -60,7 +60,7 @@ TEST_CASE("a record stores the trace ID of its latest attempt in every state", "
     CHECK(stored_trace(untraced).empty());
 }
 
-TEST_CASE("claiming an in-flight key returns the existing record", "[R56][R53]") {
+TEST_CASE("claiming an in-flight key returns the existing record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
@@ -75,7 +75,7 @@ TEST_CASE("claiming an in-flight key returns the existing record", "[R56][R53]")
     CHECK(record.attempt == 1);
 }
 
-TEST_CASE("repeating a claim with the same owner returns the same attempt", "[R57]") {
+TEST_CASE("repeating a claim with the same owner returns the same attempt") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -88,7 +88,7 @@ TEST_CASE("repeating a claim with the same owner returns the same attempt", "[R5
     CHECK_FALSE(repeated.took_over);
 }
 
-TEST_CASE("claiming a completed key returns the recorded response", "[R74]") {
+TEST_CASE("claiming a completed key returns the recorded response") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -110,7 +110,7 @@ TEST_CASE("claiming a completed key returns the recorded response", "[R74]") {
     CHECK(record.response->chunks == 0);
 }
 
-TEST_CASE("an expired lease makes the outcome unknown and does not free the key", "[R66]") {
+TEST_CASE("an expired lease makes the outcome unknown and does not free the key") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     require_claimed(client.claim(make_claim(make_id(1))));
@@ -122,7 +122,7 @@ TEST_CASE("an expired lease makes the outcome unknown and does not free the key"
     CHECK(record.reason == "lease expired");
 }
 
-TEST_CASE("take_over_unknown lets an identical request take over a record with an unknown outcome", "[R63]") {
+TEST_CASE("take_over_unknown lets an identical request take over a record with an unknown outcome") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
@@ -150,7 +150,7 @@ TEST_CASE("take_over_unknown lets an identical request take over a record with a
     CHECK(record.reason.empty());
 }
 
-TEST_CASE("a request with a different fingerprint cannot take over a record with an unknown outcome", "[R63][R41]") {
+TEST_CASE("a request with a different fingerprint cannot take over a record with an unknown outcome") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     require_claimed(client.claim(make_claim(make_id(1))));
@@ -162,7 +162,7 @@ TEST_CASE("a request with a different fingerprint cannot take over a record with
     CHECK(require_existing(client.claim(other)).state == State::unknown);
 }
 
-TEST_CASE("a completed record is never taken over", "[R68]") {
+TEST_CASE("a completed record is never taken over") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
@@ -176,14 +176,14 @@ TEST_CASE("a completed record is never taken over", "[R68]") {
     CHECK(require_existing(client.claim(second)).state == State::completed);
 }
 
-TEST_CASE("claims with different record IDs do not conflict", "[R34]") {
+TEST_CASE("claims with different record IDs do not conflict") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 20; ++number)
         CHECK(require_claimed(client.claim(make_claim(make_id(number)))).attempt == 1);
 }
 
-TEST_CASE("SQL syntax in any field is stored as plain data", "[R39]") {
+TEST_CASE("SQL syntax in any field is stored as plain data") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const std::string injection = "'; DROP TABLE records; --";

@@ -46,7 +46,7 @@ std::vector<std::uint32_t> claim_all(Client& client, std::uint32_t first, std::u
     return won;
 }
 
-TEST_CASE("exactly one thread wins each concurrently claimed key", "[R56][R57]") {
+TEST_CASE("exactly one thread wins each concurrently claimed key") {
     const auto sut = make_store(GENERATE(values(every_store)));
     constexpr std::uint32_t ids = 101;
     std::atomic<std::size_t> total_errors = 0;
@@ -70,7 +70,7 @@ TEST_CASE("exactly one thread wins each concurrently claimed key", "[R56][R57]")
     for (const auto& [number, count] : winners) CHECK(count == 1);
 }
 
-TEST_CASE("one queued claim for a key succeeds and the others return its record", "[R56]") {
+TEST_CASE("one queued claim for a key succeeds and the others return its record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     std::size_t won = 0;
@@ -89,7 +89,7 @@ TEST_CASE("one queued claim for a key succeeds and the others return its record"
     CHECK(lost == 99);
 }
 
-TEST_CASE("records stay consistent under concurrent claims and completions", "[R56][R68]") {
+TEST_CASE("records stay consistent under concurrent claims and completions") {
     const auto sut = make_store(GENERATE(values(every_store)));
     constexpr std::uint32_t ids = 40;
     constexpr int rounds = 30;
@@ -213,7 +213,7 @@ class Child {
     int start_fd_ = -1;
 };
 
-TEST_CASE("exactly one of two processes wins each concurrently claimed key", "[R56][R57]") {
+TEST_CASE("exactly one of two processes wins each concurrently claimed key") {
     const auto sut = make_store(Kind::postgres);
     std::string folder = (std::filesystem::temp_directory_path() / "oncegate-children-XXXXXX").string();
     REQUIRE(::mkdtemp(folder.data()) != nullptr);

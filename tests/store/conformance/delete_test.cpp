@@ -220,7 +220,7 @@ TEST_CASE("a poll lists up to 10000 invalidations and reports too_many beyond th
     CHECK(over_limit.listed.empty());
 }
 
-TEST_CASE("a returned record includes the time at which it was read, according to the store's clock", "[R73]") {
+TEST_CASE("a returned record includes the time at which it was read, according to the store's clock") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     claim_and_complete(client, make_id(1));

@@ -21,7 +21,7 @@ store::Claim claim_and_complete(Client& client, const store::RecordId& id, store
     return claim;
 }
 
-TEST_CASE("an expired record is invisible before the reaper deletes it", "[R105]") {
+TEST_CASE("an expired record is invisible before the reaper deletes it") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     claim_and_complete(client, make_id(1), 1h, 0ms);
@@ -31,7 +31,7 @@ TEST_CASE("an expired record is invisible before the reaper deletes it", "[R105]
     CHECK(is_absent(client.lookup(make_id(1))));
 }
 
-TEST_CASE("claiming an expired key creates a new record", "[R106]") {
+TEST_CASE("claiming an expired key creates a new record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto old = claim_and_complete(client, make_id(1), 1h, 0ms);
@@ -54,7 +54,7 @@ TEST_CASE("claiming an expired key creates a new record", "[R106]") {
     CHECK(write_status(client.complete(make_completion(make_token(old), "old"))) == WriteResult::stale);
 }
 
-TEST_CASE("lookups and unsuccessful claims do not extend the TTL", "[R104][R52]") {
+TEST_CASE("lookups and unsuccessful claims do not extend the TTL") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     claim_and_complete(client, make_id(1), 1h, 0ms);
@@ -66,7 +66,7 @@ TEST_CASE("lookups and unsuccessful claims do not extend the TTL", "[R104][R52]"
     CHECK(require_record(client.lookup(make_id(1))).expires_ms == expires_ms);
 }
 
-TEST_CASE("an expired key's tombstone prevents reuse of the key only if reject_tombstone is set", "[R106]") {
+TEST_CASE("an expired key's tombstone prevents reuse of the key only if reject_tombstone is set") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     claim_and_complete(client, make_id(1), 1h, 24h);
@@ -85,7 +85,7 @@ TEST_CASE("an expired key's tombstone prevents reuse of the key only if reject_t
     CHECK(claimed.attempt == 1);
 }
 
-TEST_CASE("a tombstone expires after its retention period", "[R106]") {
+TEST_CASE("a tombstone expires after its retention period") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     claim_and_complete(client, make_id(1), 1h, 24h);
@@ -96,7 +96,7 @@ TEST_CASE("a tombstone expires after its retention period", "[R106]") {
     CHECK(require_claimed(client.claim(rejecting_claim)).attempt == 1);
 }
 
-TEST_CASE("an in-flight record does not expire while its lease is valid", "[R107]") {
+TEST_CASE("an in-flight record does not expire while its lease is valid") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -112,7 +112,7 @@ TEST_CASE("an in-flight record does not expire while its lease is valid", "[R107
     CHECK(require_record(client.lookup(make_id(1))).state == State::completed);
 }
 
-TEST_CASE("a late response is retained for a full TTL from completion", "[R104][R107]") {
+TEST_CASE("a late response is retained for a full TTL from completion") {
     const auto kind = GENERATE(values(every_store));
     const auto sut = make_store(kind);
     Client client(sut->database());
@@ -150,7 +150,7 @@ TEST_CASE("a late response is retained for a full TTL from completion", "[R104][
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("a late response does not shorten the tombstone period", "[R106]") {
+TEST_CASE("a late response does not shorten the tombstone period") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -173,7 +173,7 @@ TEST_CASE("a late response does not shorten the tombstone period", "[R106]") {
     CHECK(require_claimed(client.claim(rejecting_claim)).attempt == 1);
 }
 
-TEST_CASE("a response recorded in the first half of the TTL does not extend it", "[R104]") {
+TEST_CASE("a response recorded in the first half of the TTL does not extend it") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -186,7 +186,7 @@ TEST_CASE("a response recorded in the first half of the TTL does not extend it",
     CHECK(is_absent(client.lookup(make_id(1))));
 }
 
-TEST_CASE("a record with an unknown outcome blocks its key for the full TTL", "[R107]") {
+TEST_CASE("a record with an unknown outcome blocks its key for the full TTL") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -205,7 +205,7 @@ TEST_CASE("a record with an unknown outcome blocks its key for the full TTL", "[
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("a record whose outcome becomes unknown after its TTL is retained for another full TTL", "[R107]") {
+TEST_CASE("a record whose outcome becomes unknown after its TTL is retained for another full TTL") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -234,7 +234,7 @@ TEST_CASE("a record whose outcome becomes unknown after its TTL is retained for 
     }
 }
 
-TEST_CASE("a record whose outcome becomes unknown after its TTL can be taken over", "[R63][R107]") {
+TEST_CASE("a record whose outcome becomes unknown after its TTL can be taken over") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -251,7 +251,7 @@ TEST_CASE("a record whose outcome becomes unknown after its TTL can be taken ove
     CHECK(claimed.created_ms == original.created_ms);
 }
 
-TEST_CASE("an expiry cleanup step respects its limit and deletes only expired records", "[R107]") {
+TEST_CASE("an expiry cleanup step respects its limit and deletes only expired records") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 7; ++number) claim_and_complete(client, make_id(number), 1h, 0ms);
@@ -275,7 +275,7 @@ TEST_CASE("an expiry cleanup step respects its limit and deletes only expired re
         CHECK_FALSE(require_claimed(client.claim(make_claim(make_id(number)))).after_expiry);
 }
 
-TEST_CASE("the reaper converts a record to a tombstone without a body and later deletes it", "[R106][R107]") {
+TEST_CASE("the reaper converts a record to a tombstone without a body and later deletes it") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -296,8 +296,7 @@ TEST_CASE("the reaper converts a record to a tombstone without a body and later 
     CHECK_FALSE(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry);
 }
 
-TEST_CASE("an expired record with many body chunks is deleted in several steps so that claims can run in between",
-          "[R107]") {
+TEST_CASE("an expired record with many body chunks is deleted in several steps so that claims can run in between") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -330,7 +329,7 @@ TEST_CASE("an expired record with many body chunks is deleted in several steps s
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry == (claim.tombstone > 0ms));
 }
 
-TEST_CASE("an expiry cleanup step stops after reap_bytes_max bytes of response bodies", "[R107]") {
+TEST_CASE("an expiry cleanup step stops after reap_bytes_max bytes of response bodies") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const std::string body(store::reap_bytes_max / 2, 'x');
@@ -350,7 +349,7 @@ TEST_CASE("an expiry cleanup step stops after reap_bytes_max bytes of response b
     CHECK_FALSE(second->more);
 }
 
-TEST_CASE("the reaper keeps an expired record during the grace period, so that a retry is recognized", "[R105][R107]") {
+TEST_CASE("the reaper keeps an expired record during the grace period, so that a retry is recognized") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     for (const auto number : {1U, 2U}) claim_and_complete(client, make_id(number), 1h, 0ms);
@@ -366,7 +365,7 @@ TEST_CASE("the reaper keeps an expired record during the grace period, so that a
     CHECK_FALSE(require_claimed(client.claim(make_claim(make_id(2)))).after_expiry);
 }
 
-TEST_CASE("the reaper's grace period does not extend the tombstone period", "[R106]") {
+TEST_CASE("the reaper's grace period does not extend the tombstone period") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     claim_and_complete(client, make_id(1), 1h, 1h);
@@ -384,7 +383,7 @@ TEST_CASE("the reaper's grace period does not extend the tombstone period", "[R1
     CHECK(reaped_count(client.reap(100, 10min)) == 1);
 }
 
-TEST_CASE("the maximum TTL can be stored", "[R108]") {
+TEST_CASE("the maximum TTL can be stored") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));

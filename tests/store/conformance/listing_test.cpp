@@ -79,7 +79,7 @@ struct RecordsInEveryState {
     }
 };
 
-TEST_CASE("a complete listing returns each record exactly once", "[R104]") {
+TEST_CASE("a complete listing returns each record exactly once") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     std::vector<store::RecordId> expected;
@@ -96,7 +96,7 @@ TEST_CASE("a complete listing returns each record exactly once", "[R104]") {
     CHECK(sorted_ids(list_all(client, query)) == sorted(expected));
 }
 
-TEST_CASE("a listing for erasure includes a record that has expired but is not yet deleted", "[R104]") {
+TEST_CASE("a listing for erasure includes a record that has expired but is not yet deleted") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -120,7 +120,7 @@ TEST_CASE("listing an empty store returns no records") {
     CHECK(list_all(client, by_scope).empty());
 }
 
-TEST_CASE("a record listing filters by current state, taking expiry into account", "[R66][R105]") {
+TEST_CASE("a record listing filters by current state, taking expiry into account") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const RecordsInEveryState records(*sut, client);

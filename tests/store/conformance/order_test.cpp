@@ -148,7 +148,7 @@ TEST_CASE("the last delivered sequence value of an entity never decreases") {
     CHECK(Message(client, 3, "2").lock_entity() == LockStatus::superseded);
 }
 
-TEST_CASE("the last delivered sequence value survives a crash between delivery and completion of the record", "[R66]") {
+TEST_CASE("the last delivered sequence value survives a crash between delivery and completion of the record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     {
         Client client(sut->database());
@@ -168,7 +168,7 @@ TEST_CASE("the last delivered sequence value survives a crash between delivery a
     CHECK(Message(next, 3, "3").lock_entity() == LockStatus::acquired);
 }
 
-TEST_CASE("the last delivered sequence value of an entity expires after its retention period", "[R107]") {
+TEST_CASE("the last delivered sequence value of an entity expires after its retention period") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message(client, 1, "2").advance_sequence(24h);
@@ -180,7 +180,7 @@ TEST_CASE("the last delivered sequence value of an entity expires after its rete
     CHECK(Message(client, 3, "1").lock_entity() == LockStatus::acquired);
 }
 
-TEST_CASE("the reaper deletes an expired entity lock unless it is held", "[R107]") {
+TEST_CASE("the reaper deletes an expired entity lock unless it is held") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message holder(client, 1, "2");
@@ -196,7 +196,7 @@ TEST_CASE("the reaper deletes an expired entity lock unless it is held", "[R107]
     CHECK(Message(client, 2, "1").lock_entity() == (is_held ? LockStatus::superseded : LockStatus::acquired));
 }
 
-TEST_CASE("an expired sequence value is replaced by a lower one", "[R107]") {
+TEST_CASE("an expired sequence value is replaced by a lower one") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     Message(client, 1, "9").advance_sequence();
@@ -216,7 +216,7 @@ TEST_CASE("a sequence value is restored only if it has not changed since it was 
     CHECK(Message(client, 1, "0").lock_entity() == LockStatus::acquired);
 }
 
-TEST_CASE("exactly one of many concurrent messages acquires the entity lock", "[R56]") {
+TEST_CASE("exactly one of many concurrent messages acquires the entity lock") {
     const auto sut = make_store(GENERATE(values(every_store)));
     std::atomic<int> acquired = 0;
     std::atomic<int> busy = 0;

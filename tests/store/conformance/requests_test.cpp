@@ -33,7 +33,7 @@ std::vector<store::RecordId> request_ids(const std::vector<store::DueRequest>& d
     return ids;
 }
 
-TEST_CASE("a stored request becomes due after its delay and is returned unchanged", "[R57][R63]") {
+TEST_CASE("a stored request becomes due after its delay and is returned unchanged") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     std::string bytes;
@@ -66,7 +66,7 @@ TEST_CASE("a stored request becomes due after its delay and is returned unchange
     CHECK(dequeued[0].request.sequence == request->sequence);
 }
 
-TEST_CASE("a request is not stored for delivery if claiming its key is unsuccessful", "[R57]") {
+TEST_CASE("a request is not stored for delivery if claiming its key is unsuccessful") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
@@ -80,7 +80,7 @@ TEST_CASE("a request is not stored for delivery if claiming its key is unsuccess
     CHECK(client.execute(all_due).empty());
 }
 
-TEST_CASE("a repeated claim stores its request only once", "[R57]") {
+TEST_CASE("a repeated claim stores its request only once") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = with_request(make_claim(make_id(1)));
@@ -90,7 +90,7 @@ TEST_CASE("a repeated claim stores its request only once", "[R57]") {
     CHECK(client.execute(all_due).size() == 1);
 }
 
-TEST_CASE("a takeover preserves the stored request of the first attempt", "[R63]") {
+TEST_CASE("a takeover preserves the stored request of the first attempt") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = with_request(make_claim(make_id(1)), "first body");
@@ -107,7 +107,7 @@ TEST_CASE("a takeover preserves the stored request of the first attempt", "[R63]
     CHECK(dequeued[0].created_ms == claimed.created_ms);
 }
 
-TEST_CASE("a takeover stores an acknowledged request but does not revive a dead letter", "[R57][R62]") {
+TEST_CASE("a takeover stores an acknowledged request but does not revive a dead letter") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const bool had_request = GENERATE(true, false);
@@ -128,7 +128,7 @@ TEST_CASE("a takeover stores an acknowledged request but does not revive a dead 
     CHECK(client.execute(all_due).at(0).request.body == "resent");
 }
 
-TEST_CASE("reusing an expired key replaces its stored request and delivery status", "[R106]") {
+TEST_CASE("reusing an expired key replaces its stored request and delivery status") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto old = with_request(make_claim(make_id(1)), "old");
@@ -153,7 +153,7 @@ TEST_CASE("reusing an expired key replaces its stored request and delivery statu
     CHECK(dequeued[0].tries == 1);
 }
 
-TEST_CASE("a stored request is retained until its outcome is known", "[R57][R92]") {
+TEST_CASE("a stored request is retained until its outcome is known") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = with_request(make_claim(make_id(1)));
@@ -239,7 +239,7 @@ TEST_CASE("a dequeued request is hidden until its visibility timeout expires") {
     CHECK(dequeued[0].tries == 2);
 }
 
-TEST_CASE("concurrent dequeues return each due request exactly once", "[R56]") {
+TEST_CASE("concurrent dequeues return each due request exactly once") {
     const auto sut = make_store(GENERATE(values(every_store)));
     constexpr std::uint32_t count = 60;
     Client client(sut->database());
@@ -310,7 +310,7 @@ TEST_CASE("rescheduling requires a stored request with a matching creation time"
     CHECK(client.execute(FindRequest{make_id(3)})->reason.empty());
 }
 
-TEST_CASE("a superseded attempt cannot reschedule the request", "[R68]") {
+TEST_CASE("a superseded attempt cannot reschedule the request") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = with_request(make_claim(make_id(1)));
@@ -421,7 +421,7 @@ TEST_CASE("dead letters are paginated in ID order") {
     CHECK(listed == expected);
 }
 
-TEST_CASE("a stored request expires with its record", "[R105][R107]") {
+TEST_CASE("a stored request expires with its record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = with_request(make_claim(make_id(1)));
@@ -451,7 +451,7 @@ TEST_CASE("a stored request expires with its record", "[R105][R107]") {
     CHECK(client.execute(all_due).empty());
 }
 
-TEST_CASE("an acknowledged message does not expire until it is delivered or dead-lettered", "[R57][R107]") {
+TEST_CASE("an acknowledged message does not expire until it is delivered or dead-lettered") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = with_request(make_claim(make_id(1)));
@@ -488,8 +488,7 @@ TEST_CASE("an acknowledged message does not expire until it is delivered or dead
     CHECK(is_absent(client.lookup(make_id(1))));
 }
 
-TEST_CASE("acknowledged messages survive every cleanup step and do not delay the cleanup of other records",
-          "[R57][R107]") {
+TEST_CASE("acknowledged messages survive every cleanup step and do not delay the cleanup of other records") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     constexpr std::uint32_t messages = 5;
@@ -513,7 +512,7 @@ TEST_CASE("acknowledged messages survive every cleanup step and do not delay the
     }
 }
 
-TEST_CASE("the reaper deletes only expired stored requests", "[R107]") {
+TEST_CASE("the reaper deletes only expired stored requests") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 4; ++number) {
@@ -529,7 +528,7 @@ TEST_CASE("the reaper deletes only expired stored requests", "[R107]") {
         CHECK(client.execute(FindRequest{make_id(number)}).has_value() == (number % 2 != 0));
 }
 
-TEST_CASE("a stored request survives an attempt that runs longer than the TTL", "[R63][R107]") {
+TEST_CASE("a stored request survives an attempt that runs longer than the TTL") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = with_request(make_claim(make_id(1)));
@@ -542,7 +541,7 @@ TEST_CASE("a stored request survives an attempt that runs longer than the TTL", 
     CHECK(client.execute(all_due).size() == 1);
 }
 
-TEST_CASE("a repeatedly retried request does not outlive its record", "[R107]") {
+TEST_CASE("a repeatedly retried request does not outlive its record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = with_request(make_claim(make_id(1)));
@@ -578,7 +577,7 @@ TEST_CASE("DropRequest deletes the stored request but not its record") {
     CHECK(require_record(client.lookup(make_id(1))).state == State::unknown);
 }
 
-TEST_CASE("rescheduling a stored request overwrites its previous delivery state", "[R62][R63]") {
+TEST_CASE("rescheduling a stored request overwrites its previous delivery state") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto status = [&] { return client.execute(store::FindRequest{make_id(1)}).value(); };

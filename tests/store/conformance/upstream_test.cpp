@@ -51,7 +51,7 @@ store::Complete upstream_completion(const store::FencingToken& token, std::strin
     return complete;
 }
 
-TEST_CASE("the latest checkpoint is available to the next attempt", "[R63]") {
+TEST_CASE("the latest checkpoint is available to the next attempt") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const Attempt first(client, make_claim(make_id(1)));
@@ -70,7 +70,7 @@ TEST_CASE("the latest checkpoint is available to the next attempt", "[R63]") {
     CHECK(checkpoint_name(client, second.token) == "RECEIPT_SENT");
 }
 
-TEST_CASE("only the owner of an unfinished attempt can write a checkpoint", "[R68]") {
+TEST_CASE("only the owner of an unfinished attempt can write a checkpoint") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const Attempt first(client, make_claim(make_id(1)));
@@ -95,7 +95,7 @@ TEST_CASE("only the owner of an unfinished attempt can write a checkpoint", "[R6
     CHECK(checkpoint_name(client, first.token) == "STARTED");
 }
 
-TEST_CASE("a reused key does not inherit the old checkpoint", "[R92][R106]") {
+TEST_CASE("a reused key does not inherit the old checkpoint") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const Attempt first(client, make_claim(make_id(1)));
@@ -112,7 +112,7 @@ TEST_CASE("a reused key does not inherit the old checkpoint", "[R92][R106]") {
     CHECK(checkpoint_name(client, next.token).empty());
 }
 
-TEST_CASE("a checkpoint is retained as long as its record", "[R63][R107]") {
+TEST_CASE("a checkpoint is retained as long as its record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     auto claim = make_claim(make_id(1));
@@ -130,7 +130,7 @@ TEST_CASE("a checkpoint is retained as long as its record", "[R63][R107]") {
     CHECK(checkpoint_name(client, third.token) == "CHARGE_CREATED");
 }
 
-TEST_CASE("a response committed by the upstream takes precedence over the proxy's writes", "[R68]") {
+TEST_CASE("a response committed by the upstream takes precedence over the proxy's writes") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const Attempt attempt(client, make_claim(make_id(1)));
@@ -153,7 +153,7 @@ TEST_CASE("a response committed by the upstream takes precedence over the proxy'
     CHECK(record.response->body == "committed");
 }
 
-TEST_CASE("the upstream cannot commit a response for a completed or superseded attempt", "[R68]") {
+TEST_CASE("the upstream cannot commit a response for a completed or superseded attempt") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const Attempt first(client, make_claim(make_id(1)));

@@ -26,7 +26,7 @@ struct TakenOverKey {
     store::EndedAttempt ended;  ///< The attempt of `first`.
 };
 
-TEST_CASE("completing twice with the same token keeps the first response", "[R68]") {
+TEST_CASE("completing twice with the same token keeps the first response") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -38,7 +38,7 @@ TEST_CASE("completing twice with the same token keeps the first response", "[R68
     CHECK(require_record(client.lookup(claim.id)).response->body == "first");
 }
 
-TEST_CASE("a late response completes the unknown record of the same attempt", "[R68]") {
+TEST_CASE("a late response completes the unknown record of the same attempt") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -58,7 +58,7 @@ TEST_CASE("a late response completes the unknown record of the same attempt", "[
     CHECK(record.reason.empty());
 }
 
-TEST_CASE("the original attempt can still record its response after an inconclusive outcome probe", "[R68]") {
+TEST_CASE("the original attempt can still record its response after an inconclusive outcome probe") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const TakenOverKey key(*sut, client);
@@ -76,7 +76,7 @@ TEST_CASE("the original attempt can still record its response after an inconclus
     CHECK(require_record(client.lookup(key.first.id)).response->body == "late");
 }
 
-TEST_CASE("a takeover fails if the attempt has continued since the record was read", "[R68]") {
+TEST_CASE("a takeover fails if the attempt has continued since the record was read") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
@@ -91,7 +91,7 @@ TEST_CASE("a takeover fails if the attempt has continued since the record was re
     CHECK(require_existing(client.claim(second)).owner == first.owner);
 }
 
-TEST_CASE("all writes by a previous owner are rejected as stale after another attempt takes over the record", "[R68]") {
+TEST_CASE("all writes by a previous owner are rejected as stale after another attempt takes over the record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const TakenOverKey key(*sut, client);
@@ -111,7 +111,7 @@ TEST_CASE("all writes by a previous owner are rejected as stale after another at
     CHECK(require_record(client.lookup(make_id(1))).response->body == "second");
 }
 
-TEST_CASE("a write with the right owner but the wrong attempt number is rejected as stale", "[R68]") {
+TEST_CASE("a write with the right owner but the wrong attempt number is rejected as stale") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -121,7 +121,7 @@ TEST_CASE("a write with the right owner but the wrong attempt number is rejected
     CHECK(require_record(client.lookup(claim.id)).state == State::in_flight);
 }
 
-TEST_CASE("the owner cannot modify a completed record", "[R68]") {
+TEST_CASE("the owner cannot modify a completed record") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -136,7 +136,7 @@ TEST_CASE("the owner cannot modify a completed record", "[R68]") {
     CHECK(require_record(client.lookup(claim.id)).response->body == "done");
 }
 
-TEST_CASE("a record can be completed as not replayable without a response", "[R86]") {
+TEST_CASE("a record can be completed as not replayable without a response") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -155,7 +155,7 @@ TEST_CASE("a record can be completed as not replayable without a response", "[R8
     CHECK(record.response == nullptr);
 }
 
-TEST_CASE("a released key can be claimed by a different request", "[R92]") {
+TEST_CASE("a released key can be claimed by a different request") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -173,7 +173,7 @@ TEST_CASE("a released key can be claimed by a different request", "[R92]") {
     CHECK(require_record(client.lookup(claim.id)).state == State::in_flight);
 }
 
-TEST_CASE("a record with an unknown outcome can be released by its owner", "[R92]") {
+TEST_CASE("a record with an unknown outcome can be released by its owner") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -183,7 +183,7 @@ TEST_CASE("a record with an unknown outcome can be released by its owner", "[R92
     CHECK(is_absent(client.lookup(claim.id)));
 }
 
-TEST_CASE("mark_unknown takes effect immediately and stores the reason", "[R62]") {
+TEST_CASE("mark_unknown takes effect immediately and stores the reason") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -196,7 +196,7 @@ TEST_CASE("mark_unknown takes effect immediately and stores the reason", "[R62]"
     CHECK(write_status(client.renew(make_token(claim), 60s)) == WriteResult::stale);
 }
 
-TEST_CASE("a renewed lease keeps the attempt in flight", "[R66]") {
+TEST_CASE("a renewed lease keeps the attempt in flight") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
@@ -211,7 +211,7 @@ TEST_CASE("a renewed lease keeps the attempt in flight", "[R66]") {
     CHECK(require_record(client.lookup(claim.id)).state == State::in_flight);
 }
 
-TEST_CASE("a fencing token with attempt number 0 matches any attempt of the same owner", "[R68][R92]") {
+TEST_CASE("a fencing token with attempt number 0 matches any attempt of the same owner") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const TakenOverKey key(*sut, client);

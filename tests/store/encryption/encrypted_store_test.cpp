@@ -81,7 +81,7 @@ std::string require_unreadable(const store::StoreResult<std::optional<store::Rec
     return outcome.error().detail;
 }
 
-TEST_CASE("a response is stored encrypted and read back unchanged", "[R94][R74]") {
+TEST_CASE("a response is stored encrypted and read back unchanged") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, secret);
@@ -106,7 +106,7 @@ TEST_CASE("a response is stored encrypted and read back unchanged", "[R94][R74]"
     }
 }
 
-TEST_CASE("empty bodies and binary body chunks round-trip through encryption", "[R94][R74]") {
+TEST_CASE("empty bodies and binary body chunks round-trip through encryption") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, "");
@@ -123,7 +123,7 @@ TEST_CASE("empty bodies and binary body chunks round-trip through encryption", "
     CHECK_FALSE(chunk_data(fixture.encrypted.get_chunk(record, 3)));
 }
 
-TEST_CASE("encryption does not affect in-flight and not replayable records", "[R94]") {
+TEST_CASE("encryption does not affect in-flight and not replayable records") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto token = fixture.claim_key(make_claim(make_id(1)));
@@ -137,7 +137,7 @@ TEST_CASE("encryption does not affect in-flight and not replayable records", "[R
     CHECK(is_absent(fixture.encrypted.lookup(make_id(2))));
 }
 
-TEST_CASE("plaintext records remain readable after encryption is enabled", "[R94]") {
+TEST_CASE("plaintext records remain readable after encryption is enabled") {
     EncryptionFixture fixture;
     fixture.record(1, secret);
     fixture.record_chunks(2, {secret, "end"});
@@ -147,7 +147,7 @@ TEST_CASE("plaintext records remain readable after encryption is enabled", "[R94
     CHECK(chunk_data(fixture.encrypted.get_chunk(require_record(fixture.encrypted.lookup(make_id(2))), 0)) == secret);
 }
 
-TEST_CASE("a plaintext body chunk that resembles ciphertext is read back unchanged", "[R94][R74]") {
+TEST_CASE("a plaintext body chunk that resembles ciphertext is read back unchanged") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record_chunks(1, {secret});
@@ -162,7 +162,7 @@ TEST_CASE("a plaintext body chunk that resembles ciphertext is read back unchang
         CHECK(chunk_data(fixture.encrypted.get_chunk(record, i)) == chunks[i]);
 }
 
-TEST_CASE("old records remain readable after key rotation while their key is listed", "[R94]") {
+TEST_CASE("old records remain readable after key rotation while their key is listed") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, "old");
@@ -175,7 +175,7 @@ TEST_CASE("old records remain readable after key rotation while their key is lis
     CHECK(require_unreadable(fixture.encrypted.lookup(make_id(1))).find("k1, which is not in") != std::string::npos);
 }
 
-TEST_CASE("a body is readable if the key was rotated between its chunks", "[R94]") {
+TEST_CASE("a body is readable if the key was rotated between its chunks") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto token = fixture.claim_key(make_claim(make_id(1)));
@@ -193,7 +193,7 @@ TEST_CASE("a body is readable if the key was rotated between its chunks", "[R94]
     CHECK(chunk_data(fixture.encrypted.get_chunk(record, 1)) == "second");
 }
 
-TEST_CASE("a record that cannot be decrypted is reported as unreadable and retained", "[R94]") {
+TEST_CASE("a record that cannot be decrypted is reported as unreadable and retained") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, secret);
@@ -225,7 +225,7 @@ TEST_CASE("a record that cannot be decrypted is reported as unreadable and retai
     CHECK(require_record(fixture.encrypted.lookup(make_id(1))).response->body == secret);
 }
 
-TEST_CASE("an encrypted response that was copied to another record is unreadable", "[R94]") {
+TEST_CASE("an encrypted response that was copied to another record is unreadable") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, secret);
@@ -273,7 +273,7 @@ std::vector<std::string> encrypt_chunks(EncryptionFixture& fixture, std::uint32_
     return ciphertexts;
 }
 
-TEST_CASE("encrypted body chunks that were copied to another record are unreadable", "[R94]") {
+TEST_CASE("encrypted body chunks that were copied to another record are unreadable") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto ciphertexts = encrypt_chunks(fixture, 1, {secret, "another chunk"});
@@ -287,14 +287,14 @@ TEST_CASE("encrypted body chunks that were copied to another record are unreadab
         CHECK_FALSE(decrypted);
 }
 
-TEST_CASE("the type byte of a stored chunk selects how it is read", "[R94]") {
+TEST_CASE("the type byte of a stored chunk selects how it is read") {
     EncryptionFixture fixture;
     CHECK(decrypt_raw_chunks(fixture, fixture.claim_key(make_claim(make_id(1))), {"Pbody", "Sbody", "body", ""}) ==
           std::vector<std::optional<std::string>>{"body", std::nullopt, std::nullopt, std::nullopt});
 }
 
 // All in-memory stores start with the same clock, so the record has the same creation time in both fixtures.
-TEST_CASE("body chunks that are reordered or belong to another attempt are unreadable", "[R94]") {
+TEST_CASE("body chunks that are reordered or belong to another attempt are unreadable") {
     EncryptionFixture fixture;
     EncryptionFixture source;
     fixture.set_keys(key_1);
@@ -321,7 +321,7 @@ TEST_CASE("body chunks that are reordered or belong to another attempt are unrea
     }
 }
 
-TEST_CASE("a response with a tampered body or length is unreadable", "[R94]") {
+TEST_CASE("a response with a tampered body or length is unreadable") {
     EncryptionFixture fixture;
     EncryptionFixture source;
     fixture.set_keys(key_1);
@@ -345,7 +345,7 @@ TEST_CASE("a response with a tampered body or length is unreadable", "[R94]") {
     require_unreadable(fixture.encrypted.lookup(make_id(1)));
 }
 
-TEST_CASE("encrypted writes are rejected if the fencing token lacks the record's creation time", "[R94]") {
+TEST_CASE("encrypted writes are rejected if the fencing token lacks the record's creation time") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto claim = make_claim(make_id(1));
@@ -363,7 +363,7 @@ store::DueRequest dequeue_one(Client& client) {
     return std::move(dequeued[0]);
 }
 
-TEST_CASE("a request is stored encrypted and dequeued unchanged", "[R94]") {
+TEST_CASE("a request is stored encrypted and dequeued unchanged") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     const auto body = GENERATE(values<std::string>({secret, ""}));
@@ -387,7 +387,7 @@ TEST_CASE("a request is stored encrypted and dequeued unchanged", "[R94]") {
     CHECK(decrypted.sequence == "2026");
 }
 
-TEST_CASE("a plaintext stored request remains readable after encryption is enabled", "[R94]") {
+TEST_CASE("a plaintext stored request remains readable after encryption is enabled") {
     EncryptionFixture fixture;
     require_claimed(fixture.encrypted.claim(with_request(make_claim(make_id(1)), secret)));
     fixture.database.advance(std::chrono::hours(1));
@@ -396,7 +396,7 @@ TEST_CASE("a plaintext stored request remains readable after encryption is enabl
     CHECK(dequeue_one(fixture.encrypted).request.body == secret);
 }
 
-TEST_CASE("an undecryptable request is reported and retained without blocking other requests", "[R94]") {
+TEST_CASE("an undecryptable request is reported and retained without blocking other requests") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     require_claimed(fixture.encrypted.claim(with_request(make_claim(make_id(1)), "old")));
@@ -415,7 +415,7 @@ TEST_CASE("an undecryptable request is reported and retained without blocking ot
     CHECK(fixture.encrypted.observer.errors == 1);
 }
 
-TEST_CASE("a stored request that was moved or modified is not returned", "[R94]") {
+TEST_CASE("a stored request that was moved or modified is not returned") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     require_claimed(fixture.encrypted.claim(with_request(make_claim(make_id(1)), secret)));
@@ -436,7 +436,7 @@ TEST_CASE("a stored request that was moved or modified is not returned", "[R94]"
     CHECK(fixture.encrypted.execute(store::FindRequest{id}));
 }
 
-TEST_CASE("a listing decrypts response heads and omits those that it cannot decrypt", "[R94]") {
+TEST_CASE("a listing decrypts response heads and omits those that it cannot decrypt") {
     EncryptionFixture fixture;
     fixture.set_keys(key_1);
     fixture.record(1, secret);

@@ -41,7 +41,7 @@ std::string encrypt_value(RecordCipher& cipher, const AssociatedData& aad, std::
     return *value;
 }
 
-TEST_CASE("values of various sizes round-trip through encryption", "[R94]") {
+TEST_CASE("values of various sizes round-trip through encryption") {
     RecordCipher cipher(make_key_ring({key_1}));
     for (const std::size_t size : {0U, 1U, 15U, 16U, 17U, 300'000U}) {
         std::string plaintext(size, '\0');
@@ -52,7 +52,7 @@ TEST_CASE("values of various sizes round-trip through encryption", "[R94]") {
     }
 }
 
-TEST_CASE("encrypting the same value always produces a different ciphertext", "[R94]") {
+TEST_CASE("encrypting the same value always produces a different ciphertext") {
     RecordCipher cipher(make_key_ring({key_1}));
     const std::string plaintext = "a recognisable secret";
     std::set<std::string> ciphertexts;
@@ -65,7 +65,7 @@ TEST_CASE("encrypting the same value always produces a different ciphertext", "[
     CHECK(ciphertexts.size() == 100);
 }
 
-TEST_CASE("decryption fails if a bit is flipped or the length changes", "[R94]") {
+TEST_CASE("decryption fails if a bit is flipped or the length changes") {
     RecordCipher cipher(make_key_ring({key_1, key_2}));
     const auto value = encrypt_value(cipher, sample_aad(), "some content");
     for (std::size_t index = 0; index < value.size(); ++index) {
@@ -81,7 +81,7 @@ TEST_CASE("decryption fails if a bit is flipped or the length changes", "[R94]")
     CHECK(cipher.open(sample_aad(), value).has_value());
 }
 
-TEST_CASE("decryption fails if any part of the associated data differs", "[R94]") {
+TEST_CASE("decryption fails if any part of the associated data differs") {
     RecordCipher cipher(make_key_ring({key_1}));
     const auto aad = sample_aad();
     const auto value = encrypt_value(cipher, aad, "some content");
@@ -102,7 +102,7 @@ TEST_CASE("decryption fails if any part of the associated data differs", "[R94]"
     }
 }
 
-TEST_CASE("the first key in the key ring is used for encryption and any key in it can decrypt", "[R94]") {
+TEST_CASE("the first key in the key ring is used for encryption and any key in it can decrypt") {
     RecordCipher before(make_key_ring({key_1}));
     const auto old_value = encrypt_value(before, sample_aad(), "old");
     RecordCipher rotated(make_key_ring({key_2, key_1}));
@@ -115,7 +115,7 @@ TEST_CASE("the first key in the key ring is used for encryption and any key in i
     CHECK(after.open(sample_aad(), old_value).has_error());
 }
 
-TEST_CASE("decryption errors distinguish a missing key from a wrong key", "[R94]") {
+TEST_CASE("decryption errors distinguish a missing key from a wrong key") {
     RecordCipher cipher(make_key_ring({key_1}));
     const auto value = encrypt_value(cipher, sample_aad(), "some content");
     const auto error_with = [&](std::shared_ptr<const base::KeyRing> keys) {

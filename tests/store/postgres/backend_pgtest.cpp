@@ -60,7 +60,7 @@ void wait_until_available(Client& client, std::uint32_t number) {
     while (!client.claim(make_claim(make_id(number)))) REQUIRE(Clock::now() < deadline);
 }
 
-TEST_CASE("after a server crash in mid-batch, every claim returns and successful claims are durable", "[R57][R70]") {
+TEST_CASE("after a server crash in mid-batch, every claim returns and successful claims are durable") {
     PostgresServer server;
     const auto database = open(server, 5s);
     REQUIRE(database->migrate().has_value());
@@ -90,7 +90,7 @@ TEST_CASE("after a server crash in mid-batch, every claim returns and successful
     }
 }
 
-TEST_CASE("after a server crash, each record matches the reported result of its completion", "[R57][R72]") {
+TEST_CASE("after a server crash, each record matches the reported result of its completion") {
     PostgresServer server;
     const auto database = open(server, 5s);
     REQUIRE(database->migrate().has_value());
@@ -130,7 +130,7 @@ TEST_CASE("after a server crash, each record matches the reported result of its 
     }
 }
 
-TEST_CASE("operations fail fast while the server is down, and the backend reconnects automatically", "[R70]") {
+TEST_CASE("operations fail fast while the server is down, and the backend reconnects automatically") {
     PostgresServer server;
     const auto database = open(server, 5s);
     REQUIRE(database->migrate().has_value());
@@ -154,7 +154,7 @@ TEST_CASE("operations fail fast while the server is down, and the backend reconn
     CHECK(require_record(client.lookup(make_id(1))).attempt == 1);
 }
 
-TEST_CASE("a server restart between two operations fails neither of them", "[R70]") {
+TEST_CASE("a server restart between two operations fails neither of them") {
     PostgresServer server;
     const auto database = open(server, 5s);
     REQUIRE(database->migrate().has_value());
@@ -165,7 +165,7 @@ TEST_CASE("a server restart between two operations fails neither of them", "[R70
     CHECK(require_claimed(client.claim(make_claim(make_id(2)))).attempt == 1);
 }
 
-TEST_CASE("an operation on a hung server times out promptly", "[R70]") {
+TEST_CASE("an operation on a hung server times out promptly") {
     PostgresServer server;
     const auto database = open(server, 500ms);
     const auto setup = open(server, 20s);  // Migration and verification must not be subject to the short timeout.
@@ -201,7 +201,7 @@ TEST_CASE("an operation on a hung server times out promptly", "[R70]") {
     if (record->has_value()) CHECK((*record)->attempt == 1);
 }
 
-TEST_CASE("sending a large batch to a hung server does not block the thread", "[R70]") {
+TEST_CASE("sending a large batch to a hung server does not block the thread") {
     PostgresServer server;
     const auto database = open(server, 1500ms);  // The first claim must connect and commit within this time.
     REQUIRE(open(server, 20s)->migrate().has_value());
@@ -218,7 +218,7 @@ TEST_CASE("sending a large batch to a hung server does not block the thread", "[
     wait_until_available(client, 2);
 }
 
-TEST_CASE("the backend reconnects after an administrator terminates its session", "[R70]") {
+TEST_CASE("the backend reconnects after an administrator terminates its session") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 5s, schema);
@@ -280,7 +280,7 @@ TEST_CASE("connection errors do not contain the password") {
     CHECK(outcome.error().detail.find("s3cret") == std::string::npos);
 }
 
-TEST_CASE("the second host is used if the first is unreachable", "[R70]") {
+TEST_CASE("the second host is used if the first is unreachable") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto port = std::to_string(server.port());
@@ -292,7 +292,7 @@ TEST_CASE("the second host is used if the first is unreachable", "[R70]") {
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("claims fail and are reported as not applied while PostgreSQL is read-only", "[R70]") {
+TEST_CASE("claims fail and are reported as not applied while PostgreSQL is read-only") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 5s, schema, server.url() + "?target_session_attrs=read-write");
@@ -326,7 +326,7 @@ static void grant_on_tables(const TemporarySchema& schema, const std::string& pr
     schema.query("GRANT " + privilege + " ON ALL TABLES IN SCHEMA " + names + " TO " + role.name());
 }
 
-TEST_CASE("a probe fails if the database can be read but cannot run a claim", "[R70]") {
+TEST_CASE("a probe fails if the database can be read but cannot run a claim") {
     const TemporaryRole reader;
     const TemporarySchema schema;
     REQUIRE(error_message(schema.open()->migrate()) == "");
@@ -346,7 +346,7 @@ TEST_CASE("a probe fails if the database can be read but cannot run a claim", "[
     CHECK(schema.query("SELECT count(*) FROM records") == "0");
 }
 
-TEST_CASE("a probe fails if a key can be claimed but its response cannot be recorded", "[R70]") {
+TEST_CASE("a probe fails if a key can be claimed but its response cannot be recorded") {
     const TemporaryRole proxy;
     const TemporarySchema schema;
     REQUIRE(error_message(schema.open()->migrate()) == "");
@@ -358,7 +358,7 @@ TEST_CASE("a probe fails if a key can be claimed but its response cannot be reco
     CHECK(client.probe().has_error());
 }
 
-TEST_CASE("claims use read committed even if the default isolation level is higher", "[R56]") {
+TEST_CASE("claims use read committed even if the default isolation level is higher") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database =
@@ -371,7 +371,7 @@ TEST_CASE("claims use read committed even if the default isolation level is high
     claim_and_complete(client, 1, 2);
 }
 
-TEST_CASE("commits are durable even if synchronous_commit is off by default", "[R57]") {
+TEST_CASE("commits are durable even if synchronous_commit is off by default") {
     PostgresServer server({"synchronous_commit = off", "wal_writer_delay = 10s"});
     const auto database = open(server, 5s);
     REQUIRE(database->migrate().has_value());
@@ -453,7 +453,7 @@ TEST_CASE("in a retry storm, a batch needs one round trip and new keys can still
     CHECK(round_trips == 1);
 }
 
-TEST_CASE("an expiry cleanup step that times out does not cause claims to fail", "[R70]") {
+TEST_CASE("an expiry cleanup step that times out does not cause claims to fail") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     const auto database = open(server, 4s, schema);
@@ -474,7 +474,7 @@ TEST_CASE("an expiry cleanup step that times out does not cause claims to fail",
     CHECK(require_claimed(client.claim(make_claim(make_id(2)))).attempt == 1);
 }
 
-TEST_CASE("concurrent takeovers and completions by many instances do not deadlock", "[R56]") {
+TEST_CASE("concurrent takeovers and completions by many instances do not deadlock") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();
     REQUIRE(open(server, 20s, schema)->migrate().has_value());

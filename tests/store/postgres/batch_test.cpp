@@ -116,7 +116,7 @@ TEST_CASE("a single claim or completion uses the single-row statement") {
     CHECK(describe(PgBatch(batch).next_round()) == "claim complete");
 }
 
-TEST_CASE("a batch locks its records in ID order", "[R56]") {
+TEST_CASE("a batch locks its records in ID order") {
     Batch batch = {make_claim(4), Renew{fencing_token(3)}, make_claim(2), Renew{fencing_token(1)}};
     const auto transactions = PgBatch(batch).next_round();
     REQUIRE(describe(transactions) == "claim_batch | renew renew");
@@ -125,7 +125,7 @@ TEST_CASE("a batch locks its records in ID order", "[R56]") {
     CHECK(transactions[1].queries[1].parameters[0].bytes == id_bytes(3));
 }
 
-TEST_CASE("a stored request is written and deleted in the same transaction as its record", "[R57]") {
+TEST_CASE("a stored request is written and deleted in the same transaction as its record") {
     auto claim = make_claim(1);
     claim.request = std::make_shared<const StoredRequest>();
     auto completion = make_completion(1);
@@ -278,7 +278,7 @@ TEST_CASE("a claim takes over a record whose lease has expired") {
     CHECK_FALSE(claimed.after_expiry);
 }
 
-TEST_CASE("a claim replaces an expired record in one transaction, unless another instance was first", "[R56][R106]") {
+TEST_CASE("a claim replaces an expired record in one transaction, unless another instance was first") {
     Batch batch = {make_claim(1)};
     PgBatch run(batch, ClaimStrategy::lookup_first);
     run.next_round();
@@ -297,8 +297,7 @@ TEST_CASE("a claim replaces an expired record in one transaction, unless another
     CHECK_FALSE(run.has_work());
 }
 
-TEST_CASE("if a write matches no row, the record is read to decide whether the write was already applied or is stale",
-          "[R68]") {
+TEST_CASE("if a write matches no row, the record is read to decide whether the write was already applied or is stale") {
     Batch batch = {make_completion(1), make_completion(2), make_completion(3), Release{fencing_token(4)}};
     PgBatch run(batch);
     REQUIRE(describe(run.next_round()) == "complete_batch | release delete_orphaned_requests delete_orphaned_chunks");
@@ -317,7 +316,7 @@ TEST_CASE("if a write matches no row, the record is read to decide whether the w
     CHECK(std::get<WriteResult>(results[3]) == WriteResult::applied);  // releasing a missing record succeeds
 }
 
-TEST_CASE("a repeated claim is not granted unless its record is replicated", "[R57]") {
+TEST_CASE("a repeated claim is not granted unless its record is replicated") {
     Batch batch = {make_claim(1)};
     PgBatch run(batch, ClaimStrategy::lookup_first);
     run.next_round();
@@ -327,7 +326,7 @@ TEST_CASE("a repeated claim is not granted unless its record is replicated", "[R
     CHECK(std::holds_alternative<StoreError>(run.results()[0]));
 }
 
-TEST_CASE("a write that matches no row is repeated if its attempt owns the record again", "[R68]") {
+TEST_CASE("a write that matches no row is repeated if its attempt owns the record again") {
     Batch batch = {make_completion(1)};
     PgBatch run(batch);
     CHECK(describe(run.next_round()) == "complete");
@@ -373,7 +372,7 @@ TEST_CASE("on Citus, the later rounds of an operation stay in its partition") {
     CHECK(partitions_of(run.next_round().at(0)) == "even even even even");
 }
 
-TEST_CASE("a failed commit on Citus is reported as possibly applied for all its writes", "[R57]") {
+TEST_CASE("a failed commit on Citus is reported as possibly applied for all its writes") {
     Batch batch = {make_claim(1), make_claim(2), Lookup{make_id(3)}};
     PgBatch run(batch, ClaimStrategy::insert_first, two_partitions);
     REQUIRE(describe(run.next_round()) == "claim claim | lookup");
@@ -433,7 +432,7 @@ TEST_CASE("operations that were never sent are reported as not applied") {
     CHECK(require_error(results, 1).certainty == Certainty::not_applied);
 }
 
-TEST_CASE("after a lost database connection, only writes without a reply are reported as possibly applied", "[R57]") {
+TEST_CASE("after a lost database connection, only writes without a reply are reported as possibly applied") {
     Batch batch = {make_claim(1), Lookup{make_id(2)}, Renew{fencing_token(3)}};
     const std::size_t reply_count = GENERATE(0U, 1U, 2U);
     PgBatch run(batch);
@@ -455,7 +454,7 @@ TEST_CASE("after a lost database connection, only writes without a reply are rep
     }
 }
 
-TEST_CASE("a claim is reported as not applied if the connection is lost while reading the existing record", "[R57]") {
+TEST_CASE("a claim is reported as not applied if the connection is lost while reading the existing record") {
     Batch batch = {make_claim(1)};
     PgBatch run(batch);
     run.next_round();

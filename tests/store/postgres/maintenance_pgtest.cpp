@@ -42,7 +42,7 @@ struct Fixture {
     }
 };
 
-TEST_CASE("no chunks or stored requests remain after their record ends", "[R92][R107]") {
+TEST_CASE("no chunks or stored requests remain after their record ends") {
     Fixture db;
     auto& client = db.client;
     db.add_unknown(2, 0ms, true);  // This record never expires, and its rows must not be affected.
@@ -76,7 +76,7 @@ TEST_CASE("no chunks or stored requests remain after their record ends", "[R92][
     CHECK(client.execute(store::FindRequest{make_id(2)}));
 }
 
-TEST_CASE("a response is deleted with its record, and other responses remain", "[R92][R107]") {
+TEST_CASE("a response is deleted with its record, and other responses remain") {
     Fixture db;
     auto claim = make_claim(make_id(1));
     claim.ttl = 10min;
@@ -99,7 +99,7 @@ TEST_CASE("a response is deleted with its record, and other responses remain", "
     CHECK(require_record(db.client.lookup(make_id(2))).response->body == "done");
 }
 
-TEST_CASE("a superseded attempt cannot delete the chunks or the stored request of the current attempt", "[R68]") {
+TEST_CASE("a superseded attempt cannot delete the chunks or the stored request of the current attempt") {
     Fixture db;
     const auto first = db.add_unknown(1);
     auto next = make_claim(first.id);
@@ -115,7 +115,7 @@ TEST_CASE("a superseded attempt cannot delete the chunks or the stored request o
     CHECK(db.count("requests") == 1);
 }
 
-TEST_CASE("a late completion is stale once the reaper has deleted chunks of its expired record", "[R74][R107]") {
+TEST_CASE("a late completion is stale once the reaper has deleted chunks of its expired record") {
     Fixture db;
     const auto claim = db.add_unknown(1);
     db.sut->advance(2h);
@@ -124,7 +124,7 @@ TEST_CASE("a late completion is stale once the reaper has deleted chunks of its 
     CHECK(write_status(db.client.complete(make_completion(make_token(claim), ""))) == WriteResult::stale);
 }
 
-TEST_CASE("regular cleanup keeps the number of rows bounded", "[R107]") {
+TEST_CASE("regular cleanup keeps the number of rows bounded") {
     Fixture db;
     std::size_t removed = 0;
     for (std::uint32_t quarter = 0; quarter < 12; ++quarter) {
@@ -140,7 +140,7 @@ TEST_CASE("regular cleanup keeps the number of rows bounded", "[R107]") {
     CHECK(removed == 5 * 9);
 }
 
-TEST_CASE("a long-running reader blocks neither cleanup nor claims", "[R70]") {
+TEST_CASE("a long-running reader blocks neither cleanup nor claims") {
     Fixture db;
     db.add_completed(1);
     db.sut->advance(1h);

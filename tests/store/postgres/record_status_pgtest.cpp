@@ -72,7 +72,7 @@ std::string insert_sql(const std::vector<store::StoredRecord>& records) {
         fmt::join(rows, ", "));
 }
 
-TEST_CASE("the view record_status computes the same effective state as store/transitions", "[R105][R106][R107]") {
+TEST_CASE("the view record_status computes the same effective state as store/transitions") {
     const TemporarySchema schema;
     REQUIRE(error_message(schema.open()->migrate()) == "");
     schema.query(fmt::format("CREATE OR REPLACE FUNCTION {}.now_ms() RETURNS bigint LANGUAGE sql STABLE RETURN {}",

@@ -3,6 +3,7 @@
 
 #include "store/postgres/client/handles.hpp"
 #include "support/catch.hpp"
+#include "support/skip.hpp"
 #include "support/store/postgres_store.hpp"
 
 namespace oncegate::test::postgres_scan_pgtest {
@@ -69,7 +70,7 @@ struct Fixture {
 };
 
 TEST_CASE("periodic scans do not read the rows that an old snapshot retains again in each step") {
-    if (store_is_distributed()) return;  // The statistics are on the workers.
+    if (store_is_distributed()) return test::skip("on Citus, the statistics are on the workers");
     constexpr int dead_rows = 2000;
     constexpr int steps = 50;
     Fixture db;
@@ -149,7 +150,7 @@ TEST_CASE("locked requests do not stop the delivery of other requests, and are d
 }
 
 TEST_CASE("a range whose scan times out delays neither newer rows nor, for ever, its own") {
-    if (store_is_distributed()) return;  // The test replaces a view.
+    if (store_is_distributed()) return test::skip("the test replaces a view and does not support Citus");
     Fixture db;
     db.add(1, 1, "completed", 1h, "slow");
     db.slow_down_scans();
@@ -162,7 +163,7 @@ TEST_CASE("a range whose scan times out delays neither newer rows nor, for ever,
 }
 
 TEST_CASE("counts and listings follow the known and the new open records when a full scan times out") {
-    if (store_is_distributed()) return;  // The test replaces a view.
+    if (store_is_distributed()) return test::skip("the test replaces a view and does not support Citus");
     Fixture db;
     db.add(1, 3, "in_flight", 1h);
     CHECK(db.client->execute(store::CountRecords{}).value().in_flight == 3);

@@ -50,7 +50,7 @@ TEST_CASE("migrate needs no DDL privileges if the schema is up to date") {
     CHECK(test::error_message(store::open_database(options)->check()).find("permission denied") != std::string::npos);
 }
 
-TEST_CASE("SQL syntax in a schema name is quoted safely", "[R39]") {
+TEST_CASE("SQL syntax in a schema name is quoted safely") {
     auto& server = PostgresServer::shared();
     const std::string schema = "odd \"name\"; DROP TABLE x; --";
     const auto database = open(schema);
@@ -161,7 +161,7 @@ TEST_CASE("a missing schema produces an actionable error, and claims succeed aft
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).attempt == 1);
 }
 
-TEST_CASE("a migration that waits for a lock does not block other sessions", "[R70]") {
+TEST_CASE("a migration that waits for a lock does not block other sessions") {
     const TemporarySchema schema;
     REQUIRE(schema.open()->migrate().has_value());
     const store::PgConn other(PQconnectdb(store_url().c_str()));
@@ -185,7 +185,7 @@ TEST_CASE("a migration that waits for a lock does not block other sessions", "[R
     CHECK(migration.get().empty());
 }
 
-TEST_CASE("check and migrate time out if the database does not respond", "[R70]") {
+TEST_CASE("check and migrate time out if the database does not respond") {
     const auto schema = new_schema();
     REQUIRE(open(schema)->migrate().has_value());
     const store::PgConn blocker(PQconnectdb(PostgresServer::shared().url().c_str()));

@@ -77,7 +77,7 @@ struct SharedDatabase {
     }
 };
 
-TEST_CASE("the response is recorded when the upstream's transaction commits", "[R57][R68]") {
+TEST_CASE("the response is recorded when the upstream's transaction commits") {
     SharedDatabase fixture;
     const auto claim = make_claim(make_id(1));
     require_claimed(fixture.client.claim(claim));
@@ -110,7 +110,7 @@ TEST_CASE("the response is recorded when the upstream's transaction commits", "[
     CHECK(require_record(fixture.client.lookup(claim.id)).response->body == "paid");
 }
 
-TEST_CASE("the upstream's commit deletes the stored request, and a late one restarts the TTL", "[R104][R107]") {
+TEST_CASE("the upstream's commit deletes the stored request, and a late one restarts the TTL") {
     SharedDatabase fixture;
     auto claim = with_request(make_claim(make_id(1)));
     claim.ttl = 1h;
@@ -137,7 +137,7 @@ TEST_CASE("rolling back the upstream's transaction leaves the record in flight")
           WriteResult::applied);
 }
 
-TEST_CASE("the upstream cannot commit its transaction after another attempt has taken over the record", "[R66][R68]") {
+TEST_CASE("the upstream cannot commit its transaction after another attempt has taken over the record") {
     SharedDatabase fixture;
     const auto claim = make_claim(make_id(1));
     require_claimed(fixture.client.claim(claim));
@@ -209,7 +209,7 @@ TEST_CASE("a concurrent lease renewal causes a retryable serialization failure a
     CHECK(require_record(fixture.client.lookup(claim.id)).state == State::completed);
 }
 
-TEST_CASE("the upstream's role can access records only through the functions and a valid token", "[R39]") {
+TEST_CASE("the upstream's role can access records only through the functions and a valid token") {
     SharedDatabase fixture;
     const auto claim = make_claim(make_id(1));
     const auto other = make_claim(make_id(2));

@@ -36,7 +36,7 @@ void wait_until_available(Client& client, std::uint32_t number) {
     while (!client.claim(make_claim(make_id(number)))) REQUIRE(Clock::now() < deadline);
 }
 
-TEST_CASE("a claim is reported as possibly applied if the wait for the synchronous standby is cancelled", "[R57]") {
+TEST_CASE("a claim is reported as possibly applied if the wait for the synchronous standby is cancelled") {
     PostgresServer server;
     const auto database = open(server.url(), 20s);
     REQUIRE(database->migrate().has_value());
@@ -57,7 +57,7 @@ TEST_CASE("a claim is reported as possibly applied if the wait for the synchrono
     wait_until_available(client, 3);
 }
 
-TEST_CASE("the number of abandoned sessions that are still waiting in PostgreSQL is limited", "[R70]") {
+TEST_CASE("the number of abandoned sessions that are still waiting in PostgreSQL is limited") {
     PostgresServer server;
     const auto database = open(server.url(), 500ms);  // Each session must connect and reach its commit in this time.
     REQUIRE(open(server.url(), 5s)->migrate().has_value());
@@ -82,7 +82,7 @@ TEST_CASE("the number of abandoned sessions that are still waiting in PostgreSQL
     wait_until_available(client, 100'000);
 }
 
-TEST_CASE("the next server is tried if commits hang", "[R70]") {
+TEST_CASE("the next server is tried if commits hang") {
     PostgresServer replaced;  // a former primary whose standby now follows the new primary
     PostgresServer current;
     for (const auto* server : {&replaced, &current}) REQUIRE(open(server->url(), 5s)->migrate().has_value());

@@ -136,7 +136,7 @@ TEST_CASE("an SQLite file with the earlier layout of version 9 is refused") {
     CHECK(test::error_message(database->migrate()).find("version 9 from a development build") != std::string::npos);
 }
 
-TEST_CASE("a claim times out while another connection holds the write lock", "[R70]") {
+TEST_CASE("a claim times out while another connection holds the write lock") {
     const TempDirectory directory;
     const auto database =
         open(directory.path / "a.db", 1s);  // The timeout also applies to the claims that must succeed.
@@ -176,7 +176,7 @@ class BlockingClock {
     std::atomic<bool> released_ = false;
 };
 
-TEST_CASE("an operation that times out while waiting for the writer is never applied", "[R57][R70]") {
+TEST_CASE("an operation that times out while waiting for the writer is never applied") {
     const TempDirectory directory;
     BlockingClock clock;
     const auto path = (directory.path / "a.db").string();
@@ -207,7 +207,7 @@ TEST_CASE("an operation that times out while waiting for the writer is never app
     CHECK(is_absent(slow.lookup(make_id(2))));
 }
 
-TEST_CASE("a claim survives reopening the database", "[R57]") {
+TEST_CASE("a claim survives reopening the database") {
     const TempDirectory directory;
     {
         const auto database = open(directory.path / "a.db");

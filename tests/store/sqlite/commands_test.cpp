@@ -39,7 +39,7 @@ class FullDisk {
     rlimit original_{};
 };
 
-TEST_CASE("read-only commands succeed while the database cannot be written", "[R70]") {
+TEST_CASE("read-only commands succeed while the database cannot be written") {
     const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());
     const auto claim = with_request(make_claim(make_id(1)));
@@ -120,7 +120,7 @@ TEST_CASE("stored requests, checkpoints and responses are always deleted with th
     CHECK(dependent_rows(*sut) == 0);
 }
 
-TEST_CASE("stored requests count towards the byte limit of an expiry cleanup step", "[R107]") {
+TEST_CASE("stored requests count towards the byte limit of an expiry cleanup step") {
     const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 3; ++number) {
@@ -135,7 +135,7 @@ TEST_CASE("stored requests count towards the byte limit of an expiry cleanup ste
     CHECK(reaped_count(client.reap(100)) == 1);
 }
 
-TEST_CASE("an expired record is kept during the grace period, so that the reuse of its key is detected", "[R107]") {
+TEST_CASE("an expired record is kept during the grace period, so that the reuse of its key is detected") {
     const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 2; ++number) {
@@ -164,7 +164,7 @@ TEST_CASE("large stored requests that are due for delivery are returned over sev
     CHECK(client.execute(DequeueDue{8, 1h}).empty());
 }
 
-TEST_CASE("a late completion is stale once SQLite has deleted some chunks of its expired record", "[R74][R107]") {
+TEST_CASE("a late completion is stale once SQLite has deleted some chunks of its expired record") {
     const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));

@@ -10,6 +10,7 @@
 #include "store/sqlite/connection.hpp"
 #include "store/sqlite/file_lock.hpp"
 #include "support/catch.hpp"
+#include "support/skip.hpp"
 #include "support/store/stores.hpp"
 
 namespace oncegate::test::sqlite_file_lock_test {
@@ -43,7 +44,7 @@ bool check_contains(const std::string& error, const std::string& expected) {
     return error.find(expected) != std::string::npos;
 }
 
-TEST_CASE("created_path returns the absolute path only for a new database", "[R57]") {
+TEST_CASE("created_path returns the absolute path only for a new database") {
     const TempDirectory directory;
     const auto original_path = fs::current_path();
     fs::current_path(directory.path);
@@ -57,7 +58,7 @@ TEST_CASE("created_path returns the absolute path only for a new database", "[R5
     CHECK(database->created_path().empty());
 }
 
-TEST_CASE("opening a locked database fails with an error that identifies the lock holder", "[R57]") {
+TEST_CASE("opening a locked database fails with an error that identifies the lock holder") {
     const TempDirectory directory;
     const auto file = directory.path / "a.db";
     auto first = open(file);
@@ -78,7 +79,7 @@ TEST_CASE("opening a locked database fails with an error that identifies the loc
     CHECK(second->check().has_value());
 }
 
-TEST_CASE("connections use WAL mode with synchronous commits", "[R57]") {
+TEST_CASE("connections use WAL mode with synchronous commits") {
     const TempDirectory directory;
     REQUIRE(store::prepare_file(directory.path / "a.db").has_value());
     auto connection = store::SqliteConnection::open(directory.path / "a.db", 2s);
@@ -159,8 +160,8 @@ TEST_CASE("a claim on a corrupt database fails with an error that includes the p
     check_contains(outcome.error().detail, file.string());
 }
 
-TEST_CASE("a database without write permission is rejected with its path", "[R57]") {
-    if (::geteuid() != 0) return;  // switching to another user requires root
+TEST_CASE("a database without write permission is rejected with its path") {
+    if (::geteuid() != 0) return test::skip("switching to another user requires root");
     const TempDirectory directory;
     const auto file = directory.path / "a.db";
     REQUIRE(open(file)->migrate().has_value());
@@ -179,7 +180,7 @@ TEST_CASE("a database without write permission is rejected with its path", "[R57
     CHECK(status == 0);
 }
 
-TEST_CASE("claims fail after the database file is removed or replaced", "[R57]") {
+TEST_CASE("claims fail after the database file is removed or replaced") {
     const TempDirectory directory;
     const auto file = directory.path / "a.db";
     const auto database = open(file);
@@ -202,7 +203,7 @@ TEST_CASE("claims fail after the database file is removed or replaced", "[R57]")
     CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == core::State::in_flight);
 }
 
-TEST_CASE("committed claims survive the removal of the WAL file", "[R57]") {
+TEST_CASE("committed claims survive the removal of the WAL file") {
     const TempDirectory directory;
     const auto file = directory.path / "a.db";
     const auto database = open(file);
@@ -217,7 +218,7 @@ TEST_CASE("committed claims survive the removal of the WAL file", "[R57]") {
     require_claimed(client.claim(make_claim(make_id(3))));
 }
 
-TEST_CASE("replays continue while another connection holds the write lock", "[R70]") {
+TEST_CASE("replays continue while another connection holds the write lock") {
     const TempDirectory directory;
     const auto file = directory.path / "a.db";
     const auto database = open(file, 10s);

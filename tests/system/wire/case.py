@@ -110,7 +110,7 @@ class Expect:
 @dataclasses.dataclass(frozen=True)
 class Case:
     id: str
-    source: str                     # The RFC section or requirement that the case tests.
+    source: str                     # The RFC section that the case tests.
     send: object                    # The client's script: bytes, or a tuple of bytes and steps.
     expect: tuple                   # The allowed results. Oncegate must produce the first.
     responses: tuple = ()           # One upstream script per request. Further requests get 200 OK.

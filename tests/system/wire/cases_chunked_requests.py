@@ -17,13 +17,13 @@ def valid(id, body, upstream_body=b"hello", source=CHUNK, **kwargs):
 
 
 def invalid(id, body, source=CHUNK, **kwargs):
-    return rejected_body(id, source + "; R117", chunked(body + SMUGGLED), **kwargs)
+    return rejected_body(id, source, chunked(body + SMUGGLED), **kwargs)
 
 
 def incomplete(id, *steps):
     """The client half-closes during the body. The request must not be treated as complete (RFC 9112 §8)."""
     passthrough = Expect(status=(400,), closes=True, hits=0, key="free", response_optional=True)
-    return Case(id, "RFC 9112 §8; R65", (*steps, HALF_CLOSE), (passthrough,), keyed={"may_reach_upstream": False})
+    return Case(id, "RFC 9112 §8", (*steps, HALF_CLOSE), (passthrough,), keyed={"may_reach_upstream": False})
 
 
 CASES = [
@@ -109,9 +109,9 @@ CASES = [
     invalid("extension-open-quote", b'5;x="a\r\nhello\r\n' + END, EXTENSION),
     invalid("extension-empty-name", b"5;\r\nhello\r\n" + END, EXTENSION, level=STRICT, allow_repair=True),
     invalid("extension-without-semicolon", b"5 x=1\r\nhello\r\n" + END, EXTENSION),
-    invalid("extension-of-100-KB", b"5;" + b"x" * 100_000 + b"\r\nhello\r\n" + END, EXTENSION + "; R117", level=STRICT,
+    invalid("extension-of-100-KB", b"5;" + b"x" * 100_000 + b"\r\nhello\r\n" + END, EXTENSION, level=STRICT,
             allow_repair=True),
-    invalid("extension-on-every-chunk", b"1;xxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\r\nh\r\n" * 4000 + END, EXTENSION + "; R117",
+    invalid("extension-on-every-chunk", b"1;xxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\r\nh\r\n" * 4000 + END, EXTENSION,
             level=STRICT, allow_repair=True),
 
     incomplete("ends-before-the-size", chunked(b"")),
@@ -124,7 +124,7 @@ CASES = [
     incomplete("ends-in-the-trailers", chunked(HELLO + b"0\r\nX-T: 1\r\n")),
 
     # The proxy returns 413 as soon as the body exceeds the limit. A pass-through route may have forwarded part of it.
-    Case("chunked-over-the-limit", "RFC 9110 §15.5.14; R131",
+    Case("chunked-over-the-limit", "RFC 9110 §15.5.14",
          chunked((b"10000\r\n" + b"z" * 0x10000 + b"\r\n") * 17 + END),
          (Expect(status=(413,), hits=0, key="free"), Expect()), level=SHOULD, keyed={"may_reach_upstream": False}),
 ]

@@ -3,10 +3,10 @@
 from wire.case import (CLOSE, EARLY, HALF_CLOSE, READ_BODY, RECEIVE, RESET, SHOULD, STRICT, WAIT_UPSTREAM, Case, Expect,
                        bad_response, chunked, forwarded, get, post, raw_response, relayed, sized, sized_response)
 
-KEEP_ALIVE = "RFC 9112 §9.3; R127"
-PIPELINING = "RFC 9112 §9.3.2; R129"
-AFTER_ERROR = "RFC 9112 §6.3, §9.3; R114"
-DISCONNECT = "RFC 9112 §9.5, §9.3.1; R60, R62"
+KEEP_ALIVE = "RFC 9112 §9.3"
+PIPELINING = "RFC 9112 §9.3.2"
+AFTER_ERROR = "RFC 9112 §6.3, §9.3"
+DISCONNECT = "RFC 9112 §9.5, §9.3.1"
 EARLY_RESPONSE = "RFC 9112 §9.3, §9.5"
 SECOND = get(line=b"GET /wire/second HTTP/1.1")
 SMUGGLED = b"GET /wire/hidden HTTP/1.1\r\nHost: a.example\r\n\r\n"
@@ -61,9 +61,9 @@ CASES = [
          (Expect(hits=1, closes=True),), methods=("GET",), keyed=None),
     Case("http10-ignores-next-request", KEEP_ALIVE, get(line=HTTP10) + SECOND, (Expect(hits=1, closes=True),),
          methods=("GET",), keyed=None),
-    forwarded("half-closed-after-the-request", "RFC 9112 §9.6; R64", (sized(b"hello"), HALF_CLOSE),
+    forwarded("half-closed-after-the-request", "RFC 9112 §9.6", (sized(b"hello"), HALF_CLOSE),
               upstream_body=b"hello", closes=True, level=STRICT),
-    forwarded("half-closed-after-a-get", "RFC 9112 §9.6; R64", (get(), HALF_CLOSE), closes=True, level=STRICT),
+    forwarded("half-closed-after-a-get", "RFC 9112 §9.6", (get(), HALF_CLOSE), closes=True, level=STRICT),
 
     pipelined("pipelined-two", PIPELINING, get(), SECOND, bodies=(b"one", b"two")),
     pipelined("pipelined-ten", PIPELINING, *(get(line=b"GET /wire/%d HTTP/1.1" % n) for n in range(10)),
@@ -140,7 +140,7 @@ CASES = [
          (get(), RECEIVE, WAIT_UPSTREAM, post("Content-Length: 2", body=b"hi")),
          (Expect(status=(200, 200), hits=2, upstream_body=b"hi", closes=False, key="recorded"),),
          responses=((sized_response(b"ok"), RESET),), methods=("GET", "POST")),
-    Case("idle-connection-has-stray-data", "RFC 9112 §9.2; R130",
+    Case("idle-connection-has-stray-data", "RFC 9112 §9.2",
          (get(), RECEIVE, WAIT_UPSTREAM, post("Content-Length: 2", body=b"hi")),
          (Expect(status=(200, 200), hits=2, upstream_body=b"hi", body=(b"ok", b"right"), key="recorded"),),
          responses=((sized_response(b"ok"), sized_response(b"wrong")), sized_response(b"right")),
@@ -169,7 +169,7 @@ CASES = [
     relayed("interim-before-the-body", "RFC 9110 §15.2",
             (EARLY, b"HTTP/1.1 103 Early Hints\r\n\r\n", READ_BODY, sized_response(b"ok")), send=sized(b"hello"),
             body=b"ok", interim=(103,)),
-    relayed("many-responses-in-one-write", "RFC 9112 §9.2; R130", sized_response(b"ok") * 20, body=b"ok",
+    relayed("many-responses-in-one-write", "RFC 9112 §9.2", sized_response(b"ok") * 20, body=b"ok",
             reuses_upstream=False, level=SHOULD, alternatives=(Expect(body=b"ok"),)),
     relayed("response-with-bodyless-error-and-close", "RFC 9112 §9.6",
             (raw_response("Connection: close", "Content-Length: 0", status=b"HTTP/1.1 500 No"), CLOSE), status=(500,),

@@ -3,8 +3,8 @@
 from wire.case import (HALF_CLOSE, INTERIM, SHOULD, STRICT, Case, Expect, forwarded, get, post, rejected, sized,
                        sized_response)
 
-EXPECT = "RFC 9110 §10.1.1; R123"
-MAX_FORWARDS = "RFC 9110 §7.6.2; R125"
+EXPECT = "RFC 9110 §10.1.1"
+MAX_FORWARDS = "RFC 9110 §7.6.2"
 CONTINUE = b"Expect: 100-continue"
 TOO_LARGE = b"Content-Length: 2000000"
 
@@ -32,7 +32,7 @@ CASES = [
               upstream_body=b"x" * 300_000),
     # 100 Continue is optional if the body has already arrived.
     forwarded("expect-continue-body-sent-immediately", EXPECT, sized(b"hello", CONTINUE), upstream_body=b"hello"),
-    forwarded("expect-continue-upstream-also-sends-100", EXPECT + "; R124", body_after_continue(CONTINUE),
+    forwarded("expect-continue-upstream-also-sends-100", EXPECT, body_after_continue(CONTINUE),
               interim=(100,), upstream_body=b"hello",
               responses=(b"HTTP/1.1 100 Continue\r\n\r\n" + sized_response(b"ok"),),
               alternatives=(Expect(upstream_body=b"hello"),)),
@@ -47,7 +47,7 @@ CASES = [
                  client_has=("Connection: close",)),), level=SHOULD),
     rejected("expect-with-bad-framing", EXPECT, post(CONTINUE, "Content-Length: x")),
     rejected("expect-without-host", EXPECT, post(CONTINUE, "Content-Length: 5", host=None)),
-    Case("expect-with-a-bad-key", EXPECT + "; R123",
+    Case("expect-with-a-bad-key", EXPECT,
          post(CONTINUE, "Content-Length: 5", 'Idempotency-Key: "K2"').replace(b"/wire", b"/keyed"),
          (Expect(status=(400,), interim=(), closes=True, hits=0, may_reach_upstream=False),
           Expect(status=({200, 404},))), level=STRICT, keyed=None),
@@ -61,7 +61,7 @@ CASES = [
          (Expect(status=(417,), hits=0, may_reach_upstream=False, key="free"), Expect()), level=STRICT),
     Case("expect-other-on-a-get", EXPECT, get("Expect: magic"),
          (Expect(status=(417,), hits=0, may_reach_upstream=False), Expect()), level=STRICT),
-    Case("expect-continue-then-client-disconnects", EXPECT + "; R65",
+    Case("expect-continue-then-client-disconnects", EXPECT,
          (post(CONTINUE, "Content-Length: 5"), INTERIM, HALF_CLOSE),
          (Expect(status=(400,), response_optional=True, closes=True, hits=0, key="free"),),
          keyed={"may_reach_upstream": False}),
@@ -91,7 +91,7 @@ CASES = [
     forwarded("get-hops-may-be-ignored", MAX_FORWARDS, get("Max-Forwards: 0"), upstream_has=("Max-Forwards: 0",),
               level=STRICT, alternatives=(Expect(),)),
 
-    Case("connect", "RFC 9110 §9.3.6; R135", b"CONNECT a.example:443 HTTP/1.1\r\nHost: a.example:443\r\n\r\n",
+    Case("connect", "RFC 9110 §9.3.6", b"CONNECT a.example:443 HTTP/1.1\r\nHost: a.example:443\r\n\r\n",
          (Expect(status=({405, 501},), closes=True, hits=0, may_reach_upstream=False), Expect(status=(400,), hits=0)),
          level=STRICT),
     Case("connect-without-port", "RFC 9110 §9.3.6; RFC 9112 §3.2.3",
@@ -99,26 +99,26 @@ CASES = [
          (Expect(status=({400, 405, 501},), closes=True, hits=0, may_reach_upstream=False),), level=SHOULD),
     Case("connect-with-a-path", "RFC 9112 §3.2.3", b"CONNECT /wire HTTP/1.1\r\nHost: a.example\r\n\r\n",
          (Expect(status=({400, 405, 501},), closes=True, hits=0, may_reach_upstream=False),), level=SHOULD),
-    Case("connect-then-bytes", "RFC 9110 §9.3.6; R135",
+    Case("connect-then-bytes", "RFC 9110 §9.3.6",
          b"CONNECT a.example:443 HTTP/1.1\r\nHost: a.example:443\r\n\r\n"
          b"GET /wire HTTP/1.1\r\nHost: a.example\r\n\r\n",
          (Expect(status=({400, 405, 501},), closes=True, hits=0, may_reach_upstream=False),), level=STRICT),
 
-    Case("body-over-the-limit", "RFC 9110 §15.5.14; R131", post(TOO_LARGE),
+    Case("body-over-the-limit", "RFC 9110 §15.5.14", post(TOO_LARGE),
          (Expect(status=(413,), closes=True, hits=0, may_reach_upstream=False, key="free",
                  client_has=("Connection: close",)), Expect(status=({200, 413},))), level=STRICT),
-    Case("body-over-the-limit-sent", "RFC 9110 §15.5.14; R128, R131", post(TOO_LARGE, body=b"x" * 2_000_000),
+    Case("body-over-the-limit-sent", "RFC 9110 §15.5.14", post(TOO_LARGE, body=b"x" * 2_000_000),
          (Expect(status=(413,), closes=True, hits=0, may_reach_upstream=False, key="free"),
           Expect(status=({200, 413},))), level=STRICT),
-    Case("body-at-the-limit", "R131", sized(b"x" * (1 << 20)),
+    Case("body-at-the-limit", "RFC 9110 §15.5.14", sized(b"x" * (1 << 20)),
          (Expect(hits=1, upstream_body=b"x" * (1 << 20), key="recorded"),), level=STRICT),
-    Case("body-huge", "RFC 9110 §15.5.14; R131", post("Content-Length: 9223372036854775807"),
+    Case("body-huge", "RFC 9110 §15.5.14", post("Content-Length: 9223372036854775807"),
          (Expect(status=({400, 413},), closes=True, hits=0, may_reach_upstream=False, key="free"),), level=SHOULD),
     # A request with a truncated body must not be treated as complete.
-    Case("body-ends-early", "RFC 9112 §8; R65", (post("Content-Length: 10", body=b"half"), HALF_CLOSE),
+    Case("body-ends-early", "RFC 9112 §8", (post("Content-Length: 10", body=b"half"), HALF_CLOSE),
          (Expect(status=(400,), response_optional=True, closes=True, hits=0, key="free"),),
          keyed={"may_reach_upstream": False}),
-    Case("body-never-sent", "RFC 9112 §8; R65", (post("Content-Length: 10"), HALF_CLOSE),
+    Case("body-never-sent", "RFC 9112 §8", (post("Content-Length: 10"), HALF_CLOSE),
          (Expect(status=(400,), response_optional=True, closes=True, hits=0, key="free"),),
          keyed={"may_reach_upstream": False}),
 ]

@@ -2,9 +2,9 @@
 
 from wire.case import SHOULD, STRICT, Case, Expect, chunked, forwarded, get, relayed, sized, sized_response
 
-CONNECTION_OPTION = "RFC 9110 §7.6.1; R121"
-HOP_BY_HOP = "RFC 9110 §7.6.1; R75"
-VIA = "RFC 9110 §7.6.3; R122"
+CONNECTION_OPTION = "RFC 9110 §7.6.1"
+HOP_BY_HOP = "RFC 9110 §7.6.1"
+VIA = "RFC 9110 §7.6.3"
 
 
 def request_case(id, *lines, upstream_lacks, upstream_has=("X-Stays: 1",), source=CONNECTION_OPTION, **kwargs):
@@ -79,21 +79,21 @@ CASES = [
                  source=HOP_BY_HOP, level=SHOULD),
     request_case("proxy-connection-close-is-ignored", "Proxy-Connection: close", upstream_lacks=("Proxy-Connection",),
                  source=HOP_BY_HOP, level=SHOULD),
-    request_case("te-field", "TE: trailers", "Connection: TE", upstream_lacks=("TE",), source="RFC 9110 §10.1.4; R75"),
+    request_case("te-field", "TE: trailers", "Connection: TE", upstream_lacks=("TE",), source="RFC 9110 §10.1.4"),
     request_case("te-field-not-in-connection", "TE: trailers, gzip;q=0.5", upstream_lacks=("TE",), source=HOP_BY_HOP,
                  level=SHOULD),
     request_case("trailer-field-without-trailers", "Trailer: X-T", upstream_lacks=("Trailer",), source=HOP_BY_HOP,
                  level=STRICT, alternatives=(Expect(),)),
     request_case("upgrade-field", "Upgrade: websocket", "Connection: Upgrade", upstream_lacks=("Upgrade", "Connection"),
-                 source="RFC 9110 §7.8; R135"),
+                 source="RFC 9110 §7.8"),
     request_case("upgrade-field-not-in-connection", "Upgrade: websocket", upstream_lacks=("Upgrade",),
                  source=HOP_BY_HOP, level=SHOULD),
     request_case("upgrade-h2c", "Upgrade: h2c", "HTTP2-Settings: AAMAAABkAAQAAP__",
                  "Connection: Upgrade, HTTP2-Settings", upstream_lacks=("Upgrade", "HTTP2-Settings", "Connection"),
-                 source="RFC 9110 §7.8; R135"),
+                 source="RFC 9110 §7.8"),
     request_case("upgrade-websocket-handshake", "Upgrade: websocket", "Connection: keep-alive, Upgrade",
                  "Sec-WebSocket-Version: 13", "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==",
-                 upstream_lacks=("Upgrade", "Connection"), source="RFC 9110 §7.8; R135"),
+                 upstream_lacks=("Upgrade", "Connection"), source="RFC 9110 §7.8"),
     request_case("proxy-authorization", "Proxy-Authorization: Basic x", upstream_lacks=("Proxy-Authorization",),
                  source=HOP_BY_HOP, level=STRICT, alternatives=(Expect(),)),
     request_case("proxy-authenticate-from-client", "Proxy-Authenticate: Basic", upstream_lacks=("Proxy-Authenticate",),
@@ -131,7 +131,7 @@ CASES = [
     response_case("response-proxy-connection", "Proxy-Connection: keep-alive", client_lacks=("Proxy-Connection",),
                   source=HOP_BY_HOP, level=SHOULD),
     response_case("response-upgrade", "Upgrade: h2c", "Connection: Upgrade", client_lacks=("Upgrade",),
-                  source="RFC 9110 §7.8; R135"),
+                  source="RFC 9110 §7.8"),
     response_case("response-proxy-authenticate", "Proxy-Authenticate: Basic", client_lacks=("Proxy-Authenticate",),
                   source=HOP_BY_HOP, level=STRICT, alternatives=(Expect(),)),
     response_case("response-te", "TE: trailers", client_lacks=("TE",), source=HOP_BY_HOP, level=SHOULD),

@@ -5,10 +5,10 @@ an absolute-form target overrides it."""
 
 from wire.case import SHOULD, STRICT, Expect, forwarded, get, post, rejected
 
-HOST = "RFC 9112 §3.2; RFC 9110 §7.2; R118"
+HOST = "RFC 9112 §3.2; RFC 9110 §7.2"
 FORM = "RFC 9112 §3.2"
-ABSOLUTE = "RFC 9112 §3.2.2; R118"
-UNCHANGED = "RFC 9110 §7.7, RFC 9112 §3.2.1; R126"
+ABSOLUTE = "RFC 9112 §3.2.2"
+UNCHANGED = "RFC 9110 §7.7, RFC 9112 §3.2.1"
 
 
 def bad_host(id, *lines, **kwargs):

@@ -2,10 +2,10 @@
 
 from wire.case import SHOULD, STRICT, Expect, forwarded, post, rejected, sized
 
-NAME = "RFC 9112 §5.1; RFC 9110 §5.1; R119"
-VALUE = "RFC 9110 §5.5; R119"
-FOLD = "RFC 9112 §5.2; R119"
-PRESERVED = "RFC 9110 §5.1, §5.3, §5.5; R150"
+NAME = "RFC 9112 §5.1; RFC 9110 §5.1"
+VALUE = "RFC 9110 §5.5"
+FOLD = "RFC 9112 §5.2"
+PRESERVED = "RFC 9110 §5.1, §5.3, §5.5"
 
 
 def bad_header(id, line, source=NAME, **kwargs):
@@ -42,7 +42,7 @@ CASES = [
     bad_header("name-with-del", b"X\x7fA: 1", allow_repair=True),
     bad_header("name-with-obs-text", b"X\xe9A: 1", allow_repair=True),
     bad_header("name-with-utf8", "X-é: 1".encode(), allow_repair=True),
-    bad_header("name-with-bare-cr", b"X\rA: 1", "RFC 9112 §2.2; R119", allow_repair=True),
+    bad_header("name-with-bare-cr", b"X\rA: 1", "RFC 9112 §2.2", allow_repair=True),
 
     bad_header("value-with-nul", b"X-A: a\x00b", VALUE, allow_repair=True),
     bad_header("value-with-nul-first", b"X-A: \x00", VALUE, allow_repair=True),
@@ -83,14 +83,14 @@ CASES = [
     preserved("field-quoted-comma", 'X-List: "a,b", c'),
     preserved("field-repeated-not-merged", "X-R: 1", "X-Other: x", "X-R: 2", "x-r: 3"),
     preserved("field-cookies-not-merged", "Cookie: a=1", "Cookie: b=2"),
-    preserved("field-authorization", "Authorization: Bearer abc.def==", source="RFC 9110 §11.6.2; R133"),
+    preserved("field-authorization", "Authorization: Bearer abc.def==", source="RFC 9110 §11.6.2"),
     preserved("field-cache-control", "Cache-Control: no-cache", "Pragma: no-cache"),
-    preserved("field-conditional", 'If-Match: "x"', 'If-None-Match: "y"', source=PRESERVED + "; R137"),
+    preserved("field-conditional", 'If-Match: "x"', 'If-None-Match: "y"', source=PRESERVED),
     preserved("field-range", "Range: bytes=0-1"),
     preserved("field-date", "Date: Tue, 15 Nov 1994 08:12:31 GMT"),
     preserved("field-content-fields", "Content-Type: text/plain", "Content-Encoding: gzip", "Content-Language: de",
               "Content-MD5: xx"),
-    preserved("field-cdn-loop", "CDN-Loop: other", source="RFC 8586 §2; R134"),
+    preserved("field-cdn-loop", "CDN-Loop: other", source="RFC 8586 §2"),
     preserved("field-early-data", "Priority: u=1", "DNT: 1"),
     preserved("field-long", "X-Long: " + "v" * 8000, level=SHOULD),
     preserved("field-many", *(f"X-{number}: {number}" for number in range(200)), level=SHOULD),
@@ -99,11 +99,11 @@ CASES = [
     forwarded("field-without-space", "RFC 9112 §5.1", sized(b"hi", "X-A:tight"), upstream_has=("X-A: tight",),
               alternatives=(Expect(upstream_has=("X-A:tight",)),)),
 
-    rejected("head-too-large-one-field", "RFC 9110 §5.4; RFC 6585 §5; R131", sized(b"", "X-A: " + "v" * 70_000), 431,
+    rejected("head-too-large-one-field", "RFC 9110 §5.4; RFC 6585 §5", sized(b"", "X-A: " + "v" * 70_000), 431,
              level=STRICT, allow_repair=True),
-    rejected("head-too-large-many-fields", "RFC 9110 §5.4; RFC 6585 §5; R131",
+    rejected("head-too-large-many-fields", "RFC 9110 §5.4; RFC 6585 §5",
              sized(b"", *("X-A: " + "v" * 60 for _ in range(2000))), 431, level=STRICT, allow_repair=True),
-    rejected("head-too-large-long-name", "RFC 9110 §5.4; RFC 6585 §5; R131", sized(b"", "X" * 70_000 + ": v"), 431,
+    rejected("head-too-large-long-name", "RFC 9110 §5.4; RFC 6585 §5", sized(b"", "X" * 70_000 + ": v"), 431,
              level=STRICT, allow_repair=True),
     # Only the proxy may set these headers, so it removes the client's values.
     forwarded("forwarded-attempt-from-client", "Oncegate behaviour",

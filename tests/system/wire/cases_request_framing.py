@@ -8,8 +8,8 @@ from wire.case import SHOULD, STRICT, chunked, forwarded, get, post, rejected, s
 SMUGGLED = b"POST /wire/hidden HTTP/1.1\r\nHost: a.example\r\nContent-Length: 0\r\n\r\n"
 EMPTY = b"0\r\n\r\n"
 TE = b"Transfer-Encoding: chunked"
-LENGTH = "RFC 9112 §6.3 item 5; RFC 9110 §8.6; R115"
-CODING = "RFC 9112 §6.1, §6.3 item 4; R116"
+LENGTH = "RFC 9112 §6.3 item 5; RFC 9110 §8.6"
+CODING = "RFC 9112 §6.1, §6.3 item 4"
 
 
 def bad_length(id, *values, level="MUST", **kwargs):
@@ -23,7 +23,7 @@ def bad_coding(id, *values, status=frozenset({400, 501}), body=EMPTY, **kwargs):
                     status, **kwargs)
 
 
-BOTH = "RFC 9112 §6.1, §6.3 item 3; R114"
+BOTH = "RFC 9112 §6.1, §6.3 item 3"
 
 CASES = [
     forwarded("length-zero", LENGTH, sized(b""), upstream_body=b""),
@@ -34,7 +34,7 @@ CASES = [
     forwarded("length-no-space", "RFC 9112 §5.1", post("Content-Length:5", body=b"hello"), upstream_body=b"hello"),
     forwarded("length-name-in-upper-case", "RFC 9110 §5.1", post("CONTENT-LENGTH: 5", body=b"hello"),
               upstream_body=b"hello"),
-    forwarded("length-binary-body", "RFC 9110 §6.4; R85", sized(bytes(range(256)) * 4),
+    forwarded("length-binary-body", "RFC 9110 §6.4", sized(bytes(range(256)) * 4),
               upstream_body=bytes(range(256)) * 4),
     forwarded("body-like-a-request", "RFC 9112 §6.3", sized(b"GET / HTTP/1.1\r\n\r\n"),
               upstream_body=b"GET / HTTP/1.1\r\n\r\n"),
@@ -131,33 +131,33 @@ CASES = [
     bad_coding("coding-gzip-then-chunked-two-lines", b"gzip", b"chunked", level=SHOULD),
     bad_coding("coding-identity-then-chunked", b"identity, chunked", level=SHOULD),
     bad_coding("coding-unknown-then-chunked", b"cow, chunked", level=SHOULD),
-    rejected("coding-on-http10", "RFC 9112 §6.1; R116", chunked(EMPTY + SMUGGLED, line=b"POST /wire HTTP/1.0")),
-    rejected("coding-on-http10-with-length", "RFC 9112 §6.1; R116",
+    rejected("coding-on-http10", "RFC 9112 §6.1", chunked(EMPTY + SMUGGLED, line=b"POST /wire HTTP/1.0")),
+    rejected("coding-on-http10-with-length", "RFC 9112 §6.1",
              chunked(EMPTY + SMUGGLED, "Content-Length: 5", line=b"POST /wire HTTP/1.0")),
-    rejected("coding-on-http10-keep-alive", "RFC 9112 §6.1; R116",
+    rejected("coding-on-http10-keep-alive", "RFC 9112 §6.1",
              chunked(EMPTY + SMUGGLED, "Connection: keep-alive", line=b"POST /wire HTTP/1.0")),
-    rejected("coding-space-before-colon", "RFC 9112 §5.1; R119",
+    rejected("coding-space-before-colon", "RFC 9112 §5.1",
              post("Transfer-Encoding : chunked", body=EMPTY + SMUGGLED)),
-    rejected("coding-tab-before-colon", "RFC 9112 §5.1; R119",
+    rejected("coding-tab-before-colon", "RFC 9112 §5.1",
              post("Transfer-Encoding\t: chunked", body=EMPTY + SMUGGLED)),
-    rejected("length-space-before-colon", "RFC 9112 §5.1; R119", post("Content-Length : 5", body=b"hello")),
+    rejected("length-space-before-colon", "RFC 9112 §5.1", post("Content-Length : 5", body=b"hello")),
     rejected("coding-nul-before-colon", CODING, post(b"Transfer-Encoding\x00: chunked", body=EMPTY + SMUGGLED)),
     rejected("coding-obs-text-before-colon", CODING, post(b"Transfer-Encoding\xa0: chunked", body=EMPTY + SMUGGLED),
              allow_repair=True),
-    rejected("coding-after-a-fold", "RFC 9112 §5.2; R119", sized(b"", "X-A: 1\r\n\tTransfer-Encoding: chunked"),
+    rejected("coding-after-a-fold", "RFC 9112 §5.2", sized(b"", "X-A: 1\r\n\tTransfer-Encoding: chunked"),
              allow_repair=True),
-    rejected("coding-after-a-bare-lf", "RFC 9112 §2.2; R119", sized(b"", b"X-A: 1\nTransfer-Encoding: chunked"),
+    rejected("coding-after-a-bare-lf", "RFC 9112 §2.2", sized(b"", b"X-A: 1\nTransfer-Encoding: chunked"),
              level=STRICT, allow_repair=True),
-    rejected("coding-after-a-bare-cr", "RFC 9112 §2.2; R119", sized(b"", b"X-A: 1\rTransfer-Encoding: chunked"),
+    rejected("coding-after-a-bare-cr", "RFC 9112 §2.2", sized(b"", b"X-A: 1\rTransfer-Encoding: chunked"),
              allow_repair=True),
-    rejected("coding-after-two-bare-cr", "RFC 9112 §2.2; R119", sized(b"", b"X-A: 1\r\rTransfer-Encoding: chunked"),
+    rejected("coding-after-two-bare-cr", "RFC 9112 §2.2", sized(b"", b"X-A: 1\r\rTransfer-Encoding: chunked"),
              allow_repair=True),
-    rejected("length-after-a-bare-lf", "RFC 9112 §2.2; R119", post(b"X-A: 1\nContent-Length: 5", body=b"hello"),
+    rejected("length-after-a-bare-lf", "RFC 9112 §2.2", post(b"X-A: 1\nContent-Length: 5", body=b"hello"),
              level=STRICT, allow_repair=True),
     rejected("lengths-one-with-a-space", LENGTH, post("Content-Length: 5", "Content-Length : 0", body=b"hello")),
-    rejected("coding-folded", "RFC 9112 §5.2; R119", post("Transfer-Encoding:\r\n chunked", body=EMPTY + SMUGGLED),
+    rejected("coding-folded", "RFC 9112 §5.2", post("Transfer-Encoding:\r\n chunked", body=EMPTY + SMUGGLED),
              allow_repair=True),
-    rejected("length-folded", "RFC 9112 §5.2; R119", post("Content-Length:\r\n 5", body=b"hello"), allow_repair=True),
+    rejected("length-folded", "RFC 9112 §5.2", post("Content-Length:\r\n 5", body=b"hello"), allow_repair=True),
     # Headers with similar names are ordinary headers (RFC 9110 §5.1) and must not affect framing.
     forwarded("similar-name-underscore", "RFC 9110 §5.1", post("Content_Length: 9", "Content-Length: 5", body=b"hello"),
               upstream_body=b"hello"),
@@ -167,22 +167,22 @@ CASES = [
               post("X-Transfer-Encoding: chunked", "Content-Length: 5", body=b"hello"), upstream_body=b"hello",
               upstream_has=("X-Transfer-Encoding: chunked",)),
 
-    forwarded("body-on-get", "RFC 9110 §9.3.1; RFC 9112 §6.3; R136", get("Content-Length: 5", body=b"hello"),
+    forwarded("body-on-get", "RFC 9110 §9.3.1; RFC 9112 §6.3", get("Content-Length: 5", body=b"hello"),
               upstream_body=b"hello", hits=1),
-    forwarded("body-on-delete", "RFC 9110 §9.3.5; R136",
+    forwarded("body-on-delete", "RFC 9110 §9.3.5",
               get("Content-Length: 5", line=b"DELETE /wire HTTP/1.1", body=b"hello"), upstream_body=b"hello"),
-    forwarded("body-on-options", "RFC 9110 §9.3.7; R136",
+    forwarded("body-on-options", "RFC 9110 §9.3.7",
               get("Content-Length: 5", line=b"OPTIONS /wire HTTP/1.1", body=b"hello"), upstream_body=b"hello"),
-    forwarded("body-on-head", "RFC 9110 §9.3.2; R136",
+    forwarded("body-on-head", "RFC 9110 §9.3.2",
               get("Content-Length: 5", line=b"HEAD /wire HTTP/1.1", body=b"hello"), upstream_body=b"hello",
               methods=("HEAD",), body=b""),
-    forwarded("body-on-unknown-method", "RFC 9110 §9.1; R136",
+    forwarded("body-on-unknown-method", "RFC 9110 §9.1",
               get("Content-Length: 5", line=b"BREW /wire HTTP/1.1", body=b"hello"), upstream_body=b"hello"),
-    forwarded("chunked-body-on-get", "RFC 9112 §6.3; R136", get(TE, body=b"5\r\nhello\r\n" + EMPTY),
+    forwarded("chunked-body-on-get", "RFC 9112 §6.3", get(TE, body=b"5\r\nhello\r\n" + EMPTY),
               upstream_body=b"hello"),
-    forwarded("chunked-body-on-delete", "RFC 9112 §6.3; R136",
+    forwarded("chunked-body-on-delete", "RFC 9112 §6.3",
               get(TE, line=b"DELETE /wire HTTP/1.1", body=b"5\r\nhello\r\n" + EMPTY), upstream_body=b"hello"),
-    forwarded("request-in-body-on-get", "RFC 9112 §6.3; R136",
+    forwarded("request-in-body-on-get", "RFC 9112 §6.3",
               get(b"Content-Length: %d" % len(SMUGGLED), body=SMUGGLED), upstream_body=SMUGGLED),
 ]
 

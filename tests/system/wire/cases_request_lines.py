@@ -4,7 +4,7 @@ from wire.case import SHOULD, STRICT, Case, Expect, forwarded, get, post, reject
 
 LINE = "RFC 9112 §3"
 VERSION = "RFC 9112 §2.3"
-PARSING = "RFC 9112 §2.2; R119"
+PARSING = "RFC 9112 §2.2"
 NEXT_REQUEST = b"GET /wire/second HTTP/1.1\r\nHost: a.example\r\n\r\n"
 
 
@@ -26,7 +26,7 @@ CASES = [
              allow_repair=True),
     forwarded("unknown-method", "RFC 9110 §9.1", get(line=b"BREW /wire HTTP/1.1"), line=b"BREW /wire HTTP/1.1"),
     # Methods are case-sensitive, but many upstreams ignore case. A miscased method could therefore bypass a policy.
-    Case("method-is-case-sensitive", "RFC 9110 §9.1; R1", get(line=b"get /wire HTTP/1.1"),
+    Case("method-is-case-sensitive", "RFC 9110 §9.1", get(line=b"get /wire HTTP/1.1"),
          (Expect(status=(400,), closes=True, hits=0, may_reach_upstream=False),
           Expect(hits=1, line=b"get /wire HTTP/1.1"), Expect(status=({400, 405, 501},)))),
     forwarded("method-of-every-token-character", "RFC 9110 §9.1, §5.6.2",
@@ -102,24 +102,24 @@ CASES = [
     rejected("blank-line-of-spaces", PARSING,
              b"POST /wire HTTP/1.1\r\n  \r\nHost: a.example\r\nContent-Length: 0\r\n\r\n", allow_repair=True),
 
-    forwarded("target-of-8000-bytes", "RFC 9112 §3 (at least 8000 octets); R131",
+    forwarded("target-of-8000-bytes", "RFC 9112 §3 (at least 8000 octets)",
               get(line=b"GET /wire/" + b"a" * 7980 + b" HTTP/1.1"), line=b"GET /wire/" + b"a" * 7980 + b" HTTP/1.1",
               level=SHOULD),
-    rejected("target-too-long", "RFC 9112 §3; RFC 9110 §15.5.15; R131",
+    rejected("target-too-long", "RFC 9112 §3; RFC 9110 §15.5.15",
              get(line=b"GET /wire/" + b"a" * 50_000 + b" HTTP/1.1"), 414),
-    rejected("target-longer-than-a-head", "RFC 9112 §3; RFC 9110 §15.5.15; R131",
+    rejected("target-longer-than-a-head", "RFC 9112 §3; RFC 9110 §15.5.15",
              get(line=b"GET /wire/" + b"a" * 200_000 + b" HTTP/1.1"), 414),
-    rejected("query-too-long", "RFC 9112 §3; RFC 9110 §15.5.15; R131",
+    rejected("query-too-long", "RFC 9112 §3; RFC 9110 §15.5.15",
              get(line=b"GET /wire?" + b"a" * 50_000 + b" HTTP/1.1"), 414),
     rejected("method-too-long", "RFC 9112 §3", get(line=b"M" * 100_000 + b" /wire HTTP/1.1"), {400, 414, 431, 501},
              level=SHOULD),
     Case("empty-connection-closed", "RFC 9112 §9.5", ("half close",),
          (Expect(status=(400,), response_optional=True, closes=True, hits=0, may_reach_upstream=False),)),
-    Case("half-a-line", "RFC 9112 §8; R65", (b"POST /wi", "half close"),
+    Case("half-a-line", "RFC 9112 §8", (b"POST /wi", "half close"),
          (Expect(status=(400,), response_optional=True, closes=True, hits=0, may_reach_upstream=False),)),
-    Case("half-a-head", "RFC 9112 §8; R65", (b"POST /wire HTTP/1.1\r\nHost: a.example\r\nContent-Le", "half close"),
+    Case("half-a-head", "RFC 9112 §8", (b"POST /wire HTTP/1.1\r\nHost: a.example\r\nContent-Le", "half close"),
          (Expect(status=(400,), response_optional=True, closes=True, hits=0, may_reach_upstream=False),)),
-    Case("head-without-its-empty-line", "RFC 9112 §8; R69",
+    Case("head-without-its-empty-line", "RFC 9112 §8",
          (b"GET /wire HTTP/1.1\r\nHost: a.example\r\n", "half close"),
          (Expect(status=(400,), response_optional=True, closes=True, hits=0, may_reach_upstream=False),)),
 ]

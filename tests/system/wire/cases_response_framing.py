@@ -3,12 +3,12 @@
 from wire.case import (CLOSE, RESET, SHOULD, STRICT, Case, Expect, bad_response, get, raw_response, relayed, sized,
                        sized_response, truncated_response)
 
-LENGTH = "RFC 9112 §6.3 item 5; R120"
-CODING = "RFC 9112 §6.1, §6.3 item 4; R120"
-CHUNK = "RFC 9112 §7.1; R120, R147"
-INCOMPLETE = "RFC 9112 §8; R87, R147"
-BODILESS = "RFC 9112 §6.3 item 1; R76"
-EXTRA = "RFC 9112 §9.2, §6.3; R130"
+LENGTH = "RFC 9112 §6.3 item 5"
+CODING = "RFC 9112 §6.1, §6.3 item 4"
+CHUNK = "RFC 9112 §7.1"
+INCOMPLETE = "RFC 9112 §8"
+BODILESS = "RFC 9112 §6.3 item 1"
+EXTRA = "RFC 9112 §9.2, §6.3"
 TE = b"Transfer-Encoding: chunked"
 END = b"0\r\n\r\n"
 STREAMED = {"truncated": True, "status": (200,)}
@@ -55,8 +55,8 @@ CASES = [
     relayed("response-length-zero", LENGTH, sized_response(b""), body=b"", closes=False, reuses_upstream=True),
     relayed("response-length-leading-zeros", LENGTH, raw_response("Content-Length: 0002", body=b"ok"), body=b"ok",
             closes=False),
-    relayed("response-binary", "RFC 9110 §6.4; R85", sized_response(bytes(range(256)) * 8), body=bytes(range(256)) * 8),
-    relayed("response-of-a-megabyte", "RFC 9110 §6.4; R85", sized_response(b"0123456789abcdef" * 65_536),
+    relayed("response-binary", "RFC 9110 §6.4", sized_response(bytes(range(256)) * 8), body=bytes(range(256)) * 8),
+    relayed("response-of-a-megabyte", "RFC 9110 §6.4", sized_response(b"0123456789abcdef" * 65_536),
             body=b"0123456789abcdef" * 65_536),
     relayed("response-like-a-response", "RFC 9112 §6.3", sized_response(STRAY), body=STRAY, closes=False),
     bad_length("response-length-list-of-equal-values", b"2, 2", level=STRICT, allow_repair=True),
@@ -75,9 +75,9 @@ CASES = [
     bad_response("response-length-nul", LENGTH, raw_response(b"Content-Length: 2\x00", body=b"ok")),
 
     # If both headers are present, Transfer-Encoding takes precedence, but §6.3 item 3 recommends reporting an error.
-    bad_response("response-both-framings", "RFC 9112 §6.3 item 3; R120",
+    bad_response("response-both-framings", "RFC 9112 §6.3 item 3",
                  raw_response(TE, "Content-Length: 9", body=b"2\r\nok\r\n" + END), level=STRICT, allow_repair=True),
-    bad_response("response-both-framings-length-first", "RFC 9112 §6.3 item 3; R120",
+    bad_response("response-both-framings-length-first", "RFC 9112 §6.3 item 3",
                  raw_response("Content-Length: 2", TE, body=b"2\r\nok\r\n" + END), level=STRICT, allow_repair=True),
     # The proxy does not offer other codings in TE (§7.4), so it does not try to decode them.
     bad_coding("response-coding-gzip", "Transfer-Encoding: gzip", level=STRICT, allow_repair=True),
@@ -95,7 +95,7 @@ CASES = [
     bad_coding("response-coding-vertical-tab", b"Transfer-Encoding: \x0bchunked"),
     bad_coding("response-coding-space-before-colon", "Transfer-Encoding : chunked", allow_repair=True),
     # Transfer-Encoding in an HTTP/1.0 message is a framing error (§6.1).
-    bad_response("response-coding-on-http10", "RFC 9112 §6.1; R120",
+    bad_response("response-coding-on-http10", "RFC 9112 §6.1",
                  (raw_response(TE, status=b"HTTP/1.0 200 OK", body=b"2\r\nok\r\n" + END), CLOSE), level=STRICT,
                  allow_repair=True),
 
@@ -111,7 +111,7 @@ CASES = [
     valid_chunks("response-chunks-many", b"1\r\nx\r\n" * 3000 + END, b"x" * 3000),
     relayed("response-chunks-coding-uppercase", "RFC 9112 §7",
             raw_response("Transfer-Encoding: Chunked", body=b"2\r\nok\r\n" + END), body=b"ok"),
-    relayed("response-chunks-to-http10", "RFC 9112 §6.1; R127", raw_response(TE, body=b"2\r\nok\r\n" + END),
+    relayed("response-chunks-to-http10", "RFC 9112 §6.1", raw_response(TE, body=b"2\r\nok\r\n" + END),
             send=HTTP10, body=b"ok", client_lacks=("Transfer-Encoding",), closes=True),
 
     bad_chunks("response-size-word", b"x\r\nok\r\n" + END),
@@ -171,9 +171,9 @@ CASES = [
             body=b"z" * 400_000, reuses_upstream=False),
     relayed("until-close-http10", "RFC 9112 §6.3 item 8", (raw_response(status=b"HTTP/1.0 200 OK", body=b"old"), CLOSE),
             body=b"old", reuses_upstream=False),
-    relayed("until-close-to-http10", "RFC 9112 §6.3 item 8; R127", (raw_response(body=b"to the end"), CLOSE),
+    relayed("until-close-to-http10", "RFC 9112 §6.3 item 8", (raw_response(body=b"to the end"), CLOSE),
             send=HTTP10, body=b"to the end", client_lacks=("Transfer-Encoding",), closes=True),
-    relayed("until-close-to-http10-keep-alive", "RFC 9112 §6.3, §9.3; R127", (raw_response(body=b"to the end"), CLOSE),
+    relayed("until-close-to-http10-keep-alive", "RFC 9112 §6.3, §9.3", (raw_response(body=b"to the end"), CLOSE),
             send=get("Connection: keep-alive", line=b"GET /wire HTTP/1.0"), body=b"to the end",
             client_lacks=("Transfer-Encoding",), closes=True),
     relayed("until-close-until-the-next-response", "RFC 9112 §6.3 item 8", (raw_response(body=b"ok" + STRAY), CLOSE),

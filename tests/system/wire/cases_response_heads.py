@@ -5,9 +5,9 @@ version instead."""
 
 from wire.case import CLOSE, SHOULD, STRICT, Expect, bad_response, get, raw_response, relayed, sized_response
 
-LINE = "RFC 9112 §4; RFC 9110 §2.2; R120"
-FIELD = "RFC 9112 §5; RFC 9110 §2.2, §5.5; R120"
-PRESERVED = "RFC 9110 §5.1, §5.3, §5.5; R74"
+LINE = "RFC 9112 §4; RFC 9110 §2.2"
+FIELD = "RFC 9112 §5; RFC 9110 §2.2, §5.5"
+PRESERVED = "RFC 9110 §5.1, §5.3, §5.5"
 
 
 def bad_line(id, status_line, **kwargs):
@@ -93,9 +93,9 @@ CASES = [
     bad_line("reason-control", b"HTTP/1.1 200 O\x01K"),
     bad_line("reason-bare-cr", b"HTTP/1.1 200 O\rK"),
     bad_line("reason-escape", b"HTTP/1.1 200 \x1b[2J"),
-    bad_response("status-line-bare-lf", "RFC 9112 §2.2; R120", b"HTTP/1.1 200 OK\nContent-Length: 2\r\n\r\nok",
+    bad_response("status-line-bare-lf", "RFC 9112 §2.2", b"HTTP/1.1 200 OK\nContent-Length: 2\r\n\r\nok",
                  allow_repair=True, level=STRICT),
-    bad_response("head-bare-lf", "RFC 9112 §2.2; R120", b"HTTP/1.1 200 OK\nContent-Length: 2\n\nok", allow_repair=True,
+    bad_response("head-bare-lf", "RFC 9112 §2.2", b"HTTP/1.1 200 OK\nContent-Length: 2\n\nok", allow_repair=True,
                  level=STRICT),
     bad_response("http09-response", LINE, (b"hello, I am a body\n", CLOSE)),
     bad_response("html-response", LINE, (b"<html>\r\n\r\n</html>", CLOSE)),
@@ -112,20 +112,20 @@ CASES = [
     bad_header("response-name-with-obs-text", b"X\xe9A: 1"),
     bad_header("response-name-with-control", b"X\x01A: 1"),
     # A proxy must not forward whitespace before the colon (§5.1). Oncegate rejects the response.
-    bad_header("response-space-before-colon", "X-A : 1", "RFC 9112 §5.1; R120"),
-    bad_header("response-tab-before-colon", "X-A\t: 1", "RFC 9112 §5.1; R120"),
-    bad_header("response-length-space-before-colon", "Content-Length : 2", "RFC 9112 §5.1; R120"),
-    bad_header("response-value-nul", b"X-A: a\x00b", "RFC 9110 §5.5; R120"),
-    bad_header("response-value-bare-cr", b"X-A: a\rb", "RFC 9112 §2.2; RFC 9110 §5.5; R120"),
-    bad_header("response-value-bare-cr-splitting", b"X-A: a\r\rSet-Cookie: b", "RFC 9112 §2.2; RFC 9110 §5.5; R120"),
-    bad_header("response-value-bare-lf", b"X-A: a\nX-B: b", "RFC 9112 §2.2; RFC 9110 §5.5; R120", level=STRICT),
-    bad_header("response-value-control", b"X-A: a\x01b", "RFC 9110 §5.5; R120", level=STRICT),
-    bad_header("response-value-del", b"X-A: a\x7fb", "RFC 9110 §5.5; R120", level=STRICT),
-    bad_header("response-fold", "X-A: 1\r\n 2", "RFC 9112 §5.2; R120"),
-    bad_header("response-fold-tab", "X-A: 1\r\n\t2", "RFC 9112 §5.2; R120"),
-    bad_header("response-fold-empty", "X-A:\r\n 2", "RFC 9112 §5.2; R120"),
-    bad_header("response-fold-hiding-a-length", "X-A: 1\r\n Content-Length: 9", "RFC 9112 §5.2; R120"),
-    bad_response("response-space-before-first-field", "RFC 9112 §2.2; R120",
+    bad_header("response-space-before-colon", "X-A : 1", "RFC 9112 §5.1"),
+    bad_header("response-tab-before-colon", "X-A\t: 1", "RFC 9112 §5.1"),
+    bad_header("response-length-space-before-colon", "Content-Length : 2", "RFC 9112 §5.1"),
+    bad_header("response-value-nul", b"X-A: a\x00b", "RFC 9110 §5.5"),
+    bad_header("response-value-bare-cr", b"X-A: a\rb", "RFC 9112 §2.2; RFC 9110 §5.5"),
+    bad_header("response-value-bare-cr-splitting", b"X-A: a\r\rSet-Cookie: b", "RFC 9112 §2.2; RFC 9110 §5.5"),
+    bad_header("response-value-bare-lf", b"X-A: a\nX-B: b", "RFC 9112 §2.2; RFC 9110 §5.5", level=STRICT),
+    bad_header("response-value-control", b"X-A: a\x01b", "RFC 9110 §5.5", level=STRICT),
+    bad_header("response-value-del", b"X-A: a\x7fb", "RFC 9110 §5.5", level=STRICT),
+    bad_header("response-fold", "X-A: 1\r\n 2", "RFC 9112 §5.2"),
+    bad_header("response-fold-tab", "X-A: 1\r\n\t2", "RFC 9112 §5.2"),
+    bad_header("response-fold-empty", "X-A:\r\n 2", "RFC 9112 §5.2"),
+    bad_header("response-fold-hiding-a-length", "X-A: 1\r\n Content-Length: 9", "RFC 9112 §5.2"),
+    bad_response("response-space-before-first-field", "RFC 9112 §2.2",
                  b"HTTP/1.1 200 OK\r\n X-A: 1\r\nContent-Length: 2\r\n\r\nok", allow_repair=True),
     bad_response("response-head-too-large", "response head size limit", sized_response(b"ok", "X-A: " + "v" * 400_000),
                  allow_repair=True, level=STRICT),
@@ -149,7 +149,7 @@ CASES = [
     preserved("response-server-preserved", "Server: upstream/1.0", level=STRICT, alternatives=(Expect(),)),
     preserved("response-via-preserved", "Via: 1.1 inner", alternatives=(Expect(),)),
     preserved("response-encoding-preserved", "Content-Encoding: gzip", "Vary: Accept-Encoding",
-              source="RFC 9110 §7.7; R85"),
+              source="RFC 9110 §7.7"),
     preserved("response-etag-preserved", 'ETag: W/"x"', "Last-Modified: Tue, 15 Nov 1994 08:12:31 GMT"),
     preserved("response-authenticate-preserved", 'WWW-Authenticate: Basic realm="x"', "WWW-Authenticate: Bearer"),
     preserved("response-cache-control-preserved", "Cache-Control: no-store", "Expires: 0", "Pragma: no-cache"),
@@ -160,12 +160,12 @@ CASES = [
             upstream_has=("Range: bytes=0-1",)),
     preserved("response-long-field", "X-Long: " + "v" * 8000, level=SHOULD),
     preserved("response-many-fields", *(f"X-{n}: {n}" for n in range(200)), level=SHOULD),
-    preserved("response-date-preserved", "Date: Tue, 15 Nov 1994 08:12:31 GMT", source="RFC 9110 §6.6.1; R79",
+    preserved("response-date-preserved", "Date: Tue, 15 Nov 1994 08:12:31 GMT", source="RFC 9110 §6.6.1",
               level=STRICT, alternatives=(Expect(),)),
-    relayed("response-date-added", "RFC 9110 §6.6.1; R79", sized_response(b"ok"), has_date=True, body=b"ok"),
-    relayed("response-date-added-to-an-error", "RFC 9110 §6.6.1; R79", sized_response(b"no", status=b"HTTP/1.1 404 No"),
+    relayed("response-date-added", "RFC 9110 §6.6.1", sized_response(b"ok"), has_date=True, body=b"ok"),
+    relayed("response-date-added-to-an-error", "RFC 9110 §6.6.1", sized_response(b"no", status=b"HTTP/1.1 404 No"),
             status=(404,), has_date=True),
-    relayed("response-date-added-to-no-content", "RFC 9110 §6.6.1; R79",
+    relayed("response-date-added-to-no-content", "RFC 9110 §6.6.1",
             raw_response(status=b"HTTP/1.1 204 No Content"), status=(204,), has_date=True),
 ]
 

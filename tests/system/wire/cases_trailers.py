@@ -26,7 +26,7 @@ def dropped(id, line, **kwargs):
 
 
 def bad_request_case(id, raw, **kwargs):
-    return rejected_body(id, SOURCE + "; R117, R119", chunked(b"2\r\nhi\r\n0\r\n" + raw + SMUGGLED), **kwargs)
+    return rejected_body(id, SOURCE, chunked(b"2\r\nhi\r\n0\r\n" + raw + SMUGGLED), **kwargs)
 
 
 def response_case(id, *lines, trailers=None, fields=(), **kwargs):
@@ -38,7 +38,7 @@ def response_case(id, *lines, trailers=None, fields=(), **kwargs):
 
 def bad_response_case(id, raw, **kwargs):
     """The upstream sends invalid trailers, so the proxy must treat the response as incomplete."""
-    return truncated_response(id, SOURCE + "; R120", raw_response(TE, body=b"2\r\nok\r\n0\r\n" + raw), **kwargs)
+    return truncated_response(id, SOURCE, raw_response(TE, body=b"2\r\nok\r\n0\r\n" + raw), **kwargs)
 
 
 CASES = [
@@ -73,9 +73,9 @@ CASES = [
     dropped("trailer-idempotency-attempt", "Idempotency-Attempt: 3"),
     # A trailer field that is listed in Connection is hop-by-hop and must be removed (§7.6.1).
     request_case("trailer-listed-in-connection", "X-T: 1", upstream_trailers=(), fields=("Connection: X-T",),
-                 source="RFC 9110 §7.6.1; R121"),
+                 source="RFC 9110 §7.6.1"),
     request_case("trailer-listed-in-connection-among-others", "X-T: 1", "X-U: 2", upstream_trailers=("X-U: 2",),
-                 fields=("Connection: keep-alive, x-t",), source="RFC 9110 §7.6.1; R121"),
+                 fields=("Connection: keep-alive, x-t",), source="RFC 9110 §7.6.1"),
 
     bad_request_case("trailer-without-colon", b"X-T\r\n\r\n", allow_repair=True),
     bad_request_case("trailer-name-empty", b": 1\r\n\r\n", allow_repair=True),

@@ -222,7 +222,7 @@ class Runner:
         return [] if len(self._recorder.exchanges) == before + 1 else ["the upstream did not get the next request"]
 
     def _check_retry(self, expect, observed, key, request):
-        """[R58][R62][R74] Retries with the same key. A free key must be executed, a recorded response must be
+        """Retries with the same key. A free key must be executed, a recorded response must be
         replayed, and an unknown outcome must return 409."""
         hits = len(self._recorder.exchanges)
         with Connection(self._port, self._timeout) as connection:

@@ -156,7 +156,7 @@ TEST_CASE("store and upstream calls are child spans, and traceparent carries the
           std::string(upstream.at("spanId").as_string()));
 }
 
-TEST_CASE("spans contain no key, query, credential or password", "[R40]") {
+TEST_CASE("spans contain no key, query, credential or password") {
     const auto text = SpanFixture().text();
     for (const auto* secret : {"a-secret-key", "4111", "a-token", "hunter2"}) {
         CAPTURE(secret);

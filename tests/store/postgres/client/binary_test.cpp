@@ -24,7 +24,7 @@ TEST_CASE("pg_text preserves valid UTF-8 and replaces NUL and invalid bytes") {
     CHECK(pg_text("\xFFx\xC3") == "?x?");
 }
 
-TEST_CASE("an identifier is quoted and its quotes are doubled", "[R39]") {
+TEST_CASE("an identifier is quoted and its quotes are doubled") {
     CHECK(pg_identifier("oncegate") == "\"oncegate\"");
     CHECK(pg_identifier("a\"; DROP") == "\"a\"\"; DROP\"");
 }

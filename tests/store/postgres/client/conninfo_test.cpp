@@ -49,14 +49,14 @@ TEST_CASE("a URL without a host uses libpq's default") {
     CHECK(keyword_value(servers[0].keywords, "host") == "(none)");
 }
 
-TEST_CASE("target_session_attrs defaults to read-write", "[R70]") {
+TEST_CASE("target_session_attrs defaults to read-write") {
     CHECK(keyword_value(pg_servers("postgresql://h/db")[0].keywords, "target_session_attrs") == "read-write");
     CHECK(keyword_value(pg_servers("postgresql://h/db?target_session_attrs=any")[0].keywords, "target_session_attrs") ==
           "any");
     CHECK(keyword_value(pg_keywords("postgresql://h/db"), "target_session_attrs") == "read-write");
 }
 
-TEST_CASE("the default keepalive settings detect a dead server within 30 seconds", "[R70]") {
+TEST_CASE("the default keepalive settings detect a dead server within 30 seconds") {
     const auto detection_seconds = [](const PgKeywords& keywords) {
         const auto seconds = [&](const char* name) { return std::stoi(keyword_value(keywords, name)); };
         return seconds("keepalives_idle") + seconds("keepalives_interval") * seconds("keepalives_count");
@@ -65,7 +65,7 @@ TEST_CASE("the default keepalive settings detect a dead server within 30 seconds
     CHECK(keyword_value(pg_servers("postgresql://h/db?keepalives_idle=99")[0].keywords, "keepalives_idle") == "99");
 }
 
-TEST_CASE("tcp_user_timeout defaults to at most 10 seconds", "[R70]") {
+TEST_CASE("tcp_user_timeout defaults to at most 10 seconds") {
     // Without this timeout, TCP could deliver a claim to PostgreSQL long after the proxy had rejected the request. The
     // key would then be marked as in flight, and the client's retries would be rejected.
     CHECK(std::stoi(keyword_value(pg_servers("postgresql://h/db")[0].keywords, "tcp_user_timeout")) <= 10'000);

@@ -46,7 +46,7 @@ TEST_CASE("each SQLSTATE maps to a recovery action and a store error kind") {
     }
 }
 
-TEST_CASE("an error after a possible commit is neither retried nor reported as not applied", "[R57]") {
+TEST_CASE("an error after a possible commit is neither retried nor reported as not applied") {
     for (const char* sqlstate : {"08006", "57P01", "40P01", "57014", "01000", "XX000"}) {
         CAPTURE(sqlstate);
         const PgError error{sqlstate, "message", true};
