@@ -46,7 +46,7 @@ pkg_check_modules(libpq REQUIRED IMPORTED_TARGET libpq)
 pkg_check_modules(sqlite3 REQUIRED IMPORTED_TARGET sqlite3)
 pkg_check_modules(nghttp2 REQUIRED IMPORTED_TARGET libnghttp2)
 pkg_check_modules(re2 REQUIRED IMPORTED_TARGET re2)
-pkg_check_modules(decompression REQUIRED IMPORTED_TARGET zlib libbrotlidec libzstd)
+pkg_check_modules(decompression REQUIRED IMPORTED_TARGET zlib)
 pkg_check_modules(jemalloc IMPORTED_TARGET jemalloc)
 
 # Options for all targets: warnings, sanitizers, and the Boost settings that must match across translation units.

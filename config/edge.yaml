@@ -11,7 +11,7 @@ server:
   # Forwarding headers from these addresses are trusted. The range must contain only your load balancers.
   trusted_proxies: [10.0.0.0/24]
   limits: { request_head: 32KiB, request_body: 64MiB, connections: 20000, in_flight: 10000 }
-  timeouts: { head: 10s, body_idle: 30s, keep_alive: 75s, write_idle: 30s, drain: 60s }
+  timeouts: { head: 10s, body_idle: 30s, keep_alive: 75s, drain: 60s }
 
 admin:
   # A non-loopback address requires admin.token_file. Kubernetes probes need such an address; see
@@ -33,10 +33,9 @@ upstreams:
     servers: ["http://10.0.1.10:9000", "http://10.0.1.11:9000"]
     timeouts: { connect: 2s, response: 60s, idle: 60s }
     pool: { max_connections: 512 }
-    health: { path: /healthz, interval: 5s, unhealthy_after: 3, healthy_after: 2 }
+    health: { path: /healthz, interval: 5s }
   orders:
     servers: ["http://10.0.2.10:9000", "http://10.0.2.11:9000"]
-    balance: least_requests
     health: { path: /healthz }
     # To verify https:// servers against a private CA:
     # tls: { ca: /etc/oncegate/internal-ca.crt }

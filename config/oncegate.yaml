@@ -31,9 +31,8 @@ server:
     min_body_rate: 256B                        # per second; a slower request body gets 408; 0 disables the limit
   timeouts:
     head: 10s                                  # time to receive the request line and headers
-    body_idle: 30s                             # longest pause within a request or response body
+    body_idle: 30s                             # longest pause while reading or writing a body
     keep_alive: 75s                            # idle time between requests on a connection
-    write_idle: 30s                            # longest wait for a client that has stopped reading
     drain: 30s                                 # time for requests to finish during shutdown
 
 admin:
@@ -41,7 +40,7 @@ admin:
   token_file:                                  # required unless bind is a loopback address
 
 store:
-  # `url: none` runs without a database if no route has an idempotency policy.
+  # `url: none` runs without a database if no route enforces an idempotency policy.
   url: sqlite:oncegate.db                      # or postgresql://user@h1,h2/db?target_session_attrs=read-write
   # url_file: /run/secrets/oncegate-store-url  # use instead of url if the URL contains a password
   schema: oncegate                             # PostgreSQL schema
@@ -58,7 +57,7 @@ store:
   cache: { size: 64MiB, max_age: 2s }
   # Enables encryption of stored headers and bodies. Each line of the file is a 32-byte key, written as KEYID:BASE64.
   encryption_key_file:
-  # A route change that makes unexpired records unreachable is refused. To accept it, copy the entry from the message.
+  # A new route ID or scope is refused while the route has unexpired keys. To accept it, copy the entry from the log.
   abandon_keys: []
 
 upstreams:                                     # required; at least one
@@ -67,7 +66,6 @@ upstreams:                                     # required; at least one
     protocol: http1                            # http1 | http2 | auto (negotiated with ALPN)
     max_keyed_streams: 16                      # concurrent keyed requests per HTTP/2 connection
     throttle: true                             # limit new keys while attempts end with an unknown outcome
-    balance: round_robin                       # round_robin | least_requests
     handoff: auto                              # how keyed requests are sent: auto | confirm | fresh | reuse
     timeouts:
       connect: 2s
@@ -75,10 +73,10 @@ upstreams:                                     # required; at least one
       idle: 60s                                # time before an idle pooled connection is closed
     # The connection limit applies to each Oncegate process separately.
     pool: { max_connections: 256 }
-    # health: { path: /healthz, interval: 5s, unhealthy_after: 3, healthy_after: 2 }  # path is required
-    # After `failures` consecutive connection errors or timeouts, a server is removed from load balancing for `time`.
+    # health: { path: /healthz, interval: 5s }  # path is required
+    # After `failures` consecutive connection errors or timeouts, a server is temporarily removed from load balancing.
     # Set `failures` to 0 to disable this.
-    ejection: { failures: 3, time: 10s }
+    ejection: { failures: 3 }
     tls: { ca: , server_name: , certificate: , private_key: , verify: true }  # for https:// servers
 
 policies:                                      # named policies that routes can share; these two are examples
@@ -118,8 +116,8 @@ routes:                                        # required; the first matching ro
     #   secret_encoding: text                  # text | base64 | hex
     #   timestamp_header: X-Timestamp          # no default; or a field of the header, such as timestamp_prefix: t=
     #   payload: "{timestamp}.{body}"
-    # cors: { allow_origins: ["https://shop.example"], allow_headers: [], expose_headers: [], allow_credentials: false, max_age: 10m }
-    # authorize: { url: "http://127.0.0.1:9100/check", headers: [Authorization], forward: [X-User], timeout: 5s }
+    # cors: { allow_origins: ["https://shop.example"], allow_headers: [], expose_headers: [], allow_credentials: false }
+    # authorize: { url: "http://127.0.0.1:9100/check", headers: [Authorization], forward: [X-User] }
     # jwt: { keys: [/etc/oncegate/jwks.json], issuer: me, audience: [me], algorithms: [RS256], header: Authorization }
     # `keys` also accepts JWKS URLs. Without `keys`, the issuer's keys are found through OpenID Connect Discovery:
     # jwt: { issuer: "https://login.example.com", audience: [me], refresh: 5m, ca: /etc/oncegate/login.crt }
@@ -127,7 +125,7 @@ routes:                                        # required; the first matching ro
       policy: money                            # inherits settings from a named policy; no default
       # preset: ietf                           # stripe-v1, stripe-v2, brandur, toss, aws-client-token, webhook,
       #                                        # cloudevents, grpc
-      # `enforce` deduplicates requests. `shadow` forwards every request and only reports what `enforce` would have
+      # `enforce` deduplicates requests. `observe` forwards every request and only reports what `enforce` would have
       # done. `off` disables the policy.
       mode: enforce
       key:
@@ -140,7 +138,6 @@ routes:                                        # required; the first matching ro
         required: true
         # `string` requires the key in double quotes, `bare` expects it unquoted, and `any` accepts both.
         syntax: string
-        min_length: 1
         max_length: 255
         # A regular expression (RE2 syntax) that the whole key must match.
         pattern:
@@ -165,7 +162,6 @@ routes:                                        # required; the first matching ro
         # While the original request is running, a duplicate gets 409 (`reject`) or waits for its response (`wait`).
         action: reject
         # wait: 5s                             # requires action: wait
-        retry_after: 1s
       # A caller with more concurrent requests gets 429. `auto` allows an identified caller half of the upstream's pool.
       max_in_flight_per_scope: auto            # auto | off | a number
       lease: 60s
@@ -174,7 +170,7 @@ routes:                                        # required; the first matching ro
       unknown_outcome: hold
       # With `unknown_outcome: ask`, Oncegate requests the `get` URL to find out whether the request was executed.
       # A route must accept that GET, as `everything-else` does, and the lookup must check who asks.
-      # ask: { get: "/payments/by-key/{key}", done: 200, not_done: 404, not_done_after: 60s }
+      # ask: { get: "/payments/by-key/{key}", not_done: 404, not_done_after: 60s }
       # A lookup by label is { get: "/orders?order_id={order}", result: /results/*/order_id, post: /checkout }.
       # It never releases a key, unless you add release_if_empty: true, so that an empty list means "not executed".
       record:
@@ -185,16 +181,11 @@ routes:                                        # required; the first matching ro
         body_limit: 64MiB
         exclude_headers: []
         respect_no_store: false
-        # `as-is` forwards the client's Accept-Encoding header. `identity` requests an uncompressed response.
-        accept_encoding: as-is
         # Values that are stored with the record to identify the request.
         # labels: { order: json:/order_id, account: header:X-Account }
       replay:
         # A retry gets the recorded response (`stored`) or the current state of the created resource (`refresh`).
         mode: stored
-        marker: Idempotent-Replayed            # header added to replays; "" disables it
-        # The Date header of a replay is the recorded one (`original`) or the current time (`now`).
-        date: original
         exclude_headers: []
       # ttl: 24h                               # this route inherits 72h from the named policy
       # A request with an expired key is forwarded as new (`execute`) or gets 412 (`reject`). `reject` requires a
@@ -214,7 +205,6 @@ routes:                                        # required; the first matching ro
       # accepted: { status: 202, content_type: application/json, body: "{}" }
       # Discards an event if a newer one about the same object was already delivered. Requires `delivery: async`.
       # order: { entity: json:/data/id, sequence: json:/created }
-      status_endpoint: false                   # true lets clients query the status of a key
 
   - name: everything-else
     match: { path: /** }
@@ -225,9 +215,6 @@ log:
   format: json                                 # json | text
   access: true                                 # false disables the access log
   keys: hash                                   # plain shows idempotency keys in the access log
-  hash_key_file:                               # secret for hashing keys in logs; defaults to a secret in the store
-  file:                                        # access log path; defaults to standard output
-  slow:                                        # logs requests slower than this (such as 5s) with their trace ID
 
 # Exports the fraction `sample` of traces. If a request has a traceparent header, its sampling flag decides instead.
 # tracing: { otlp: "http://127.0.0.1:4318", sample: 1.0 }

@@ -95,7 +95,7 @@ install_build_packages() {
     [ -n "$boost" ] || fail "apt does not offer Boost 1.81 or later. Use Debian 12 or later, or build the Dockerfile."
     install_missing build-essential cmake ninja-build pkgconf libboost{,-url,-json}"$boost"-dev \
         libssl-dev libpq-dev libsqlite3-dev libre2-dev libjemalloc-dev libyaml-cpp-dev libspdlog-dev libfmt-dev \
-        libcli11-dev prometheus-cpp-dev libcivetweb-dev libcurl4-openssl-dev zlib1g-dev libbrotli-dev libzstd-dev \
+        libcli11-dev prometheus-cpp-dev libcivetweb-dev libcurl4-openssl-dev zlib1g-dev \
         libnghttp2-dev libjs-chart.js "$@"
 }
 

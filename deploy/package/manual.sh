@@ -74,9 +74,6 @@ exit immediately.
 .TP
 .B SIGHUP
 Reload the configuration. If the file has errors, the previous configuration remains active.
-.TP
-.B SIGUSR1
-Reopen the access log file.
 .SH EXIT STATUS
 .TP
 .B 0

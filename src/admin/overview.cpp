@@ -12,6 +12,7 @@
 #include "admin/endpoints.hpp"
 #include "admin/records/json.hpp"
 #include "base/clock.hpp"
+#include "core/policy/enum_names.hpp"
 #include "observe/table.hpp"
 
 namespace oncegate::admin {
@@ -104,11 +105,10 @@ json::array route_totals_json(const Metrics::View& view, const config::Config& c
         const bool exists = configured != config.routes.end();
         if (!exists && sum_of(totals.outcomes) == 0) continue;
         const auto mode = exists && configured->policy ? configured->policy->mode : core::Mode::off;
-        const char* shadow_or_off = mode == core::Mode::shadow ? "shadow" : "off";
         routes.push_back(json::object{{"name", name},
-                                      {"mode", mode == core::Mode::enforce ? "enforce" : shadow_or_off},
+                                      {"mode", core::to_string(mode)},
                                       {"outcomes", outcomes_json(totals.outcomes)},
-                                      {"would_be", outcomes_json(route.shadowed.values)},
+                                      {"would_be", outcomes_json(route.would_be.values)},
                                       {"unprotected", route.unprotected.load()},
                                       {"latency_ms", latency_json(totals.requests)}});
     }

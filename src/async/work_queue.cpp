@@ -45,23 +45,4 @@ Task<bool> WorkQueue::run(std::function<void()> job, std::chrono::milliseconds t
     co_return true;
 }
 
-bool MemoryGate::run(std::uint64_t bytes, std::uint64_t capacity, std::chrono::milliseconds timeout,
-                     const std::function<void()>& job) {
-    std::unique_lock lock(mutex_);
-    const auto position = waiting_.insert(waiting_.end(), bytes);
-    const bool fits = changed_.wait_for(
-        lock, timeout, [&] { return position == waiting_.begin() && (in_use_ == 0 || in_use_ + bytes <= capacity); });
-    waiting_.erase(position);
-    changed_.notify_all();
-    if (!fits) return false;
-    in_use_ += bytes;
-    lock.unlock();
-    const auto error = exception_of(job);
-    lock.lock();
-    in_use_ -= bytes;
-    changed_.notify_all();
-    if (error) std::rethrow_exception(error);
-    return true;
-}
-
 }  // namespace oncegate::async

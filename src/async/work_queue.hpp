@@ -1,10 +1,7 @@
 #pragma once
-// Runs jobs that are too long for an event loop on a second thread, and limits their total memory.
+// Runs jobs that are too long for an event loop on a second thread.
 
-#include <condition_variable>
 #include <functional>
-#include <list>
-#include <mutex>
 #include <optional>
 
 #include "async/blocking_thread.hpp"
@@ -35,21 +32,6 @@ class WorkQueue {
 
     Semaphore turn_;
     std::optional<BlockingThread> thread_;
-};
-
-/// Limits the total memory of the jobs that run at the same time on different threads. Thread-safe.
-class MemoryGate {
- public:
-    /// Blocks until `bytes` more fit into `capacity` or no other job is running, and then calls `job`. Callers proceed
-    /// in the order of their arrival. Returns false without calling `job` if `timeout` expires first.
-    bool run(std::uint64_t bytes, std::uint64_t capacity, std::chrono::milliseconds timeout,
-             const std::function<void()>& job);
-
- private:
-    std::mutex mutex_;
-    std::condition_variable changed_;
-    std::list<std::uint64_t> waiting_;
-    std::uint64_t in_use_ = 0;
 };
 
 }  // namespace oncegate::async

@@ -27,10 +27,6 @@ struct BindAddress {
     bool is_loopback() const { return host.starts_with("127.") || host == "::1"; }
 };
 
-/// The load-balancing method that selects one of an upstream's servers for each request. `least_requests` breaks ties
-/// in round-robin order.
-enum class Balance : std::uint8_t { round_robin, least_requests };
-
 /// The HTTP version for an upstream. `automatic` negotiates it with ALPN, and uses HTTP/1.1 without TLS.
 enum class Protocol : std::uint8_t { http1, http2, automatic };
 

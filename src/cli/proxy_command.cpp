@@ -164,7 +164,7 @@ constexpr std::string_view observe_defaults = R"(
 server:
   listeners: []
   limits: { min_body_rate: 0 }
-  timeouts: { write_idle: 1h }
+  timeouts: { body_idle: 1h }
 store:
   url: none
 upstreams:
@@ -178,7 +178,6 @@ routes:
     match: { path: /** }
     upstream: app
     forwarding_headers: false
-    timeouts: { body_idle: 1h }
     limits: { request_body: 1024GiB }
     idempotency: { mode: "off", scope: [route, "caller?"] }
 )";

@@ -71,7 +71,6 @@ struct Timeouts {
     milliseconds head{10'000};
     milliseconds body_idle{30'000};
     milliseconds keep_alive{75'000};
-    milliseconds write_idle{30'000};
     milliseconds drain{30'000};
 
     friend bool operator==(const Timeouts&, const Timeouts&) = default;
@@ -123,8 +122,6 @@ struct Store {
 struct Health {
     std::string path;
     milliseconds interval{5'000};
-    unsigned unhealthy_after = 3;  ///< Consecutive failed checks after which a server is marked unhealthy.
-    unsigned healthy_after = 2;    ///< Consecutive successful checks after which a server is healthy again.
 
     friend bool operator==(const Health&, const Health&) = default;
 };
@@ -155,7 +152,6 @@ struct Upstream {
     /// The maximum number of keyed requests on one HTTP/2 connection. Losing it makes all their outcomes unknown.
     std::size_t max_keyed_streams = 16;
     bool throttle = true;
-    base::Balance balance = base::Balance::round_robin;
     http::Handoff handoff = http::Handoff::automatic;
     std::optional<Health> health;
     base::Ejection ejection;
@@ -193,7 +189,7 @@ struct Authorize {
     bool all_headers = true;           ///< Sends all end-to-end request headers to the service.
     std::vector<std::string> headers;  ///< Request headers to send if `all_headers` is false.
     std::vector<std::string> forward;  ///< Headers to copy from the service's response to the upstream request.
-    milliseconds timeout{5'000};
+    static constexpr milliseconds timeout{5'000};  ///< For the complete response.
 
     friend bool operator==(const Authorize&, const Authorize&) = default;
 };
@@ -223,7 +219,6 @@ struct Cors {
     /// Response headers that browser scripts may read, in addition to the headers that the proxy adds.
     std::vector<std::string> expose_headers;
     bool allow_credentials = false;
-    milliseconds max_age{600'000};
 
     friend bool operator==(const Cors&, const Cors&) = default;
 };
@@ -262,7 +257,7 @@ struct Route {
 
     /// Returns the route's identity in the store, which a rename can preserve. Several routes can share an ID.
     const std::string& id() const { return explicit_id.empty() ? name : explicit_id; }
-    /// Returns true if the route prevents duplicates of `method` requests, which excludes shadow mode.
+    /// Returns true if the route prevents duplicates of `method` requests, which excludes `mode: observe`.
     bool deduplicates(std::string_view method) const {
         return policy && policy->mode == core::Mode::enforce && std::ranges::count(enforced_methods, method) > 0;
     }
@@ -276,11 +271,6 @@ struct Log {
     Format format = Format::json;
     Keys keys = Keys::hash;
     bool access = true;  ///< Enables the access log.
-    /// The secret used to hash idempotency keys for logging, read from `log.hash_key_file`. Instances that share the
-    /// secret log the same hash for the same key. If empty, a secret saved in the database is used.
-    std::string hash_key;
-    std::string file;      ///< Path of the access log. Empty means standard output.
-    milliseconds slow{0};  ///< Threshold for reporting a slow request in the error log. 0 disables the reports.
 
     friend bool operator==(const Log&, const Log&) = default;
 };
@@ -304,6 +294,7 @@ struct Config {
     std::vector<Route> routes;
     Log log;
     std::optional<Tracing> tracing;
+    std::vector<std::string> ignored_settings;  ///< A warning for each removed setting that has its fixed value.
 };
 
 }  // namespace oncegate::config

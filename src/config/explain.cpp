@@ -60,8 +60,7 @@ std::string authorize_text(const Upstream& upstream, const Authorize& authorize)
     if (!upstream.implicit) url += fmt::format(" (upstream {})", upstream.name);
     const Rows rows{{"url", url},
                     {"headers", authorize.all_headers ? "all request headers" : yaml_text(authorize.headers)},
-                    {"forward", list_or(authorize.forward, "none")},
-                    {"timeout", duration_text(authorize.timeout)}};
+                    {"forward", list_or(authorize.forward, "none")}};
     return table("authorize:", rows, 10);
 }
 
@@ -106,22 +105,20 @@ std::string edits_text(const http::HeaderEdits& edits) {
 }
 
 std::string cors_text(const Cors& cors) {
-    return fmt::format(
-        "{{ allow_origins: {}, allow_headers: {}, expose_headers: {}, allow_credentials: {}, max_age: {} }}",
-        yaml_text(cors.allow_origins), yaml_text(cors.allow_headers), yaml_text(cors.expose_headers),
-        cors.allow_credentials, duration_text(cors.max_age));
+    return fmt::format("{{ allow_origins: {}, allow_headers: {}, expose_headers: {}, allow_credentials: {} }}",
+                       yaml_text(cors.allow_origins), yaml_text(cors.allow_headers), yaml_text(cors.expose_headers),
+                       cors.allow_credentials);
 }
 
 std::string health_text(const Upstream& upstream) {
     if (!upstream.health) return "none";
     const Health& health = *upstream.health;
-    return fmt::format("{{ path: {}, interval: {}, unhealthy_after: {}, healthy_after: {} }}", yaml_text(health.path),
-                       duration_text(health.interval), health.unhealthy_after, health.healthy_after);
+    return fmt::format("{{ path: {}, interval: {} }}", yaml_text(health.path), duration_text(health.interval));
 }
 
 std::string ejection_text(const base::Ejection& ejection) {
     if (ejection.failures == 0) return "disabled";
-    return fmt::format("{{ failures: {}, time: {} }}", ejection.failures, duration_text(ejection.time));
+    return fmt::format("{{ failures: {} }}", ejection.failures);
 }
 
 std::string tls_text(const UpstreamTls& tls) {
@@ -165,7 +162,6 @@ std::string protocol_text(const Upstream& upstream) {
 std::string upstream_text(const Upstream& upstream) {
     Rows rows{{"servers", fmt::format("[{}]", comma_separated(upstream.servers, server_text))},
               {"protocol", protocol_text(upstream)},
-              {"balance", upstream.balance == base::Balance::least_requests ? "least_requests" : "round_robin"},
               {"health", health_text(upstream)},
               {"ejection", ejection_text(upstream.ejection)}};
     if (upstream.has_https()) rows.emplace_back("tls", tls_text(upstream.tls));
@@ -354,6 +350,8 @@ std::string explain(const Config& config, const http::RequestHead& head) {
     out += policy_text(route);
     if (route.policy->mode == core::Mode::off)
         return out + "mode is off: the request is forwarded without idempotency protection\n";
+    if (route.policy->mode == core::Mode::observe)
+        out += "mode is observe: the request is counted, and forwarded without idempotency protection\n";
     if (std::ranges::count(route.enforced_methods, head.method) == 0) {
         out += fmt::format("not enforced for {}: this policy applies to {}", head.method,
                            fmt::join(route.enforced_methods, ", "));

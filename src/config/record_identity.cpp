@@ -136,96 +136,78 @@ bool takes_requests_of(const http::RouteMatch& earlier, const RouteIdentity& rou
     });
 }
 
-/// Returns true if `outer` matches every request that `inner` matches.
-bool is_within(const http::RouteMatch& inner, const http::RouteMatch& outer) {
-    const auto methods = inner.methods.empty() ? std::vector<std::string>{"*"} : inner.methods;
-    return std::ranges::all_of(common_requests(inner, inner), [&](const ExampleRequest& request) {
-        return std::ranges::all_of(methods, [&](const auto& method) { return request.matches(outer, method); });
-    });
-}
-
-constexpr std::string_view no_policy = "would have no idempotency policy";
-
 /// Routes the requests of a stored route through a new configuration.
 class ChangeFinder {
  public:
     ChangeFinder(const RouteIdentity& stored, const std::vector<RouteIdentity>& next) : stored_(stored), next_(next) {}
 
-    std::optional<IdentityChange> find() {
+    IdentityChange find() {
         try_requests(stored_.match);
         for (const auto& route : next_) try_requests(route.match);
-        if (change_.reason.empty() || !has_successor_) return std::nullopt;
-        // Unless all requests are affected alike, the description must also tell which ones keep their records.
-        change_.description = fmt::format("{}", fmt::join(effects_.size() == 1 ? effects_ : examples_, "\n"));
+        const auto code = hash_setting(stored_.id, fmt::format("{}", fmt::join(refused_effects_, "\n")));
+        change_.acknowledgment = fmt::format("{}@{}", stored_.id, code.substr(0, 12));
         return change_;
     }
 
  private:
     void try_requests(const http::RouteMatch& other) {
         for (const auto& request : common_requests(stored_.match, other)) {
-            for (const auto& method : stored_.methods) {
-                const auto matches = [&](const http::RouteMatch& match) { return request.matches(match, method); };
-                if (!matches(stored_.match) || std::ranges::any_of(stored_.earlier, matches)) continue;
-                const auto found = std::ranges::find_if(next_, matches, &RouteIdentity::match);
-                const auto* next = found == next_.end() ? nullptr : &*found;
-                add(request, method, next, &other == &stored_.match || (next != nullptr && &other == &next->match));
-            }
+            for (const auto& method : stored_.methods) add(request, method);
         }
     }
 
-    /// Explains why `next`, which may be null, would not find the request's record in `mode: enforce`. Returns an empty
-    /// string otherwise.
-    std::string effect_on(const ExampleRequest& request, const std::string& method, const RouteIdentity* next) const {
-        if (next == nullptr || (next->mode != core::Mode::off && std::ranges::count(next->methods, method) == 0))
-            return std::string(no_policy);
-        auto changes = changed_settings(stored_, *next);
-        // Every route looks for a record under the exact spelling of the path first, so only the others can be lost.
-        if (stored_.scope_has_path && !stored_.match.exact_path &&
-            (next->match.exact_path ||
-             stored_.match.canonical_path(request.path) != next->match.canonical_path(request.path)))
-            changes.push_back({"match", path_text(stored_.match), path_text(next->match)});
-        if (stored_.settings.empty()) changes.push_back({"settings format", "unreadable", next->id});
-        if (changes.empty()) return {};
+    void add(const ExampleRequest& request, const std::string& method) {
+        const auto matches = [&](const http::RouteMatch& match) { return request.matches(match, method); };
+        if (!matches(stored_.match) || std::ranges::any_of(stored_.earlier, matches)) return;
+        const auto next = std::ranges::find_if(next_, matches, &RouteIdentity::match);
+        const auto example = fmt::format("{} {}{}", method, request.host, request.path);
+        // Such a mode must remain available in an emergency.
+        if (next != next_.end() && next->mode.value_or(core::Mode::enforce) != core::Mode::enforce) return;
+        if (next == next_.end() || std::ranges::count(next->methods, method) == 0) {
+            if (is_configured_) change_.warning = example + " has no idempotency policy";
+            return;
+        }
+        const auto changes = changes_for(request, *next);
+        if (changes.empty()) return;
         const auto describe = [&](const SettingChange& change) {
             if (change.name == "id" && changes.size() == 1)
                 return fmt::format("id ({0}, not {1}; set id: {1} to keep the keys)", change.after, change.before);
             return fmt::format("{} ({}, not {})", change.name, change.after.empty() ? "none" : change.after,
                                change.before);
         };
-        return "would use a different " + comma_separated(changes, describe);
+        const auto effect = comma_separated(changes, describe);
+        const auto still_matches = [&](const auto& route) { return route.id == stored_.id && matches(route.match); };
+        const bool is_narrowed = is_configured_ && std::ranges::none_of(next_, still_matches);
+        if (is_narrowed || changes.front().name == "key.from") {
+            change_.warning = fmt::format("{} uses a different {}", example, effect);
+            return;
+        }
+        if (change_.refusal.empty()) change_.refusal = fmt::format("{} would use a different {}", example, effect);
+        change_.routes.insert(static_cast<std::size_t>(next - next_.begin()));
+        refused_effects_.insert(effect);
+    }
+
+    /// Lists the reasons why `next` would not find the request's record. `key.from` is the last one.
+    std::vector<SettingChange> changes_for(const ExampleRequest& request, const RouteIdentity& next) const {
+        if (stored_.settings.empty()) return {{"settings format", "unreadable", next.id}};
+        auto changes = changed_settings(stored_, next);
+        // Every route looks for a record under the exact spelling of the path first, so only the others can be lost.
+        if (stored_.scope_has_path && !stored_.match.exact_path &&
+            (next.match.exact_path ||
+             stored_.match.canonical_path(request.path) != next.match.canonical_path(request.path)))
+            changes.insert(changes.begin(), {"match", path_text(stored_.match), path_text(next.match)});
+        return changes;
     }
 
     static std::string path_text(const http::RouteMatch& match) {
         return match.path.value_or(http::PathPattern()).text() + (match.exact_path ? " with exact" : "");
     }
 
-    /// `is_general` is false for a request that was derived from a route that does not receive it.
-    void add(const ExampleRequest& request, const std::string& method, const RouteIdentity* next, bool is_general) {
-        const auto effect = effect_on(request, method, next);
-        const auto example = fmt::format("{} {}{} {}", method, request.host, request.path, effect);
-        const auto field_text = [](const http::FieldView& field) {
-            return fmt::format("{}: {}", field.name, field.value);
-        };
-        effects_.insert(effect);
-        if (is_general) examples_.insert(example + comma_separated(request.fields, field_text));
-        // Routes without a policy are not stored. One that lies within the stored route was unreachable, so it is new.
-        if (next != nullptr && (next->mode || is_within(next->match, stored_.match))) has_successor_ = true;
-        // `mode: off` must remain available in an emergency. It leaves the records and the description as they are.
-        if (effect.empty() || (next != nullptr && effect != no_policy && !next->protects_keys())) return;
-        if (change_.reason.empty()) {
-            change_.reason = example;
-            if (effect == no_policy)
-                change_.reason += next != nullptr ? " (it matches route '" + next->id + "')" : " (it matches no route)";
-        }
-        if (next != nullptr) change_.routes.insert(static_cast<std::size_t>(next - next_.data()));
-    }
-
     const RouteIdentity& stored_;
     const std::vector<RouteIdentity>& next_;
-    /// The stored route is still configured or was renamed. Otherwise it was removed, or belongs to another service.
-    bool has_successor_ = std::ranges::count(next_, stored_.id, &RouteIdentity::id) > 0;
+    const bool is_configured_ = std::ranges::count(next_, stored_.id, &RouteIdentity::id) > 0;
     IdentityChange change_;
-    std::set<std::string> effects_, examples_;
+    std::set<std::string> refused_effects_;
 };
 
 boost::json::object encode_match(const http::RouteMatch& match) {
@@ -275,11 +257,13 @@ std::vector<RouteIdentity> route_identities(const Config& config) {
     return identities;
 }
 
-std::string encode_identity(const RouteIdentity& route) {
-    boost::json::array earlier;
-    for (const auto& match : route.earlier) earlier.push_back(encode_match(match));
-    return boost::json::serialize(boost::json::object{{"id", route.id},
-                                                      {"match", encode_match(route.match)},
+std::map<std::string, std::string> encode_identities(const std::vector<RouteIdentity>& routes) {
+    std::map<std::string, boost::json::array> by_id;
+    for (const auto& route : routes) {
+        if (route.mode != core::Mode::enforce) continue;
+        boost::json::array earlier;
+        for (const auto& match : route.earlier) earlier.push_back(encode_match(match));
+        by_id[route.id].push_back(boost::json::object{{"match", encode_match(route.match)},
                                                       {"earlier", earlier},
                                                       {"methods", boost::json::value_from(route.methods)},
                                                       {"key_sources", boost::json::value_from(route.key_sources)},
@@ -287,27 +271,33 @@ std::string encode_identity(const RouteIdentity& route) {
                                                       {"scope_has_route", route.scope_has_route},
                                                       {"scope_has_path", route.scope_has_path},
                                                       {"keeps_tombstones", route.keeps_tombstones}});
+    }
+    std::map<std::string, std::string> rows;
+    for (const auto& [id, list] : by_id) rows[id] = boost::json::serialize(list);
+    return rows;
 }
 
-RouteIdentity decode_identity(std::string_view id, std::string_view text) {
+std::vector<RouteIdentity> decode_identities(std::string_view id, std::string_view text) {
     RouteIdentity unreadable;
     unreadable.id = id;
-    unreadable.mode = core::Mode::enforce;
     unreadable.methods = {"POST", "PUT", "PATCH", "DELETE"};
     try {
-        auto route = unreadable;
-        const auto value = boost::json::parse(text);
-        route.match = decode_match(value.at("match"));
-        for (const auto& match : value.at("earlier").as_array()) route.earlier.push_back(decode_match(match));
-        read_member(value, "methods", route.methods);
-        read_member(value, "key_sources", route.key_sources);
-        read_member(value, "settings", route.settings);
-        read_member(value, "scope_has_route", route.scope_has_route);
-        read_member(value, "scope_has_path", route.scope_has_path);
-        read_member(value, "keeps_tombstones", route.keeps_tombstones);
-        return route;
+        std::vector<RouteIdentity> routes;
+        const auto list = boost::json::parse(text);
+        for (const auto& value : list.as_array()) {
+            auto& route = routes.emplace_back(unreadable);
+            route.match = decode_match(value.at("match"));
+            for (const auto& match : value.at("earlier").as_array()) route.earlier.push_back(decode_match(match));
+            read_member(value, "methods", route.methods);
+            read_member(value, "key_sources", route.key_sources);
+            read_member(value, "settings", route.settings);
+            read_member(value, "scope_has_route", route.scope_has_route);
+            read_member(value, "scope_has_path", route.scope_has_path);
+            read_member(value, "keeps_tombstones", route.keeps_tombstones);
+        }
+        return routes;
     } catch (const std::exception&) {
-        return unreadable;
+        return {unreadable};
     }
 }
 
@@ -318,8 +308,7 @@ std::string identity_difference(const Route& previous, const Route& next) {
     return changes.empty() ? "" : changes.front().name;
 }
 
-std::optional<IdentityChange> find_identity_change(const RouteIdentity& stored,
-                                                   const std::vector<RouteIdentity>& next) {
+IdentityChange find_identity_change(const RouteIdentity& stored, const std::vector<RouteIdentity>& next) {
     return ChangeFinder(stored, next).find();
 }
 

@@ -27,35 +27,35 @@ struct RouteIdentity {
     bool scope_has_route = false;   ///< If false, the route also finds records that other routes wrote.
     bool scope_has_path = false;    ///< If true, record IDs also depend on `match`.
     bool keeps_tombstones = false;  ///< Tombstones prevent an execution (`after_ttl: reject`).
-
-    bool protects_keys() const { return mode == core::Mode::enforce; }
 };
 
 /// Returns one entry for each route of `config`, in the same order.
 std::vector<RouteIdentity> route_identities(const Config& config);
 
-/// Returns the stored form of `route`, which is JSON. Equal settings have equal text.
-std::string encode_identity(const RouteIdentity& route);
-/// Reads the stored form of a route that protects keys. If `text` is unreadable, the result has the ID `id`, matches
-/// all requests and differs from every route.
-RouteIdentity decode_identity(std::string_view id, std::string_view text);
+/// Returns the stored form of the routes in `mode: enforce`, by route ID. It is a JSON array, because several routes
+/// can share an ID. Equal settings have equal text.
+std::map<std::string, std::string> encode_identities(const std::vector<RouteIdentity>& routes);
+/// Reads the stored form of the routes with `id`. If `text` is unreadable, the result is a route that matches all
+/// requests and differs from every route.
+std::vector<RouteIdentity> decode_identities(std::string_view id, std::string_view text);
 
 /// Returns the name of a setting that prevents `next` from finding the records that `previous` wrote, or an empty
 /// string if there is none. Both routes must have a policy and belong to one configuration. The `match` blocks are not
 /// compared.
 std::string identity_difference(const Route& previous, const Route& next);
 
+/// How a configuration separates retries from the records of a stored route. Each text has an example request, and is
+/// empty if there is no such change.
 struct IdentityChange {
-    std::string reason;            ///< An explanation for the operator, with the setting and an example request.
-    std::set<std::size_t> routes;  ///< The indexes of the new routes that receive the affected requests.
-    /// Identifies the change. It is not affected by unrelated routes or by settings that keep the records usable.
-    std::string description;
+    std::string refusal;           ///< The route ID, the scope or the normalization of keys differs.
+    std::set<std::size_t> routes;  ///< The indexes of the new routes to which `refusal` applies.
+    /// The entry of `store.abandon_keys` for `refusal`. It depends neither on the database nor on unrelated settings.
+    std::string acknowledgment;
+    std::string warning;  ///< The route has lost some of its requests or a key source.
 };
 
-/// Returns how `next` separates retries from the records that `stored` wrote, or nullopt if it does not. A route that
-/// is not in `mode: enforce` is never a cause. If the ID of `stored` is not in `next`, the route counts as renamed if
-/// some of its requests go to a route with a policy, or to a route within its old `match`. Otherwise it was removed or
-/// belongs to another service, and the result is nullopt.
-std::optional<IdentityChange> find_identity_change(const RouteIdentity& stored, const std::vector<RouteIdentity>& next);
+/// Routes the requests of `stored` through `next`. A route that is not in `mode: enforce` is never a cause. If the ID
+/// of `stored` is not in `next` and no policy takes its requests, it was removed or belongs to another service.
+IdentityChange find_identity_change(const RouteIdentity& stored, const std::vector<RouteIdentity>& next);
 
 }  // namespace oncegate::config

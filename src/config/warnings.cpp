@@ -328,7 +328,7 @@ std::vector<std::string> warnings(const Config& config) {
         if (route.upgrade) warn_about_upgrade(config, route, messages);
         if (!route.policy || route.policy->mode == core::Mode::off) continue;
         warn_about_scope(route, messages);
-        if (route.policy->store_down == core::StoreDown::pass && route.policy->mode != core::Mode::shadow) {
+        if (route.policy->store_down == core::StoreDown::pass && route.policy->mode != core::Mode::observe) {
             messages.push_back(
                 fmt::format("route '{}': store_down: pass forwards retries during a store outage, so they are executed "
                             "again; use reject unless the upstream tolerates duplicates",

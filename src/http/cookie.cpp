@@ -60,7 +60,7 @@ std::vector<SetCookie> read_set_cookies(const Fields& fields, std::int64_t now_s
         if (pair.find('=') == std::string_view::npos) continue;
         const auto name = base::trim_ows(base::take_until(pair, '='));
         const auto value = base::trim_ows(pair);
-        cookies.push_back({name, value, is_empty_cookie_value(value) || has_expired(attributes, now_seconds)});
+        cookies.push_back({name, value, value.empty() || value == R"("")" || has_expired(attributes, now_seconds)});
     }
     return cookies;
 }

@@ -27,7 +27,4 @@ struct SetCookie {
 /// `now_seconds`, and `Max-Age` only with zero. The result points into `fields`.
 std::vector<SetCookie> read_set_cookies(const Fields& fields, std::int64_t now_seconds);
 
-/// Returns true if a cookie value is empty, with or without quotes.
-inline bool is_empty_cookie_value(std::string_view value) { return value.empty() || value == R"("")"; }
-
 }  // namespace oncegate::http

@@ -95,7 +95,7 @@ class Acquisition {
         auto changed =
             proxy::rejection(ProblemKind::in_flight,
                              "The authenticated identity changed while the request was waiting. Retry the request.");
-        changed.problem.retry_after = policy_.in_flight.retry_after;
+        changed.problem.retry_after = core::InFlightRule::retry_after;
         co_return changed;
     }
 
@@ -112,14 +112,17 @@ class Acquisition {
 
     proxy::Rejection reject(ProblemKind kind) const {
         auto error = proxy::rejection(kind);
+        if (!is_comparable_ && kind == ProblemKind::not_replayable)
+            error.problem.detail =
+                "The idempotency key was already used, and the body of this request cannot be compared with the "
+                "original. The request was not forwarded. Retry without compression.";
         if (is_content_ && kind != ProblemKind::store_unavailable)
             error.problem.detail =
                 "This request was not forwarded, because it repeats a recent one whose response is not available. "
                 "Check whether that request took effect before you send it again.";
         if (kind != ProblemKind::in_flight && kind != ProblemKind::outcome_unknown) return error;
         const bool held = kind == ProblemKind::outcome_unknown && policy_.unknown_outcome == core::UnknownOutcome::hold;
-        error.problem.retry_after =
-            std::max(policy_.in_flight.retry_after, held ? core::held_retry_after : milliseconds(0));
+        error.problem.retry_after = held ? core::held_retry_after : core::InFlightRule::retry_after;
         return error;
     }
 
@@ -173,7 +176,7 @@ class Acquisition {
         if (policy_.stores_requests() && !stored_request_) {
             // The store's queue has a second copy if it encrypts the request.
             const auto copied = keyed_.body.size() <= max_stored_request_bytes ? keyed_.body.size() : 0;
-            if (!stored_memory_.try_resize(2 * copied) && !is_shadow_)
+            if (!stored_memory_.try_resize(2 * copied))
                 co_return co_await lookup_or_refuse(previous, async::Resource::memory);
             auto stored = make_stored_request(keyed_);
             if (!stored) co_return std::move(stored).error();
@@ -187,8 +190,6 @@ class Acquisition {
         operation.take_over_unknown = policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async();
         auto result = co_await timed(request_, store::Claim::name,
                                      claim_key(engine_.store, &engine_.finalizer, std::move(operation), previous));
-        // Mark the route as used again, because the registry may have reset that flag before the record was created.
-        const bool is_open = request_.gate().enter();
         if (!result) leader_->fail();
         if (!result && has_seen_record_) co_return reject(ProblemKind::store_unavailable);
         if (!result) co_return reply_to_store_error(request_, result.error());
@@ -200,15 +201,8 @@ class Acquisition {
                         is_content_ ? core::KeyKind::content : core::KeyKind::client);
         attempt.charge_storage(request_.client.account().client(), policy_.ttl, stored_request_.get());
         attempt.set_throttle(std::move(throttle));
-        if (grant.took_over()) co_return std::move(attempt);
-        if (is_open) {
-            report_new_key(grant);
-            co_return std::move(attempt);
-        }
-        // A reload has replaced the route's settings meanwhile, so a retry might not find this record.
-        FinalWrite release = store::Release{grant.token};
-        co_await attempt.end(request_, std::move(release));
-        co_return proxy::closed_route_rejection();
+        if (!grant.took_over()) report_new_key(grant);
+        co_return std::move(attempt);
     }
 
     /// Returns a resource that a recording needs and of which the client already holds too much.
@@ -224,7 +218,6 @@ class Acquisition {
     /// Reads the record instead of claiming the key, so that retries still receive replays. Refuses a request that
     /// needs a claim.
     Task<Step> lookup_or_refuse(const core::Record* previous, Obstacle obstacle) {
-        if (is_shadow_) co_return Bypass();
         if (previous == nullptr) {
             auto found = co_await lookup(request_, engine_.store, id_);
             if (!found) leader_->fail();
@@ -273,10 +266,17 @@ class Acquisition {
     /// `fingerprint` settings change.
     Task<Result<void, proxy::Rejection>> recompute_fingerprint(const core::Fingerprint& stored) {
         const auto rule = core::parse_fingerprint_spec(stored.spec);
-        if (!rule || comparable_fingerprint().spec == stored.spec) co_return Result<void, proxy::Rejection>();
-        const auto& body = keyed_.body;
-        const auto recompute = [&](std::string_view bytes) { recomputed_ = body.fingerprint(*rule, bytes); };
-        co_return co_await body.inspect(body.fingerprint_cost(*rule), recompute);
+        if (comparable_fingerprint().spec == stored.spec) co_return Result<void, proxy::Rejection>();
+        is_comparable_ = rule.has_value();
+        if (!rule) co_return Result<void, proxy::Rejection>();
+        const auto& fields = request_.head().fields;
+        const auto recompute = [&](std::string_view bytes) {
+            recomputed_ = keyed_.body.fingerprint(*rule, bytes);
+            is_comparable_ = !core::is_opaque(*rule, fields, bytes);
+        };
+        if (core::reads_body(*rule, fields)) co_return co_await keyed_.body.inspect(recompute);
+        recompute({});
+        co_return Result<void, proxy::Rejection>();
     }
 
     Task<Step> recompute_and_decide(RecordPtr record) {
@@ -293,7 +293,7 @@ class Acquisition {
             return decide_with_next_target(record);
         // In these cases, the request keeps the response while it waits for the store or the upstream.
         const bool keeps_response = may_be_redirected || policy_.replay.mode == core::ReplayRule::Content::refresh;
-        if (keeps_response && record->response && !is_shadow_ &&
+        if (keeps_response && record->response &&
             !request_.client.account().try_add(async::Resource::memory, record->response->body.size()))
             return ready(request_.refuse(async::Resource::memory));
         return may_be_redirected ? decide_with_redirects(record, input) : decide(record, input);
@@ -328,8 +328,9 @@ class Acquisition {
                                   check_credentials(request_, keyed_.identity, record);
         input.fingerprint_matches =
             comparable_fingerprint().digest == stored.digest && comparable_fingerprint().spec == stored.spec;
-        input.may_wait = record.state == core::State::in_flight && !is_shadow_ && remaining_wait() > milliseconds(0);
+        input.may_wait = record.state == core::State::in_flight && remaining_wait() > milliseconds(0);
         input.always_waits = is_content_;
+        input.is_comparable = is_comparable_;
         return input;
     }
 
@@ -404,7 +405,6 @@ class Acquisition {
 
     Task<Step> on(core::RecordFailure, RecordPtr record) {
         UpstreamResult result{.failure = core::Failure{core::Failure::Cause::broken, http::SendState::maybe_processed}};
-        if (is_shadow_) co_return result.error();
         auto step = co_await claim_unknown(*record, record->trace);
         auto* attempt = replacing_attempt(step);
         if (attempt == nullptr) co_return std::move(step);
@@ -415,7 +415,6 @@ class Acquisition {
     /// Asks the upstream whether it executed the earlier attempt (`unknown_outcome: ask`). The key is claimed first, so
     /// that no other request with this key queries the upstream or is forwarded at the same time.
     Task<Step> on(core::Probe, RecordPtr record) {
-        if (is_shadow_) co_return reject(ProblemKind::outcome_unknown);
         auto step = co_await claim_unknown(*record, record->trace);
         auto* attempt = replacing_attempt(step);
         if (attempt == nullptr) co_return std::move(step);
@@ -475,7 +474,7 @@ class Acquisition {
 
     /// Returns the error for a request that differs from the one with the `stored` fingerprint.
     proxy::Rejection reject_reuse(const core::Fingerprint& stored) const {
-        if (!is_shadow_ && core::differs_in_spelling(stored, comparable_fingerprint()))
+        if (core::differs_in_spelling(stored, comparable_fingerprint()))
             return proxy::rejection(
                 ProblemKind::bad_request,
                 "The idempotency key was first used with another spelling of this path. This request "
@@ -512,7 +511,6 @@ class Acquisition {
     proxy::RequestContext& request_ = keyed_.request;
     const core::RecordId& id_ = keyed_.identity.id;
     const core::Policy& policy_ = *request_.route.policy;
-    const bool is_shadow_ = policy_.mode == core::Mode::shadow;
     const bool is_content_ = keyed_.identity.is_content;
     bool is_concurrent_ = false;  ///< The request has seen its key in flight.
     /// The key is known to be in use, so `store_down: pass` must not forward this request.
@@ -520,6 +518,7 @@ class Acquisition {
     base::SteadyClock::time_point wait_until_{};
     /// This request's fingerprint, recomputed with the settings saved in the record if they differ from the route's.
     std::optional<core::Fingerprint> recomputed_;
+    bool is_comparable_ = true;
     std::shared_ptr<const store::StoredRequest> stored_request_;
     async::Charge stored_memory_{&request_.client.account(), async::Resource::memory};
     std::optional<SingleFlight::Leader> leader_;

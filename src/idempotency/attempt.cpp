@@ -136,7 +136,7 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
         auto pending = result.failure ? nullptr : result.response->take_pending();
         finished.write = co_await end(request, std::move(write), std::move(pending));
         const bool may_have_winner = finished.write == Write::committed || finished.write == Write::superseded;
-        if (!may_have_winner || policy.mode == core::Mode::shadow) co_return finished;
+        if (!may_have_winner) co_return finished;
         co_await find_winner(request);
     } else {
         // The exchange stopped reading when it found the winner, so nothing remains to be written.

@@ -35,7 +35,7 @@ struct Finished {
     Write write = Write::applied;
     core::Disposition disposition = core::Disposition::unknown;
     /// The record, if the upstream, an operator or another attempt completed it first. Retries receive its response, so
-    /// the client must too. Null in shadow mode, and if the record cannot be read.
+    /// the client must too. Null if the record cannot be read.
     RecordPtr winner;
     /// True if retries receive a different response from the one that this attempt received.
     bool is_replaced = false;

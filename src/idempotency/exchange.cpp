@@ -39,7 +39,7 @@ Task<bool> Exchange::connect(http::RequestHead head, proxy::RequestBody body) {
         if (*checkpoint) head.fields.set("Idempotency-Recovery-Point", (*checkpoint)->name);
     }
     body_ = std::move(body);
-    upstream_.prepare(std::move(head), body_, is_shadow_ ? http::Handoff::reuse : request_.upstream().handoff);
+    upstream_.prepare(std::move(head), body_, request_.upstream().handoff);
     const auto connected = co_await upstream_.connect(on_refused());
     if (!connected) failure_ = connected.error();
     co_return connected.has_value();
@@ -54,7 +54,7 @@ void Exchange::withhold(std::string_view cause) {
 /// Stored requests do not wait for an upstream that is restarting, because they have their own retry schedule.
 proxy::UpstreamRequest::OnRefused Exchange::on_refused() const {
     using OnRefused = proxy::UpstreamRequest::OnRefused;
-    return is_shadow_ || policy_.stores_requests() ? OnRefused::fail : OnRefused::retry;
+    return policy_.stores_requests() ? OnRefused::fail : OnRefused::retry;
 }
 
 Task<UpstreamResult> Exchange::send() {
@@ -123,7 +123,7 @@ Task<std::optional<core::Failure>> Exchange::read_body(Recording& response) {
 Task<std::optional<core::Failure>> Exchange::stream_body(Recording& response, bool is_last) {
     auto& engine = attempt_.engine();
     // The response cannot be replaced after its head is sent, so first check whether the record is already completed.
-    if (!is_shadow_ && (policy_.expose_token || !attempt_.has_valid_lease())) {
+    if (policy_.expose_token || !attempt_.has_valid_lease()) {
         const bool has_winner = co_await attempt_.find_winner(request_);
         if (has_winner) co_return std::nullopt;
     }
@@ -131,7 +131,7 @@ Task<std::optional<core::Failure>> Exchange::stream_body(Recording& response, bo
     const auto length = response.declared_length();
     if (client_ != nullptr)
         relay_ = std::make_unique<ResponseRelay>(engine.executor, *client_, response.head(), length, is_last);
-    const bool may_replay = !is_shadow_ && length.value_or(0) <= policy_.record.body_limit;
+    const bool may_replay = length.value_or(0) <= policy_.record.body_limit;
 
     codec::BodyPart part{buffered, is_last};
     while (!part.last) {
@@ -157,7 +157,7 @@ Task<std::optional<core::Failure>> Exchange::stream_body(Recording& response, bo
 
 /// Returns true if the response must be streamed regardless of how quickly it arrives.
 bool Exchange::must_stream(Recording& response) const {
-    return is_shadow_ || response.size() > std::min<std::uint64_t>(chunk_bytes, policy_.record.body_limit) ||
+    return response.size() > std::min<std::uint64_t>(chunk_bytes, policy_.record.body_limit) ||
            is_event_stream(response.head());
 }
 

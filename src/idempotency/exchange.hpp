@@ -52,8 +52,6 @@ class Exchange {
 
     const proxy::RouteContext& request_;
     const core::Policy& policy_ = *request_.route.policy;
-    /// In shadow mode, the request is sent like any other, and the client gets the response without delay.
-    const bool is_shadow_ = policy_.mode == core::Mode::shadow;
     Attempt& attempt_;
     proxy::RequestContext* client_ = nullptr;
     bool is_late_ = false;

@@ -9,20 +9,6 @@ namespace oncegate::idempotency {
 
 namespace {
 
-/// Returns true if `reply` must not reach the client in shadow mode, and counts what enforcement would have done.
-/// General errors, such as an oversized body, still reject the request.
-bool is_shadowed(const proxy::RequestContext& request, const Reply& reply) {
-    using telemetry::Outcome;
-    const auto& policy = *request.route.policy;
-    if (policy.mode != core::Mode::shadow) return false;
-    auto would_be = policy.replay.mode == core::ReplayRule::Content::refresh ? Outcome::refreshed : Outcome::replayed;
-    if (const auto* error = std::get_if<proxy::Rejection>(&reply)) would_be = proxy::outcome_of(error->problem.kind);
-    if (would_be == Outcome::rejected) return false;
-    request.info.would_be = would_be;
-    ++request.metrics().shadowed[would_be];
-    return true;
-}
-
 Task<void> forward_unprotected(proxy::RequestContext& request, const proxy::BufferedBody& body) {
     if (!body.is_read()) co_return co_await proxy::passthrough(request);
     const auto buffered = body.to_forward();
@@ -32,8 +18,23 @@ Task<void> forward_unprotected(proxy::RequestContext& request, const proxy::Buff
 /// Responds to a request that has no attempt of its own.
 Task<void> respond_without_attempt(Engine& engine, proxy::RequestContext& request, const proxy::BufferedBody& body,
                                    Reply& reply) {
-    if (std::holds_alternative<Bypass>(reply) || is_shadowed(request, reply)) return forward_unprotected(request, body);
+    if (std::holds_alternative<Bypass>(reply)) return forward_unprotected(request, body);
     return respond(request, engine.store, reply);
+}
+
+/// Forwards a request on a route with `mode: observe`, and reports it to the observer. General errors, such as an
+/// oversized body, still reject the request.
+Task<void> observe_and_forward(proxy::RequestContext& request, const proxy::BufferedBody& body,
+                               std::variant<KeyedRequest, Reply>& identified) {
+    auto* observer = request.client.observer();
+    if (const auto* keyed = std::get_if<KeyedRequest>(&identified)) {
+        observer->on_observed_key(keyed->identity.id, keyed->fingerprint);
+    } else if (auto* error = std::get_if<proxy::Rejection>(&std::get<Reply>(identified))) {
+        const auto outcome = proxy::outcome_of(error->problem.kind);
+        if (outcome == telemetry::Outcome::rejected) return request.reject(std::move(*error));
+        observer->count_would_be(outcome);
+    }
+    return forward_unprotected(request, body);
 }
 
 /// Returns true if the client loses nothing by missing the response, because its retry is replayed or executed.
@@ -77,6 +78,8 @@ Task<void> handle(Engine& engine, proxy::RequestContext& request, proxy::Buffere
     auto& body = buffered != nullptr ? *buffered : unread;
 
     auto identified = co_await identify(engine, request, body);
+    if (request.route.policy->mode == core::Mode::observe)
+        co_return co_await observe_and_forward(request, body, identified);
     if (auto* reply = std::get_if<Reply>(&identified))
         co_return co_await respond_without_attempt(engine, request, body, *reply);
     auto& keyed = std::get<KeyedRequest>(identified);

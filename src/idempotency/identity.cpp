@@ -92,13 +92,6 @@ std::optional<RequestIdentity> content_identity(const proxy::RequestContext& req
     return std::nullopt;
 }
 
-/// Returns the cost of core::read_key(), which may parse the body for each location.
-proxy::BodyCost key_search_cost(const core::KeyRule& rule) {
-    std::size_t locations = 0;
-    for (const auto& parts : rule.from) locations += parts.size();
-    return proxy::BodyCost::parsing(locations);
-}
-
 std::string encode_request_summary(const KeyedRequest& keyed, std::string_view body) {
     const auto& request = keyed.request;
     const auto& identity = keyed.identity;
@@ -140,7 +133,7 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
     if (canonical)
         std::ranges::copy(record_places(policy, *canonical, identity.key, key_class), std::back_inserter(places));
 
-    std::size_t index = 0;
+    std::size_t index = policy.mode == core::Mode::observe ? places.size() - 1 : 0;
     for (; index + 1 < places.size(); ++index) {
         const auto found = co_await lookup(request, store, places[index].id);
         if (!found) co_return found.error();
@@ -162,8 +155,8 @@ Task<store::StoreResult<std::string>> select_record(store::Store& store, proxy::
     co_return core::bind_credentials(identity.key, std::move(credentials), set, places[index].owner);
 }
 
-}  // namespace
-
+/// Returns the request's idempotency key and scope, or nullopt if the key is optional and missing. Reads `body` only if
+/// `key.from` refers to it.
 Task<IdentityResult> read_identity(proxy::RequestContext& request, proxy::BufferedBody& body) {
     proxy::JwtResult claims;
     if (request.route.jwt) claims = co_await proxy::verify_jwt(request);
@@ -173,9 +166,8 @@ Task<IdentityResult> read_identity(proxy::RequestContext& request, proxy::Buffer
     Result<std::string, core::KeyError> key;
     if (core::reads_body(rule)) {
         const auto search = [&](std::string_view bytes) { key = core::read_key(rule, request.head(), bytes); };
-        const auto cost = key_search_cost(rule);
         auto searched = co_await body.read();
-        if (searched && !body.try_inspect(cost, search)) searched = co_await body.inspect(cost, search);
+        if (searched && !body.try_inspect(search)) searched = co_await body.inspect(search);
         if (!searched) co_return searched.error();
     } else {
         key = core::read_key(rule, request.head());
@@ -188,6 +180,8 @@ Task<IdentityResult> read_identity(proxy::RequestContext& request, proxy::Buffer
     }
     co_return handle_key_error(request, key.error());
 }
+
+}  // namespace
 
 Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestContext& request,
                                                  proxy::BufferedBody& body) {
@@ -212,19 +206,22 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
     const auto& key = (*identity)->key;
     const bool is_searched = body.size() <= http::readable_content_max && core::has_random_part(key);
     const bool is_content = (*identity)->is_content;
-    const auto cost = body.fingerprint_cost(policy.fingerprint) + proxy::BodyCost::parsing(is_content ? 2 : 0) +
-                      (is_searched ? proxy::BodyCost::searching() : proxy::BodyCost());
     bool overrides_method = false;
     core::Fingerprint fingerprint;
     auto key_class = core::KeyClass::guessable;
     const auto examine = [&](std::string_view bytes) {
         overrides_method = is_content && !core::is_plain_post(request.head(), bytes);
-        fingerprint = body.fingerprint(policy.fingerprint, bytes);
+        const auto& rule = policy.fingerprint;
+        fingerprint = core::is_opaque(rule, request.head().fields, bytes)
+                          ? body.fingerprint(core::with_raw_body(rule), bytes)
+                          : body.fingerprint(rule, bytes);
         key_class =
             core::classify_key(policy.key, key, request.head(), is_searched ? std::optional(bytes) : std::nullopt);
     };
-    if (!body.try_inspect(cost, examine)) {
-        auto examined = co_await body.inspect(cost, examine);
+    if (!is_content && !is_searched && !core::reads_body(policy.fingerprint, request.head().fields)) {
+        examine({});
+    } else if (!body.try_inspect(examine)) {
+        auto examined = co_await body.inspect(examine);
         if (!examined) co_return std::move(examined).error();
     }
     if (overrides_method) {
@@ -237,7 +234,10 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
     }
     request.info.fingerprint = request.process.log_ids.hash_fingerprint(fingerprint.digest);
     // This also applies with `store_down: pass`, because an instance must not serve settings that nobody checked.
-    if (!request.gate().enter()) co_return proxy::closed_route_rejection();
+    if (!is_content && policy.mode == core::Mode::enforce && (*request.snapshot().closed_routes())[request.route_index])
+        co_return proxy::rejection(core::ProblemKind::store_unavailable,
+                                   "The proxy cannot check this route's stored idempotency keys and did not forward "
+                                   "the request. Retry with the same key.");
     auto credentials = co_await select_record(engine.store, request, key_class, fingerprint.digest, **identity);
     if (!credentials) co_return reply_to_store_error(request, credentials.error());
     fingerprint.credentials = std::move(*credentials);
@@ -248,17 +248,15 @@ http::RequestHead KeyedRequest::upstream_head() const {
     const auto& policy = *request.route.policy;
     auto head = request.upstream_head();
     head.fields.remove("Upgrade");
-    if (policy.mode == core::Mode::shadow) return head;
-    if (policy.record.accept_encoding == core::AcceptEncoding::identity) head.fields.set("Accept-Encoding", "identity");
-    if (http::is_grpc(request.head().fields)) core::prepare_keyed_grpc_call(policy.record, head.fields);
+    if (policy.grpc) head.fields.set("Accept-Encoding", "identity");
+    if (http::is_grpc(request.head().fields)) core::prepare_keyed_grpc_call(policy, head.fields);
     return head;
 }
 
-bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record,
-                       core::RecordUse use) {
+bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record) {
     const auto now = base::SystemClock::now().time_since_epoch() / std::chrono::seconds(1);
     request.info.differing_credential =
-        core::differing_credential(identity.credentials(request), record, now, use).value_or(std::string());
+        core::differing_credential(identity.credentials(request), record, now).value_or(std::string());
     if (request.info.differing_credential.empty()) return true;
     const bool may_be_ignored = !request.info.differing_credential.ends_with(":authorization");
     request.warn("credentials on route",
@@ -271,15 +269,13 @@ bool check_credentials(proxy::RequestContext& request, const RequestIdentity& id
 
 bool needs_description(const KeyedRequest& keyed) {
     const auto& policy = *keyed.request.route.policy;
-    return !keyed.description && (policy.order || core::reads_body(policy.record.labels));
+    const bool has_labels = core::reads_body(policy.record.labels) && keyed.body.size() <= core::label_body_bytes_max;
+    return !keyed.description && (policy.order || has_labels);
 }
 
 Task<Result<void, proxy::Rejection>> describe_body(KeyedRequest& keyed) {
     const auto& request = keyed.request;
     const auto& policy = *request.route.policy;
-    const auto& labels = policy.record.labels;
-    const bool has_labels = core::reads_body(labels) && keyed.body.size() <= core::label_body_bytes_max;
-    const auto cost = proxy::BodyCost::parsing((has_labels ? labels.size() : 0) + (policy.order ? 1 : 0));
     const auto describe = [&](std::string_view bytes) {
         BodyDescription description{encode_request_summary(keyed, bytes)};
         if (policy.order) {
@@ -290,8 +286,8 @@ Task<Result<void, proxy::Rejection>> describe_body(KeyedRequest& keyed) {
         }
         keyed.description = std::move(description);
     };
-    if (keyed.body.try_inspect(cost, describe)) co_return Result<void, proxy::Rejection>();
-    co_return co_await keyed.body.inspect(cost, describe);
+    if (keyed.body.try_inspect(describe)) co_return Result<void, proxy::Rejection>();
+    co_return co_await keyed.body.inspect(describe);
 }
 
 std::string summarize(const KeyedRequest& keyed) {

@@ -52,14 +52,8 @@ struct KeyedRequest {
 Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestContext& request,
                                                  proxy::BufferedBody& body);
 
-/// Returns the request's idempotency key and scope. Returns nullopt if the key is optional and missing.
-/// Reads `body` only if the `key.from` setting refers to the request body.
-Task<Result<std::optional<RequestIdentity>, proxy::Rejection>> read_identity(proxy::RequestContext& request,
-                                                                             proxy::BufferedBody& body);
-
 /// Returns true if the request may use `record`. Otherwise it logs the name of a credential that differs.
-bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record,
-                       core::RecordUse use = core::RecordUse::retry);
+bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record);
 
 /// Returns true if describe_body() must succeed before the request's key is claimed.
 bool needs_description(const KeyedRequest& keyed);

@@ -155,7 +155,7 @@ struct ReplySender {
 }  // namespace
 
 Reply reply_for(proxy::RequestContext& request, UpstreamResult& result, const Finished& finished) {
-    if (finished.write == Finished::Write::committed && request.route.policy->mode != core::Mode::shadow) {
+    if (finished.write == Finished::Write::committed) {
         if (finished.winner) return Committed{finished.winner};
         return proxy::rejection(core::ProblemKind::store_unavailable,
                                 "The request was executed, but its recorded response is temporarily unavailable. "
@@ -163,8 +163,7 @@ Reply reply_for(proxy::RequestContext& request, UpstreamResult& result, const Fi
     }
     if (finished.winner) return Replayed{finished.winner};
     if (result.failure && finished.disposition != core::Disposition::complete_failure) return result.error();
-    if (finished.write != Finished::Write::applied && request.route.policy->mode != core::Mode::shadow)
-        request.response_fields.add("Idempotency-Recorded", "false");
+    if (finished.write != Finished::Write::applied) request.response_fields.add("Idempotency-Recorded", "false");
     auto& response = *result.response;
     FirstResponse reply{std::move(response.head()), std::move(response.trailers()), response.stored()};
     if (result.failure) reply.outcome = proxy::outcome_of(result.error().problem.kind);
@@ -176,7 +175,7 @@ Reply reply_to_store_error(proxy::RequestContext& request, const store::StoreErr
     const auto& policy = *request.route.policy;
     const bool is_outage = error.kind != Kind::unreadable && error.kind != Kind::incompatible &&
                            error.kind != Kind::locked && !error.saw_record && !error.lacks_space;
-    if (policy.store_down != core::StoreDown::pass || !is_outage || policy.mode == core::Mode::shadow)
+    if (policy.store_down != core::StoreDown::pass || !is_outage)
         return proxy::rejection(core::ProblemKind::store_unavailable);
     ++request.metrics().unrecorded;
     request.client.protect_from_shedding(true);  // A retry would execute again.

@@ -105,6 +105,28 @@ void Observer::on_identity(std::string_view key, bool is_content, const core::Se
     begin(fingerprint);
 }
 
+void Observer::on_observed_key(const core::RecordId& id, const core::Fingerprint& fingerprint) {
+    using enum telemetry::Outcome;
+    const KeyUse use{boost::endian::load_big_u64(&id[id.size() - 8]),
+                     boost::endian::load_big_u64(fingerprint.digest.data()), hash_text(fingerprint.credentials)};
+    const auto first = table_.use_key(use, steady_ms());
+    if (!first) {
+        first_use_ = use;
+    } else if (first->credentials != use.credentials) {
+        count_would_be(credentials_mismatch);
+    } else if (first->fingerprint != use.fingerprint) {
+        count_would_be(key_reused);
+    } else {
+        const bool waits = write_.is_content || policy().in_flight.action == core::InFlightRule::Action::wait;
+        count_would_be(first->is_running() && !waits ? in_flight : replayed);
+    }
+}
+
+void Observer::count_would_be(telemetry::Outcome outcome) {
+    info_.would_be = outcome;
+    ++metrics_.would_be[outcome];
+}
+
 void Observer::on_passthrough(const core::ScopeSource& source, const http::Peer& peer) {
     if (write_.key != 0 || write_.is_content) return;
     write_.key = hash_key_header(head_.fields);
@@ -136,8 +158,12 @@ void Observer::on_end(int status) {
     if (write_.content == 0 && write_.key == 0) write_.key = hash_key_header(head_.fields);
     write_.status = status;
     write_.handling = handling_of(info_);
-    if (!policy().record.free_statuses.mentions(status))
-        write_.copy_period_ms = core::copy_period(policy(), status).count();
+    const bool releases_key = policy().record.free_statuses.mentions(status);
+    if (!releases_key) write_.copy_period_ms = core::copy_period(policy(), status).count();
+    if (first_use_) {
+        const auto retention_ms = write_.is_content || releases_key ? write_.copy_period_ms : policy().ttl.count();
+        table_.end_key(first_use_->id, steady_ms() + retention_ms);
+    }
     if (write_.is_plain_post && !write_.has_caller && (write_.cause || core::is_content_path(policy().key, head_)))
         write_.advice = credential_advice(config_, route_, credentials_);
     if (write_.cause || write_.is_content) {

@@ -3,6 +3,7 @@
 
 #include "config/config.hpp"
 #include "core/key/content.hpp"
+#include "core/record/record.hpp"
 #include "observe/body_hash.hpp"
 #include "observe/table.hpp"
 #include "telemetry/metrics.hpp"
@@ -26,6 +27,10 @@ class Observer {
     /// Identifies the write by the values that its policy has computed. `is_content` means that `key` is a content key.
     void on_identity(std::string_view key, bool is_content, const core::Sender& sender,
                      const base::Digest& fingerprint);
+    /// With `mode: observe`, predicts the outcome from the earlier requests for the record `id`, and counts it.
+    void on_observed_key(const core::RecordId& id, const core::Fingerprint& fingerprint);
+    /// Counts the outcome that the request would have with `mode: enforce`.
+    void count_would_be(telemetry::Outcome outcome);
     /// Unless on_identity() was called, identifies the caller and starts to hash the body.
     void on_passthrough(const core::ScopeSource& source, const http::Peer& peer);
     /// Adds the next part of the body. It has no effect before on_passthrough().
@@ -49,6 +54,7 @@ class Observer {
     std::size_t hash_ = 0;
     std::unique_ptr<BodyHash> body_;
     core::CredentialValues credentials_;  ///< Set by on_passthrough().
+    std::optional<KeyUse> first_use_;     ///< Set if on_observed_key() found the key unused.
     bool has_ended_ = false;
 };
 

@@ -96,6 +96,22 @@ void WriteTable::end(Write& write, std::int64_t now_ms) {
     count_endpoint(write, now_ms);
 }
 
+std::optional<KeyUse> WriteTable::use_key(const KeyUse& use, std::int64_t now_ms) {
+    const std::lock_guard lock(mutex_);
+    auto& set = keys_[use.id % keys_.size()];
+    auto entry = std::ranges::find(set, use.id, &KeyUse::id);
+    if (entry != set.end() && entry->expires_ms > now_ms) return *entry;
+    if (entry == set.end()) entry = make_entry(set, 8, &KeyUse::expires_ms);
+    *entry = use;
+    return std::nullopt;
+}
+
+void WriteTable::end_key(std::uint64_t id, std::int64_t expires_ms) {
+    const std::lock_guard lock(mutex_);
+    auto& set = keys_[id % keys_.size()];
+    if (const auto entry = std::ranges::find(set, id, &KeyUse::id); entry != set.end()) entry->expires_ms = expires_ms;
+}
+
 void WriteTable::count_endpoint(const Write& write, std::int64_t now_ms) {
     auto& set = figures_.endpoints[std::hash<std::string>()(write.endpoint) % figures_.endpoints.size()];
     auto entry = std::ranges::find(set, write.endpoint, &EndpointCounts::name);

@@ -61,13 +61,24 @@ struct Figures {
     boost::circular_buffer<Write> examples{20};  ///< The latest repeats, newest first.
 };
 
-/// Holds at most 65,536 writes and 1,024 endpoints in about 4 MiB. Thread-safe.
+/// The hashes of a request with a key on a route with `mode: observe`.
+struct KeyUse {
+    std::uint64_t id = 0, fingerprint = 0, credentials = 0;
+    std::int64_t expires_ms = INT64_MAX;
+
+    bool is_running() const { return expires_ms == INT64_MAX; }
+};
+
+/// Holds at most 65,536 writes, 65,536 observed keys and 1,024 endpoints in about 6 MiB. Thread-safe.
 class WriteTable {
  public:
     /// Adds a write whose content is known. Sets its cause if it is a copy, or an equal write ended within the window.
     void begin(Write& write, std::int64_t window_ms);
     /// Counts a write and makes its cause final. If `write.content` is set, begin() must have been called.
     void end(Write& write, std::int64_t now_ms);
+    /// Returns the unexpired first use of the key. If there is none, `use` becomes the first and end_key() must follow.
+    std::optional<KeyUse> use_key(const KeyUse& use, std::int64_t now_ms);
+    void end_key(std::uint64_t id, std::int64_t expires_ms);
     Figures figures() const;
 
  private:
@@ -82,6 +93,7 @@ class WriteTable {
 
     mutable std::mutex mutex_;
     std::vector<std::vector<Recent>> recent_{8192};  ///< Up to 8 writes in each set.
+    std::vector<std::vector<KeyUse>> keys_{8192};    ///< Up to 8 keys in each set.
     Figures figures_;
 };
 

@@ -66,17 +66,6 @@ Result<std::string_view, Rejection> BufferedBody::bytes(net::MappedBytes& mappin
                      "There is not enough memory to inspect the request body. Retry later.");
 }
 
-bool BufferedBody::is_trivial(BodyCost cost) const {
-    constexpr std::uint64_t nanoseconds_max = 128'000;
-    if (cost.nanoseconds_per_byte == 0) return true;
-    return spool_.in_memory() && size() * cost.nanoseconds_per_byte <= nanoseconds_max &&
-           !(cost.decodes && request_.head().fields.contains("Content-Encoding"));
-}
-
-BodyCost BufferedBody::fingerprint_cost(const core::FingerprintRule& rule) const {
-    return core::reads_body(rule, request_.head().fields) ? BodyCost::parsing() : BodyCost();
-}
-
 core::Fingerprint BufferedBody::fingerprint(const core::FingerprintRule& rule, std::string_view bytes) const {
     return core::fingerprint(rule, request_.head(), {*digest_, bytes});
 }

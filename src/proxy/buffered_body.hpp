@@ -27,35 +27,31 @@ class BufferedBody {
     std::uint64_t size() const { return spool_.size(); }
     /// Calls `function` with the body as described for inspect_body(). `function` must outlive the task.
     template <class Function>
-    Task<Result<void, Rejection>> inspect(BodyCost cost, const Function& function) const {
-        const auto* spool = cost.nanoseconds_per_byte > 0 ? &spool_ : nullptr;
-        return inspect_body(request_, spool, {}, cost, std::cref(function));
+    Task<Result<void, Rejection>> inspect(const Function& function) const {
+        return inspect_body(request_, &spool_, {}, std::cref(function));
     }
-    /// Calls `function` and returns true if the work is so small that a coroutine would add noticeably to it. Otherwise
-    /// the caller must use inspect().
+    /// Calls `function` and returns true if inspect() would not wait, which saves a coroutine.
     template <class Function>
-    bool try_inspect(BodyCost cost, const Function& function) const {
-        if (!is_trivial(cost)) return false;
-        function(cost.nanoseconds_per_byte > 0 ? spool_.memory() : std::string_view());
+    bool try_inspect(const Function& function) const {
+        if (!spool_.in_memory() || !is_small_body(request_.head().fields, size()) || !request_.client.has_turn())
+            return false;
+        function(spool_.memory());
         return true;
     }
 
-    /// Returns the cost of fingerprint().
-    BodyCost fingerprint_cost(const core::FingerprintRule& rule) const;
     /// Computes the request's fingerprint. `bytes` is the argument of a function that inspect() calls.
     core::Fingerprint fingerprint(const core::FingerprintRule& rule, std::string_view bytes) const;
 
     /// Returns the whole body in order to copy it. A spooled body is mapped for as long as `mapping` exists.
     Result<std::string_view, Rejection> bytes(net::MappedBytes& mapping) const;
     /// Returns the body to send to the upstream. HTTP trailers are dropped, because the fingerprint that compares a
-    /// retry with the original request does not cover them. Shadow mode and requests without a policy keep them.
+    /// retry with the original request does not cover them. Unprotected requests keep them.
     /// A route with a `signature` block always drops them, because they are not signed.
     RequestBody to_forward() const;
 
  private:
     bool append_in_memory(std::string_view data);
     Task<Result<void, Rejection>> append_to_file(std::string_view data);
-    bool is_trivial(BodyCost cost) const;
 
     RequestContext& request_;
     net::Spool spool_;

@@ -57,7 +57,6 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
     options.health = shared.health;
     options.protocol = upstream.protocol;
     options.max_keyed_streams = upstream.max_keyed_streams;
-    options.balance = upstream.balance;
     options.connect = upstream.timeouts.connect;
     options.response = upstream.timeouts.response;
     options.idle = upstream.timeouts.idle;
@@ -220,7 +219,7 @@ void ConfigSnapshot::prepare(telemetry::Metrics& metrics, telemetry::Logger& log
         auto& counts = *route_metrics_.emplace_back(&metrics.route(route.name));
         if (!route.policy) continue;
         counts.export_all_outcomes = true;
-        if (route.policy->mode == core::Mode::shadow) counts.export_all_shadowed = true;
+        if (route.policy->mode == core::Mode::observe) counts.export_all_would_be = true;
     }
     if (previous != nullptr) inherit_health(*previous);
     for (std::size_t i = 0; i < upstreams_.size(); ++i) {
@@ -238,9 +237,9 @@ Result<std::shared_ptr<const ConfigSnapshot>, Error> ConfigSnapshot::make(config
                                                                           telemetry::Metrics& metrics,
                                                                           telemetry::Logger& log,
                                                                           const ConfigSnapshot* previous,
-                                                                          std::shared_ptr<RouteGates> gates) {
+                                                                          std::shared_ptr<ClosedRoutes> closed) {
     std::shared_ptr<ConfigSnapshot> loaded(new ConfigSnapshot(std::move(config)));
-    loaded->gates_ = gates ? std::move(gates) : std::make_shared<RouteGates>(loaded->config_.routes.size());
+    loaded->closed_routes_ = closed ? std::move(closed) : std::make_shared<ClosedRoutes>(loaded->config_.routes.size());
     if (const auto result = loaded->read_files(previous); !result) return result.error();
     loaded->prepare(metrics, log, previous);
     return std::shared_ptr<const ConfigSnapshot>(std::move(loaded));
@@ -260,8 +259,6 @@ std::vector<upstream::HealthCheckOptions> ConfigSnapshot::health_checks() const 
         check.path = upstream.health->path;
         check.interval = upstream.health->interval;
         check.timeout = upstream.timeouts.connect + upstream.timeouts.response;
-        check.unhealthy_after = upstream.health->unhealthy_after;
-        check.healthy_after = upstream.health->healthy_after;
     }
     return checks;
 }

@@ -30,26 +30,8 @@ namespace oncegate::proxy {
 /// How long a write to a temporary file may wait in WorkerConfig::file_queue().
 inline constexpr std::chrono::seconds file_queue_timeout{10};
 
-/// Controls whether a route may use records. server/route_registry sets the state. Thread-safe.
-struct RouteGate {
-    enum class State : std::uint8_t {
-        open,
-        unchecked,  ///< The route's settings have not been compared with those in the store.
-        refused,    ///< A retry on this route might not find the record of its original request.
-    };
-    std::atomic<State> state{State::open};
-    std::atomic<bool> used{false};  ///< A record may have been written since the registry last cleared this flag.
-
-    bool is_open() const { return state == State::open; }
-    /// Marks an open route as used. If the registry closes the gate concurrently, either it sees the mark or this
-    /// function returns false.
-    bool enter() {
-        if (is_open() && !used) used = true;
-        return is_open();
-    }
-};
-/// The gates of one configuration, indexed by route.
-using RouteGates = std::vector<RouteGate>;
+/// For each route, whether its requests with a key are refused. server/route_check sets the flags.
+using ClosedRoutes = std::vector<std::atomic<bool>>;
 
 /// One immutable version of the configuration, shared by all threads. Routes, upstreams and listeners are indexed in
 /// configuration order.
@@ -65,17 +47,17 @@ class ConfigSnapshot {
 
     /// Builds a snapshot and loads its certificate and key files. Returns an error that names the file if one is
     /// unusable. If `previous` is not null, unchanged upstreams keep their health state and unchanged listeners keep
-    /// their TLS sessions. `metrics` and `log` must outlive the snapshot. If `gates` is null, all routes are open.
+    /// their TLS sessions. `metrics` and `log` must outlive the snapshot. If `closed` is null, all routes are open.
     static Result<std::shared_ptr<const ConfigSnapshot>, Error> make(config::Config config, telemetry::Metrics& metrics,
                                                                      telemetry::Logger& log,
                                                                      const ConfigSnapshot* previous,
-                                                                     std::shared_ptr<RouteGates> gates = nullptr);
+                                                                     std::shared_ptr<ClosedRoutes> closed = nullptr);
 
     const config::Config& config() const { return config_; }
     const http::RouteTable& routes() const { return routes_; }
     telemetry::Metrics::Route& route_metrics(std::size_t route) const { return *route_metrics_[route]; }
-    /// Returns the gates, which are the only mutable part of a snapshot. Never null.
-    const std::shared_ptr<RouteGates>& gates() const { return gates_; }
+    /// Returns the only mutable part of a snapshot. Never null.
+    const std::shared_ptr<ClosedRoutes>& closed_routes() const { return closed_routes_; }
     const Upstream& upstream(std::size_t index) const { return upstreams_[index]; }
     /// Returns the JWT verification rules of a route, which must have a `jwt` block.
     const base::TokenRules& token_rules(std::size_t route) const { return token_rules_[route]; }
@@ -110,7 +92,7 @@ class ConfigSnapshot {
 
     config::Config config_;
     http::RouteTable routes_;
-    std::shared_ptr<RouteGates> gates_;
+    std::shared_ptr<ClosedRoutes> closed_routes_;
     std::vector<telemetry::Metrics::Route*> route_metrics_;
     std::vector<Upstream> upstreams_;
     std::shared_ptr<const base::KeyRing> encryption_keys_ = std::make_shared<const base::KeyRing>();

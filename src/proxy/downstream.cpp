@@ -89,7 +89,7 @@ Task<void> Downstream::write_part(codec::BodyPart part) {
     // The source of a body that is sent in parts usually holds the next part too.
     const auto bytes = part.last ? part.data.size() : 2 * part.data.size();
     response_memory_.resize(std::max<std::uint64_t>(response_memory_.size(), bytes));
-    return stream_.write(part, server_.timeouts.write_idle);
+    return stream_.write(part, server_.timeouts.body_idle);
 }
 
 Task<bool> Downstream::run_queued(async::WorkQueue& queue, std::function<void()> job,

@@ -1,6 +1,6 @@
 #pragma once
-// Runs each function that reads a whole request body: on the event loop if it is known to be short, and otherwise in
-// the worker's queue (async::WorkQueue). The function receives the same bytes in both cases.
+// Runs each function that reads a whole request body: on the event loop if the body is small, and otherwise in the
+// worker's queue (async::WorkQueue). The function receives the same bytes in both cases.
 
 #include <functional>
 
@@ -9,22 +9,11 @@
 
 namespace oncegate::proxy {
 
-/// An upper bound for the work that a function does on a body. The default value means that it does not read the body.
-struct BodyCost {
-    std::uint64_t nanoseconds_per_byte = 0;
-    bool decodes = false;  ///< The function decompresses the body and may build a JSON document.
-
-    /// Hashes the bytes as they were sent.
-    static BodyCost hashing(std::size_t times) { return {2 * times, false}; }
-    /// Searches the decoded content for a string.
-    static BodyCost searching() { return {4, true}; }
-    /// Parses the decoded content as JSON or as a form.
-    static BodyCost parsing(std::size_t times = 1) { return {32 * times, times > 0}; }
-
-    friend BodyCost operator+(BodyCost a, BodyCost b) {
-        return {a.nanoseconds_per_byte + b.nanoseconds_per_byte, a.decodes || b.decodes};
-    }
-};
+/// Returns true if a body of `size` bytes may be read on the event loop. Parsing such a body takes at most about 1 ms.
+/// A compressed body is never small.
+inline bool is_small_body(const http::Fields& fields, std::uint64_t size) {
+    return size <= 32U << 10 && (size == 0 || !fields.contains("Content-Encoding"));
+}
 
 /// Receives the whole body as it was sent. It may run on another thread while the request waits, so it must not use
 /// anything that other requests change. The view is valid only during the call.
@@ -34,6 +23,6 @@ using BodyFunction = std::function<void(std::string_view)>;
 /// the memory is exhausted, in which case the function may have run partly. A client's request must therefore call
 /// this before it claims a key.
 Task<Result<void, Rejection>> inspect_body(const RouteContext& request, const net::Spool* spool, std::string_view bytes,
-                                           BodyCost cost, BodyFunction function);
+                                           BodyFunction function);
 
 }  // namespace oncegate::proxy

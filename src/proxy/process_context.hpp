@@ -27,13 +27,11 @@ struct ProcessContext {
     telemetry::RecentRequests recent{};
     observe::WriteTable writes{};
     PreflightCache preflights{};
-    async::MemoryGate large_jobs{};
     std::atomic<bool> draining{false};
 
     async::Budget budget{};
     /// The minimum bytes that `budget` counts for a temporary file. This limits the number of open descriptors.
     std::atomic<std::uint64_t> min_file_bytes{0};
-    std::atomic<std::uint64_t> own_preflights{0};  ///< See send_own_preflight(). The limit is fixed.
 
     /// Returns the client with the IP address `address`. One IPv6 subscriber has a whole /64 network (RFC 6177).
     async::ClientId client_at(std::string_view address) const;

@@ -12,12 +12,6 @@ Rejection rejection(core::ProblemKind kind, std::string_view detail, std::option
     return {std::move(problem)};
 }
 
-Rejection closed_route_rejection() {
-    return rejection(core::ProblemKind::store_unavailable,
-                     "The proxy cannot check this route's stored idempotency keys and did not forward the request. "
-                     "Retry with the same key.");
-}
-
 telemetry::Outcome outcome_of(core::ProblemKind kind) {
     using Kind = core::ProblemKind;
     using telemetry::Outcome;

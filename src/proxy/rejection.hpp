@@ -16,9 +16,6 @@ struct Rejection {
 /// Returns a rejection with a problem of `kind`. Overload and store errors ask the client to retry after one second.
 Rejection rejection(core::ProblemKind kind, std::string_view detail = {}, std::optional<int> status = std::nullopt);
 
-/// Returns the rejection for a request whose route's gate is not open.
-Rejection closed_route_rejection();
-
 /// Returns the value of the `outcome` label in metrics and logs for a request that failed with the error `kind`.
 telemetry::Outcome outcome_of(core::ProblemKind kind);
 

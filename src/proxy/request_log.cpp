@@ -34,7 +34,7 @@ std::string summarize(const http::RequestHead& head, const telemetry::RequestInf
     auto text = fmt::format("{}: {} {} in {:.3f} ms", describe_request(info.route, head), info.status,
                             name_of(info.outcome), to_milliseconds(info.total));
     if (info.would_be)
-        text += fmt::format("; without shadow mode, the outcome would have been {}", name_of(*info.would_be));
+        text += fmt::format("; with mode: enforce, the outcome would have been {}", name_of(*info.would_be));
     if (!info.rejection.empty()) text += fmt::format("; detail: {}", info.rejection);
     if (info.attempt > 0) text += fmt::format("; attempt {}", info.attempt);
 
@@ -74,8 +74,6 @@ void log_request_end(ProcessContext& process, const config::Config& config, cons
     process.access_log.write(info);
 
     if (process.log.watches(info.route)) process.log.detail(summarize(head, info));
-    const bool slow = config.log.slow.count() > 0 && info.total >= config.log.slow && info.status != 101;
-    if (slow) process.log.warn_throttled("slow requests", summarize(head, info));
 
     if (info.tracing.sampling != telemetry::Tracing::Sampling::sampled) return;
     if (!process.spans.has_capacity()) {

@@ -9,7 +9,7 @@
 
 namespace oncegate::proxy {
 
-/// Returns true if the route's policy applies to `method`. Unlike Route::deduplicates(), it includes shadow mode.
+/// Returns true if the route's policy applies to `method`. Unlike Route::deduplicates(), it includes `mode: observe`.
 bool is_enforced(const config::Route& route, std::string_view method);
 
 /// Returns true if the upstream's preflight response determines the CORS headers for `head`. That is the case if the

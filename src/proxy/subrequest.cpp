@@ -16,9 +16,6 @@ http::RequestHead make_subrequest(const RequestContext& request, std::string tar
             [&](const http::FieldView& field) { return base::iequals(field.name.substr(0, prefix.size()), prefix); });
     }
     for (const auto* name : {"X-Method-Override", "Range", "Prefer"}) head.fields.remove(name);
-    if (request.route.policy && request.route.policy->record.accept_encoding == core::AcceptEncoding::identity) {
-        head.fields.set("Accept-Encoding", "identity");
-    }
     return head;
 }
 
@@ -49,7 +46,7 @@ Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t ups
 
 Task<SubrequestResult> subrequest(const RequestContext& request, http::RequestHead head) {
     const auto& server = request.server();
-    const codec::FetchLimits limits{server.timeouts.write_idle, request.response_timeout(), max_memory_body_bytes};
+    const codec::FetchLimits limits{server.timeouts.body_idle, request.response_timeout(), max_memory_body_bytes};
     return subrequest(request, request.route.upstream, std::move(head), limits, request.info.upstream);
 }
 

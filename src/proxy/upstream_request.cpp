@@ -141,7 +141,7 @@ core::Failure UpstreamRequest::fail_unsent(std::string_view message) {
 }
 
 Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBody body, OnDisconnect on_disconnect) {
-    const auto write_idle = request_.server().timeouts.write_idle;
+    const auto write_idle = request_.server().timeouts.body_idle;
     is_body_repeatable_ = body.first.last || body.spool != nullptr;
     if (!body.trailers.empty()) stream().set_trailers(std::move(body.trailers));
     sent_at_ = base::SteadyClock::now();
@@ -204,7 +204,7 @@ Task<void> UpstreamRequest::pump_body(RequestBody body) {
     bool has_stalled = false;
     for (auto part = body.first; sending_;) {
         const auto write_start = base::SteadyClock::now();
-        co_await stream().write(part, request_.server().timeouts.write_idle);
+        co_await stream().write(part, request_.server().timeouts.body_idle);
         const auto write_end = base::SteadyClock::now();
         has_stalled = has_stalled || write_end - write_start > core::max_refusal_delay;
         if (stream().write_failed()) break;
@@ -309,7 +309,6 @@ Result<codec::BodyPart, core::Failure> UpstreamRequest::checked(const codec::Rea
     if (!part) return fail(part.error());
     // Decrement the server's active request count now instead of in finish(). The client may send its next request
     // before finish() runs, and the load balancer would then see an outdated count.
-    if (part->last) connection_->end_active_request();
     return *part;
 }
 

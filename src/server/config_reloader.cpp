@@ -25,9 +25,6 @@ std::vector<std::string_view> needs_restart(const config::Config& a, const confi
     const auto store_settings = [](const config::Store& s) {
         return std::tie(s.schema, s.connections, s.timeout, s.required, s.migrate, s.cache, s.encryption_key_file);
     };
-    const auto log_settings = [](const config::Log& log) {
-        return std::tie(log.level, log.format, log.keys, log.access, log.hash_key, log.file);
-    };
     std::vector<std::string_view> names;
     const auto bind = &config::Listener::bind;
     if (!std::ranges::equal(a.server.listeners, b.server.listeners, {}, bind, bind))
@@ -39,7 +36,7 @@ std::vector<std::string_view> needs_restart(const config::Config& a, const confi
     if (a.admin.bind != b.admin.bind) names.emplace_back("admin.bind");
     if (!store::same_database(a.store.url, b.store.url) || store_settings(a.store) != store_settings(b.store))
         names.emplace_back("store");
-    if (log_settings(a.log) != log_settings(b.log)) names.emplace_back("log");
+    if (a.log != b.log) names.emplace_back("log");
     return names;
 }
 
@@ -121,7 +118,7 @@ void ConfigReloader::start(async::Services& services, std::function<void()> on_c
     update_health_checks();
 }
 
-Task<void> ConfigReloader::reload(RouteRegistry* registry) {
+Task<void> ConfigReloader::reload(RouteCheck* check) {
     std::vector<std::string> errors;
     std::optional<config::Config> next;
     try {
@@ -131,19 +128,20 @@ Task<void> ConfigReloader::reload(RouteRegistry* registry) {
     }
     for (const auto& error : errors) log_.error(error);
     if (!next) co_return reject("");
+    for (const auto& warning : next->ignored_settings) log_.warning(warning);
     if (const auto names = needs_restart(snapshot_->config(), *next); !names.empty())
         co_return reject(fmt::format("changes to {} require a restart", fmt::join(names, ", ")));
     resolve_memory_budget(next->server.limits, log_);
-    if (registry == nullptr) co_return report(apply(*next, nullptr), "configuration reloaded");
-    const RouteRegistry::Apply activate = [&](auto gates) { return apply(*next, std::move(gates)); };
-    const auto result = co_await registry->replace(*next, activate);
+    if (check == nullptr) co_return report(apply(*next, nullptr), "configuration reloaded");
+    const RouteCheck::Apply activate = [&](auto closed) { return apply(*next, std::move(closed)); };
+    const auto result = co_await check->replace(*next, activate);
     report(result, "configuration reloaded");
 }
 
-Result<void, Error> ConfigReloader::replace_snapshot(config::Config next, std::shared_ptr<proxy::RouteGates> gates) {
+Result<void, Error> ConfigReloader::replace_snapshot(config::Config next, std::shared_ptr<proxy::ClosedRoutes> closed) {
     auto stamps = read_stamps(next);  // Do this before loading the files, so that no concurrent change is missed.
     try {
-        auto result = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get(), std::move(gates));
+        auto result = proxy::ConfigSnapshot::make(std::move(next), metrics_, log_, snapshot_.get(), std::move(closed));
         if (result.has_error()) return result.error();
         snapshot_ = std::move(*result);
     } catch (const std::exception& error) {
@@ -153,8 +151,8 @@ Result<void, Error> ConfigReloader::replace_snapshot(config::Config next, std::s
     return {};
 }
 
-Result<void, Error> ConfigReloader::apply(config::Config next, std::shared_ptr<proxy::RouteGates> gates) {
-    if (auto result = replace_snapshot(std::move(next), std::move(gates)); !result) return result;
+Result<void, Error> ConfigReloader::apply(config::Config next, std::shared_ptr<proxy::ClosedRoutes> closed) {
+    if (auto result = replace_snapshot(std::move(next), std::move(closed)); !result) return result;
     on_change_();
     update_health_checks();
     return {};
@@ -218,7 +216,7 @@ void ConfigReloader::reload_changed_files() {
         if (stamps == previous) return;
     }
     stamps = stamps_;
-    report(apply(std::move(next), snapshot_->gates()), "certificates and keys reloaded after a file change");
+    report(apply(std::move(next), snapshot_->closed_routes()), "certificates and keys reloaded after a file change");
     stamps_ = std::move(stamps);  // The URL file may have changed again since it was read.
 }
 

@@ -8,7 +8,7 @@
 
 #include "async/services.hpp"
 #include "proxy/config_snapshot.hpp"
-#include "server/route_registry.hpp"
+#include "server/route_check.hpp"
 
 namespace oncegate::server {
 
@@ -36,8 +36,8 @@ class ConfigReloader {
     void start(async::Services& services, std::function<void()> on_change,
                std::function<void(const std::string&)> on_store_url);
     /// Loads the configuration again. On failure, logs the errors and keeps the active configuration. The caller must
-    /// call start() first, and must not run two reloads at once. `registry`, unless null, must accept the new routes.
-    Task<void> reload(RouteRegistry* registry);
+    /// call start() first, and must not run two reloads at once. `check`, unless null, must accept the new routes.
+    Task<void> reload(RouteCheck* check);
 
     const std::shared_ptr<const proxy::ConfigSnapshot>& snapshot() const { return snapshot_; }
 
@@ -48,8 +48,8 @@ class ConfigReloader {
         std::unique_ptr<async::TaskSet> task;
     };
 
-    Result<void, Error> replace_snapshot(config::Config next, std::shared_ptr<proxy::RouteGates> gates);
-    Result<void, Error> apply(config::Config next, std::shared_ptr<proxy::RouteGates> gates);
+    Result<void, Error> replace_snapshot(config::Config next, std::shared_ptr<proxy::ClosedRoutes> closed);
+    Result<void, Error> apply(config::Config next, std::shared_ptr<proxy::ClosedRoutes> closed);
     void report(const Result<void, Error>& result, std::string_view success_message);
     void reject(std::string_view detail);
     /// Starts the checks of new or changed upstreams and stops the obsolete ones.

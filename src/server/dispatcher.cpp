@@ -10,7 +10,6 @@
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
-#include "idempotency/discovery/key_status.hpp"
 #include "idempotency/discovery/page.hpp"
 #include "idempotency/handler.hpp"
 #include "proxy/filters/cors.hpp"
@@ -83,8 +82,8 @@ class ActiveRequest {
         in_flight_ = async::CounterGuard(&request.metrics().in_flight);
         proxy::log_request_start(process_, head_, info_);
         if (preflight) return proxy::respond_to_preflight(client_, request.route);
-        if (proxy::needs_own_preflight(process_, client_, request.route)) return preflight_and_handle();
-        return set_cors_and_handle();
+        client_.set_cors(proxy::cors_fields(process_, client_, request.route));
+        return request.route.authorize ? authorize_and_handle() : handle();
     }
 
     /// Rejects a request that has not been passed to a route's handler. If the request matches a route, the response
@@ -186,11 +185,6 @@ class ActiveRequest {
     }
 
     Result<std::size_t, proxy::Rejection> find_route() {
-        is_key_status_ = idempotency::is_key_status_request(head_) && !config_.store.is_none();
-        if (is_key_status_) {
-            if (const auto index = idempotency::key_status_route(config_, head_)) return *index;
-            return rejection(ProblemKind::no_route);
-        }
         if (client_.stream().declared_length() == 0U)
             announced_route_ = proxy::keyed_preflight_route(routes(), config_, head_);
         auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &needs_form_method_;
@@ -201,16 +195,6 @@ class ActiveRequest {
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
         return close_after(rejection(ProblemKind::bad_request,
                                      "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
-    }
-
-    Task<void> preflight_and_handle() {
-        co_await proxy::send_own_preflight(*context_);
-        co_await set_cors_and_handle();
-    }
-
-    Task<void> set_cors_and_handle() {
-        client_.set_cors(proxy::cors_fields(process_, client_, context_->route));
-        return context_->route.authorize ? authorize_and_handle() : handle();
     }
 
     Task<void> authorize_and_handle() {
@@ -225,7 +209,7 @@ class ActiveRequest {
         std::optional<std::string> methods;
         const auto search = [&](std::string_view bytes) { methods = core::form_methods(head_, bytes); };
         auto searched = co_await buffered_body().read();
-        if (searched) searched = co_await body_->inspect(proxy::BodyCost::parsing(), search);
+        if (searched) searched = co_await body_->inspect(search);
         if (!searched) co_return co_await context_->reject(searched.error());
         std::optional<std::string> bypass;
         if (!methods) {
@@ -258,24 +242,13 @@ class ActiveRequest {
         if (!verified) co_return co_await context_->reject(std::move(verified).error());
         if (!is_safe && policy && policy->mode != core::Mode::off)
             co_return co_await idempotency::handle(engine_, *context_, &body);
-        if (is_key_status_ || client_.stream().declared_length() == 0U) body_.reset();
+        if (client_.stream().declared_length() == 0U) body_.reset();
         co_await handle();
     }
 
-    /// The stored settings may find a key that the current ones ignore, so this also applies to routes without a
-    /// policy. The idempotency handler checks the gate again when it has read the key and the body.
-    bool is_closed() const {
-        const auto state = context_->gate().state.load();
-        if (state == proxy::RouteGate::State::open) return false;
-        if (is_key_status_ || proxy::expects_deduplication(config_, head_)) return true;
-        return state == proxy::RouteGate::State::refused && !http::is_safe_method(head_.method);
-    }
-
     Task<void> handle() {
-        if (is_closed()) return context_->reject(proxy::closed_route_rejection());
         if (std::exchange(needs_form_method_, false)) return check_form_and_handle();
         if (context_->route.signature && !context_->signed_payload) return verify_and_handle();
-        if (is_key_status_) return idempotency::send_key_status(engine_, *context_);
         if (announced_route_) return proxy::forward_preflight(*context_, config_.routes[*announced_route_]);
         if (proxy::is_enforced(context_->route, head_.method))
             return idempotency::handle(engine_, *context_, body_ ? &*body_ : nullptr);
@@ -298,7 +271,6 @@ class ActiveRequest {
     std::optional<observe::Observer> observer_;
     std::optional<proxy::BufferedBody> body_;     ///< Set if the body had to be read before the request was handled.
     std::optional<std::size_t> announced_route_;  ///< Set for the preflight of a keyed request.
-    bool is_key_status_ = false;
     bool needs_form_method_ = false;
 };
 
@@ -307,7 +279,7 @@ class ActiveRequest {
 codec::ServerLimits Dispatcher::limits() const {
     const auto& server = worker_.config->config().server;
     return {server.limits.request_head, server.timeouts.head,        server.timeouts.keep_alive,
-            server.timeouts.body_idle,  server.limits.min_body_rate, server.timeouts.write_idle};
+            server.timeouts.body_idle,  server.limits.min_body_rate, server.timeouts.body_idle};
 }
 
 Task<void> Dispatcher::handle(codec::ServerStream& stream) {

@@ -56,6 +56,11 @@ std::string random_secret() {
     return {bytes.begin(), bytes.end()};
 }
 
+Task<void> check_routes_once(RouteCheck& check) { co_await check.refresh(); }
+
+/// Keys are refused until the routes have been checked, so the check must soon follow the end of an outage.
+Task<async::NextStep> wait_for_store() { co_return milliseconds(50); }
+
 /// The store of `store.url: none`. Only the admin API calls it, because no route has a policy.
 class AbsentStore final : public store::Store {
     Task<store::CallResult> submit(store::Call&&) override {
@@ -89,7 +94,7 @@ Server::Server(ConfigLoader load, config::Config config)
     metrics_.error_lines_dropped = &log_.dropped();
     const auto& active = reloader_.snapshot()->config();
     exporter_.send_to(active.tracing);
-    if (!active.log.hash_key.empty()) log_ids_.set_shared_secret(active.log.hash_key);
+    for (const auto& warning : active.ignored_settings) log_.warning(warning);
     if (active.store.is_none()) {
         metrics_.store_up = true;  // The alert for an outage must not fire.
         admin_store_ = std::make_unique<AbsentStore>();
@@ -98,7 +103,7 @@ Server::Server(ConfigLoader load, config::Config config)
         if (const auto& status = store_->startup_status(); !status && active.store.required)
             throw StartupError(Subject::store, fmt::format("store: {}", status.error().message));
         admin_store_ = store_->make_admin_store(main_context_.get_executor());
-        registry_.emplace(main_context_.get_executor(), *admin_store_, *reloader_.snapshot(), log_);
+        route_check_.emplace(main_context_.get_executor(), *admin_store_, *reloader_.snapshot(), log_);
     }
     make_workers();
     const admin::Services services{*this,    metrics_,        *admin_store_, log_,
@@ -154,9 +159,9 @@ void Server::bind_unix_socket(const config::Listener& listener) {
 bool Server::run() {
     if (store_) store_->start(threads_.front(), blocking_);
     // The first comparison precedes the workers, so that early requests wait in the listen queue and do not get 503.
-    async::TaskSet comparison(main_context_.get_executor(), LogTaskFailure{log_, "route registry"});
+    async::TaskSet comparison(main_context_.get_executor(), LogTaskFailure{log_, "route check"});
     if (store_ && store_->startup_status()) {
-        comparison.spawn(registry_->refresh());
+        comparison.spawn(check_routes_once(*route_check_));
         comparison.spawn(store_->find_previous_owners(*admin_store_));
     }
     while (comparison.size() > 0) main_context_.run_one();
@@ -179,7 +184,8 @@ bool Server::run() {
     constexpr auto sample_interval = admin::TrafficHistory::interval;
     services_.every("traffic history", sample_interval, sample, {.first_delay = sample_interval});
     if (store_) store_->limit_cache(services_, process_.budget);
-    if (store_) registry_->start(services_, [this] { return store_->status().has_value(); });
+    const auto check_routes = [this] { return store_->status() ? route_check_->refresh() : wait_for_store(); };
+    if (store_) services_.every("route check", std::chrono::seconds(1), check_routes);
     reloader_.start(
         services_, [this] { apply_config(); },
         [this](const std::string& url) {
@@ -209,17 +215,16 @@ std::vector<std::string> Server::reasons_not_ready() const {
     if (!store_) return reasons;
     const auto store = store_->status();
     if (!store) reasons.push_back("store: " + store.error().message);
-    if (const auto& routes = registry_->status(); store && !routes) reasons.push_back(routes.error().message);
+    if (const auto& routes = route_check_->status(); store && !routes) reasons.push_back(routes.error().message);
     return reasons;
 }
 
 Task<async::NextStep> Server::handle_signal() {
     const int signal = co_await signals_.async_wait(use_task);
-    if (signal == SIGUSR1 || signal == SIGHUP) {
-        if (!access_log_.reopen()) log_.error("cannot reopen log.file; still writing to the previous file");
-        auto* registry = registry_ ? &*registry_ : nullptr;
-        if (signal == SIGHUP) co_await reloader_.reload(registry);
-    } else if (signal != SIGUSR2) {  // nginx uses SIGUSR2 for binary upgrades, which are not supported.
+    if (signal == SIGHUP) {
+        auto* check = route_check_ ? &*route_check_ : nullptr;
+        co_await reloader_.reload(check);
+    } else if (signal != SIGUSR1 && signal != SIGUSR2) {  // Scripts written for nginx send these two signals.
         const auto now = base::SteadyClock::now();
         if (!stop_signal_at_) stop_signal_at_ = now;
         start_drain();
@@ -257,7 +262,6 @@ Task<void> Server::drain() {
         return 0;
     };
     co_await drain_thread_.run(std::move(join_all));
-    if (store_ && store_->status()) co_await registry_->stop();
     co_await exporter_.finish(final_export_timeout);
     exporting_.cancel_all();
     co_await exporting_.wait_empty();

@@ -42,7 +42,7 @@ class Server final : public admin::Status {
     Server(ConfigLoader load, config::Config config);
 
     /// Serves requests until SIGTERM, SIGINT or SIGQUIT, and then drains. Another stop signal more than a second later
-    /// exits immediately. SIGUSR1 reopens the access log, and SIGHUP also reloads the configuration. The calling thread
+    /// exits immediately. SIGHUP reloads the configuration. The calling thread
     /// runs the admin listener. Returns false if the server drained because a listener or another service failed.
     bool run();
 
@@ -81,7 +81,7 @@ class Server final : public admin::Status {
     telemetry::SpanExporter exporter_;
     async::Services exporting_;
     std::unique_ptr<store::Store> admin_store_;  ///< Runs on `main_context_`.
-    std::optional<RouteRegistry> registry_;      ///< Like `store_`, it is absent with `store.url: none`.
+    std::optional<RouteCheck> route_check_;      ///< Like `store_`, it is absent with `store.url: none`.
     std::unique_ptr<admin::AdminServer> admin_;
     std::unique_ptr<net::Listener> admin_listener_;
     async::Services services_;

@@ -20,7 +20,7 @@ constexpr std::size_t summary_routes_max = 20;
 std::string route_summary(const config::Config& config, const config::Route& route) {
     const auto& policy = *route.policy;
     return fmt::format("{} {} {}{} on {} (route '{}', {} key in {})",
-                       policy.mode == core::Mode::shadow ? "in shadow mode, not protecting" : "protecting",
+                       policy.mode == core::Mode::observe ? "observing, not protecting" : "protecting",
                        fmt::join(route.enforced_methods, ", "), route.match.host,
                        route.match.path.value_or(http::PathPattern()).text(),
                        config::comma_separated(config.upstreams[route.upstream].servers, upstream::server_name),

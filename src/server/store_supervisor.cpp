@@ -162,7 +162,6 @@ void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blockin
         log_.info("store: clients can fill the database's disk, because store.max_size is not set");
     services.every("expiry", store_poll_interval,
                    [&] { return requests.reachable() ? expire_records(maintenance) : skip_step(); });
-    if (cache_) store::poll_invalidations(services, maintenance, *cache_);
 }
 
 void StoreSupervisor::limit_cache(async::Services& services, const async::Budget& budget) {

@@ -49,7 +49,7 @@ class StoreSupervisor {
     std::unique_ptr<store::Store> make_worker_store(const Executor& executor, proxy::WorkerIndex worker);
     /// Creates a store with one connection.
     std::unique_ptr<store::Store> make_admin_store(const Executor& executor) { return make_store(executor, {}); }
-    /// Adds the periodic work to `thread` before it starts. Expiry, counting and invalidation polls share a connection
+    /// Adds the periodic work to `thread` before it starts. Expiry and counting share a connection
     /// that has no other use, so they cannot delay requests or probes. Retries of the schema setup run on `blocking`.
     void start(WorkerThread& thread, async::BlockingThread& blocking);
     /// Adds the work that fits the response cache into the unused memory of `budget` to the main thread's `services`.

@@ -290,62 +290,25 @@ struct CountRecords {
     static constexpr bool is_batched = false;
 };
 
-/// Returns the schema version and the invalidations (notices that a record was deleted), which the response cache uses
-/// to drop outdated entries. The list covers deletions that were committed within invalidation_window before the poll.
-struct PollInvalidations {
-    Partition partition{};
-    using Output = Invalidations;
-    static constexpr std::string_view name = "poll_invalidations";
-    static constexpr bool is_batched = false;
-};
-
-/// One version of the settings from which a route derives its record IDs. server/route_registry maintains these rows.
+/// The settings from which the routes with one ID derive their record IDs.
 struct StoredRoute {
-    std::string id;        ///< a hash of `settings`, in hexadecimal
-    std::string route;     ///< the route ID
-    std::string settings;  ///< opaque text (see config/record_identity)
-    /// Every record that was written with these settings was created in this period, which is initially empty.
-    std::int64_t first_used_ms = std::numeric_limits<std::int64_t>::max();
-    std::int64_t last_used_ms = 0;
-    std::int64_t revision = 0;  ///< how often an instance has returned to these settings after an acknowledged change
-    std::string acknowledged;   ///< the change that the operator accepted for this revision, or empty
-
-    /// Extends the period of use, and keeps the higher revision with its latest acknowledgment.
-    void merge(const StoredRoute& other);
+    std::string id;
+    std::string settings;  ///< a JSON array (see config/record_identity)
     friend bool operator==(const StoredRoute&, const StoredRoute&) = default;
 };
 
-/// A process that uses the store.
-struct StoredInstance {
-    std::string name;
-    std::string settings_ids;  ///< the StoredRoute::id of each route that it serves, separated by spaces
-    std::int64_t renewed_ms = 0;
-
-    bool serves(const StoredRoute& route) const { return settings_ids.find(route.id) != std::string::npos; }
-    friend bool operator==(const StoredInstance&, const StoredInstance&) = default;
-};
-
-/// Lists all route settings and instances, in no particular order.
+/// Lists the stored routes in no particular order. An ID that only version 0.3.0 has stored can have several rows.
 struct ListRoutes {
-    struct Output {
-        std::int64_t now_ms = 0;
-        std::vector<StoredRoute> routes;
-        std::vector<StoredInstance> instances;
-        std::int64_t clock_skew_ms = 0;  ///< how much the clock that dates a record can differ from `now_ms`
-    };
+    using Output = std::vector<StoredRoute>;
     static constexpr std::string_view name = "list_routes";
     static constexpr bool is_batched = false;
 };
 
-/// Changes route settings and instances in one transaction, in the order of the members. It can be repeated safely.
-struct UpdateRoutes {
-    std::vector<StoredRoute> merge;  ///< Sort these by ID, so that concurrent commands cannot deadlock.
-    std::optional<StoredInstance> put_instance;
-    std::vector<StoredInstance> delete_instances;  ///< An instance is kept if its `renewed_ms` has increased.
-    /// The row is kept if its `last_used_ms` has increased or an instance serves it.
-    std::optional<StoredRoute> delete_route;
+/// Inserts or replaces rows in one transaction.
+struct PutRoutes {
+    std::vector<StoredRoute> rows;  ///< Sort these by ID, so that concurrent commands cannot deadlock.
     using Output = std::monostate;
-    static constexpr std::string_view name = "update_routes";
+    static constexpr std::string_view name = "put_routes";
     static constexpr bool is_batched = false;
 };
 

@@ -56,8 +56,7 @@ struct ImportTable {
     std::string_view merge{};                     ///< how a row changes an existing one, which is named `t`
 };
 
-/// `records` precedes the tables that refer to it. The row of a crashed instance in `instances` stands for the use of
-/// routes that it did not report.
+/// `records` precedes the tables that refer to it.
 constexpr ImportTable import_tables[] = {
     {"records", "id", "(SELECT *, id AS full_id FROM records)", {"id"}, {"lease_until_ms", "expires_ms"}},
     {"responses",
@@ -74,14 +73,9 @@ constexpr ImportTable import_tables[] = {
      "sequence = greatest(current_sequence(t.sequence, t.expires_ms, {now}), "
      "current_sequence(excluded.sequence, excluded.expires_ms, {now})), "
      "expires_ms = greatest(t.expires_ms, excluded.expires_ms)"},
-    {"route_settings",
-     "id",
-     "route_settings",
-     {},
-     {},
-     "first_used_ms = least(t.first_used_ms, excluded.first_used_ms), "
-     "last_used_ms = greatest(t.last_used_ms, excluded.last_used_ms)"},
-    {"instances", "name", "instances", {}, {}, "renewed_ms = t.renewed_ms"},
+    {"route_settings", "id", "route_settings", {}, {}, "route = t.route"},
+    // The records of both stores must be found, so an instance must agree with the settings of both.
+    {"routes", "id", "routes", {}, {}, "settings = (t.settings::jsonb || excluded.settings::jsonb)::text"},
 };
 
 template <class T, class E>
@@ -254,8 +248,10 @@ class PgImportTransaction final : public ImportTransaction {
             "'[^ ().:0-9A-Z_a-z-]', '?', 'g') FROM schema_migrations ORDER BY version LIMIT 1");
     }
 
-    /// An instance renews its row at least every 10 seconds (server/route_registry).
-    bool has_instances() { return number("SELECT count(*) FROM instances WHERE renewed_ms > now_ms() - 10000") > 0; }
+    /// While any instance runs, one of them renews the lease for expiry, which lasts 10 seconds.
+    bool has_instances() {
+        return std::ranges::max(in_each_partition("SELECT 1 FROM maintenance_leader WHERE until_ms > now_ms()")) > 0;
+    }
 
  private:
     BlockingPg connection_;
@@ -270,7 +266,7 @@ std::unique_ptr<ImportTransaction> hold_source(const DatabaseOptions& options) {
     auto source = std::make_unique<PgImportTransaction>(options);
     const auto refuse_if_used = [&] {
         if (!source->has_instances()) return;
-        throw std::runtime_error("the source is in use; stop its instances, or wait 10 seconds after a crash");
+        throw std::runtime_error("the source is in use; stop its instances, and wait 10 seconds");
     };
     refuse_if_used();  // The locks would interrupt running instances.
     for (const auto& table : import_tables)
@@ -319,11 +315,8 @@ class Import {
         // Without these settings, the verification of each batch could scan the whole table.
         target_.text(
             "SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; SET LOCAL enable_seqscan = off");
-        for (const auto& table : import_tables) {
-            // An instance may have started since. Afterwards, the table also contains the source's crashed instances.
-            if (table.name == "instances") require_stopped_target();
-            copy(table);
-        }
+        for (const auto& table : import_tables) copy(table);
+        require_stopped_target();  // An instance may have started since.
         // The conversion from JSON cannot distinguish the JSON value null from a missing value.
         target_.in_each_partition(
             "UPDATE records SET checkpoint_state = 'null' "
@@ -347,7 +340,7 @@ class Import {
     /// another scope would not find the copied records, and would execute their retries again.
     void require_stopped_target() {
         if (!target_.has_instances()) return;
-        throw std::runtime_error("the target is in use; stop its instances, or wait 10 seconds after a crash");
+        throw std::runtime_error("the target is in use; stop its instances, and wait 10 seconds");
     }
 
     /// Makes instances refuse the source, and makes this command refuse any other target for it.

@@ -253,8 +253,8 @@ struct GetChunk {
 /// Deletes a record with its stored request and checkpoint on behalf of an operator. The result is stale if the record
 /// is in flight under a valid lease. Deleting a missing record succeeds.
 ///
-/// The same transaction writes an Invalidation, so that other instances remove the record from their caches. Any other
-/// change to a completed or not replayable record, except expiry, must also write one.
+/// On PostgreSQL, the same transaction writes an invalidation: a notice from which instances of version 0.3.0 learn to
+/// remove the record from their caches.
 struct Delete {
     RecordId id{};
     std::string reason;  ///< human-readable text that is stored with the invalidation
@@ -263,33 +263,14 @@ struct Delete {
     bool unless_delivery_pending = false;
     /// If not 0, a record with another creation time is kept and the result is WriteResult::stale.
     std::int64_t created_ms = 0;
-    /// If false, no Invalidation is written. No request may then read this record with Store::peek().
+    /// If false, no cache is notified. No request may then read this record with Store::peek().
     bool invalidates = true;
     using Output = WriteResult;
     static constexpr std::string_view name = "delete";
     static constexpr bool is_batched = true;
 };
 
-/// How long the store retains an invalidation (a notice that a record was deleted). The period is longer than any cache
-/// entry lives, with a margin for deletions whose commit is delayed.
+/// How long the store retains an invalidation.
 inline constexpr milliseconds invalidation_window{60'000};
-
-/// The maximum number of invalidations that one poll lists individually.
-inline constexpr std::size_t invalidations_listed_max = 10'000;
-
-/// A notice that a record was deleted. `at_ms` increases with each deletion of an ID, even if the clock does not.
-struct Invalidation {
-    RecordId id{};
-    std::int64_t at_ms = 0;
-    friend bool operator==(const Invalidation&, const Invalidation&) = default;
-};
-
-/// The result of one poll for the invalidations within invalidation_window.
-struct Invalidations {
-    std::int64_t now_ms = 0;           ///< the store's time at the poll
-    std::int64_t schema_version = 0;   ///< the cache is cleared when this changes
-    bool too_many = false;             ///< invalidations_listed_max was exceeded, so any record may be invalid
-    std::vector<Invalidation> listed;  ///< unordered
-};
 
 }  // namespace oncegate::store

@@ -57,10 +57,6 @@ DueRequest read_due_request(const RecordId& id, std::string route, RowReader& ro
 DeliveryStatus read_status(RowReader& row);
 inline std::int64_t read_integer(RowReader& row) { return row.integer(); }
 inline Checkpoint read_checkpoint(RowReader& row) { return {row.text(), row.text()}; }
-inline Invalidation read_invalidation(RowReader& row) { return {row.full_id(), row.integer()}; }
-inline StoredInstance read_instance(RowReader& row) { return {row.text(), row.text(), row.integer()}; }
-inline StoredRoute read_stored_route(RowReader& row) {
-    return {row.text(), row.text(), row.text(), row.integer(), row.integer(), row.integer(), row.text()};
-}
+inline StoredRoute read_stored_route(RowReader& row) { return {row.text(), row.text()}; }
 
 }  // namespace oncegate::store

@@ -1,6 +1,5 @@
 #include "store/store.hpp"
 
-#include <algorithm>
 #include <stdexcept>
 
 namespace oncegate::store {
@@ -51,13 +50,5 @@ const RecordId& record_id(const Call& call) {
 }
 
 std::size_t estimated_size(const Call& call) { return call_overhead + std::visit(VariableSize{}, call); }
-
-void StoredRoute::merge(const StoredRoute& other) {
-    first_used_ms = std::min(first_used_ms, other.first_used_ms);
-    last_used_ms = std::max(last_used_ms, other.last_used_ms);
-    if (other.revision > revision || (other.revision == revision && !other.acknowledged.empty()))
-        acknowledged = other.acknowledged;
-    revision = std::max(revision, other.revision);
-}
 
 }  // namespace oncegate::store

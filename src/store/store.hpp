@@ -26,14 +26,14 @@ namespace oncegate::store {
 using Call = std::variant<Claim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete, DequeueDue,
                           FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters, FindEarlierRequest,
                           LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords, Reap, CountRecords,
-                          PollInvalidations, ListRoutes, UpdateRoutes, Probe>;
+                          ListRoutes, PutRoutes, Probe>;
 
 /// Holds the error of a call or its `Output`.
 using CallResult =
     std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>, std::optional<std::string>,
                  std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
                  std::vector<DeliveryStatus>, LockEntity::Status, std::optional<Checkpoint>, ListRecords::Page,
-                 std::string, Reaped, std::optional<RecordCounts>, Invalidations, ListRoutes::Output, std::monostate>;
+                 std::string, Reaped, std::optional<RecordCounts>, ListRoutes::Output, std::monostate>;
 
 // Every keyed request moves these variants, so a rare call must not enlarge them.
 static_assert(sizeof(Call) == sizeof(std::variant<Claim>));

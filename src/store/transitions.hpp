@@ -85,8 +85,7 @@ Transition transition_for(const PutChunk& operation, const StoredRecord* row);
 Transition transition_for(const PutCheckpoint& operation, const StoredRecord* row);
 /// Returns `row` with `operation` applied.
 StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std::int64_t now_ms);
-/// Returns the effect of deleting `row`. Unless the result is Transition::stale, the backend must also write an
-/// Invalidation, so that other instances drop the record from their caches.
+/// Returns the effect of deleting `row`.
 Transition transition_for(const Delete& operation, const StoredRecord* row, std::int64_t now_ms);
 
 /// Returns the result to report to the caller after any required write has succeeded.

@@ -6,7 +6,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <stdexcept>
 #include <utility>
 
 #include "base/clock.hpp"
@@ -83,7 +82,7 @@ void append_json_line(LineBuffer& out, const RequestInfo& info, std::int64_t uni
            info.replayed ? "true" : "false");
     if (info.grpc_status) append(out, R"(,"grpc_status":)", std::uint64_t{*info.grpc_status});
     if (!info.differing_credential.empty()) append(out, R"(,"credential":)", Quoted{info.differing_credential});
-    if (info.would_be) append(out, R"(,"shadow":)", Quoted{name_of(*info.would_be)});
+    if (info.would_be) append(out, R"(,"would_be":)", Quoted{name_of(*info.would_be)});
     if (!info.delivery.empty()) append(out, R"(,"delivery":)", Quoted{info.delivery});
     if (!info.repeat.empty()) append(out, R"(,"repeat":)", Quoted{info.repeat});
     append(out, R"(,"bytes_in":)", info.bytes_in, R"(,"bytes_out":)", info.bytes_out, R"(,"duration_ms":)", info.total,
@@ -96,6 +95,7 @@ void append_text_line(LineBuffer& out, const RequestInfo& info, std::int64_t uni
            static_cast<std::uint64_t>(info.status), " ", name_of(info.outcome));
     if (info.grpc_status) append(out, " grpc_status=", std::uint64_t{*info.grpc_status});
     if (!info.differing_credential.empty()) append(out, " credential=", Quoted{info.differing_credential});
+    if (info.would_be) append(out, " would_be=", name_of(*info.would_be));
     if (!info.delivery.empty()) append(out, " delivery=", info.delivery);
     if (!info.repeat.empty()) append(out, " repeat=", info.repeat);
     append(out, " route=", or_dash(info.route), " key_hash=", or_dash(info.key_hash));
@@ -104,17 +104,7 @@ void append_text_line(LineBuffer& out, const RequestInfo& info, std::int64_t uni
            " trace_id=", info.tracing.span.trace());
 }
 
-AccessLog::AccessLog(config::Log options) : options_(std::move(options)), writer_(LogSink(STDOUT_FILENO)) {
-    if (const auto opened = reopen(); !opened) throw std::runtime_error("log.file: " + opened.error().message);
-}
-
-Result<void, Error> AccessLog::reopen() {
-    if (!options_.access || options_.file.empty()) return {};
-    auto sink = LogSink::open(options_.file);
-    if (!sink) return sink.error();
-    writer_.set_sink(std::move(*sink));
-    return {};
-}
+AccessLog::AccessLog(config::Log options) : options_(options), writer_(LogSink(STDOUT_FILENO)) {}
 
 void AccessLog::write(const RequestInfo& info) {
     if (!options_.access) return;

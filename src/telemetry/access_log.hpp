@@ -6,7 +6,6 @@
 #include <atomic>
 #include <cstdint>
 
-#include "base/result.hpp"
 #include "config/config.hpp"
 #include "telemetry/async_writer.hpp"
 #include "telemetry/request_info.hpp"
@@ -19,17 +18,14 @@ using LineBuffer = fmt::basic_memory_buffer<char, 4096>;
 void append_json_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms);
 void append_text_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms);
 
-/// Writes the access log to standard output or `log.file`. Only flush() and the destructor wait for a slow log reader.
+/// Writes the access log to standard output. Only flush() and the destructor wait for a slow log reader.
 /// Thread-safe.
 class AccessLog {
  public:
-    /// Opens `log.file`, if it is set. Throws std::runtime_error on failure.
     explicit AccessLog(config::Log options);
 
     /// Queues a line, unless `log.access` is false.
     void write(const RequestInfo& info);
-    /// Reopens the file after log rotation. After an error, the previous file stays in use.
-    Result<void, Error> reopen();
 
     void flush() { writer_.flush(); }
     const std::atomic<std::uint64_t>& dropped() const { return writer_.dropped(); }

@@ -1,7 +1,5 @@
 #include "telemetry/async_writer.hpp"
 
-#include <fcntl.h>
-#include <fmt/format.h>
 #include <poll.h>
 #include <pthread.h>
 #include <spdlog/async.h>
@@ -12,21 +10,9 @@
 #include <algorithm>
 #include <cerrno>
 #include <climits>
-#include <filesystem>
-#include <system_error>
 #include <utility>
 
 namespace oncegate::telemetry {
-
-Result<LogSink, Error> LogSink::open(const std::string& path) {
-    std::error_code ignored;  // open() reports the failure
-    std::filesystem::create_directories(std::filesystem::path(path).parent_path(), ignored);
-    const int descriptor = ::open(path.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
-    if (descriptor < 0) return Error{fmt::format("cannot open '{}': {}", path, std::generic_category().message(errno))};
-    LogSink sink(descriptor);
-    sink.file_.reset(::fdopen(descriptor, "a"));
-    return sink;
-}
 
 // The descriptor stays in blocking mode, because the parent process may share it. Except for regular files, writes are
 // therefore limited to PIPE_BUF bytes, which a writable pipe accepts without blocking.
@@ -64,7 +50,7 @@ constexpr std::size_t queued_blocks_max = 256;
 /// Adapts a LogSink to spdlog.
 class AsyncWriter::Output final : public spdlog::sinks::base_sink<std::mutex> {
  public:
-    Output(AsyncWriter& writer, LogSink target) : writer_(writer), sink_(std::move(target)) {}
+    Output(AsyncWriter& writer, LogSink target) : writer_(writer), sink_(target) {}
 
     /// Writes on the calling thread without waiting. Returns whether the whole line was written.
     bool try_write(std::string_view line) {
@@ -97,7 +83,8 @@ class AsyncWriter::Output final : public spdlog::sinks::base_sink<std::mutex> {
 AsyncWriter::AsyncWriter(LogSink sink)
     : pool_(std::make_shared<spdlog::details::thread_pool>(
           queued_blocks_max, 1U, [] { pthread_setname_np(pthread_self(), "oncegate-log"); })) {
-    set_sink(std::move(sink));
+    output_ = std::make_shared<Output>(*this, sink);
+    logger_ = std::make_shared<spdlog::async_logger>("", output_, pool_);
     timer_ = std::jthread([this](const std::stop_token& stop) {
         std::condition_variable_any sleep;
         std::unique_lock lock(mutex_);
@@ -111,13 +98,8 @@ AsyncWriter::~AsyncWriter() {
 }
 
 void AsyncWriter::write(std::string_view line, Priority priority) {
-    std::unique_lock lock(mutex_);
-    if (priority == Priority::critical) {
-        const auto output = output_;
-        lock.unlock();
-        if (output->try_write(line)) return;
-        lock.lock();
-    }
+    if (priority == Priority::critical && output_->try_write(line)) return;
+    const std::lock_guard lock(mutex_);
     if (pending_bytes_ + line.size() > pending_bytes_max * (priority == Priority::critical ? 2 : 1)) {
         ++dropped_;
         return;
@@ -139,16 +121,6 @@ void AsyncWriter::flush() {
     std::unique_lock lock(mutex_);
     submit();
     drained_.wait_for(lock, std::chrono::seconds(1), [this] { return pending_bytes_ == 0; });
-}
-
-// The previous sink stays open until its queued messages are written, because each message holds a reference to the
-// spdlog logger that owns the sink.
-void AsyncWriter::set_sink(LogSink sink) {
-    auto output = std::make_shared<Output>(*this, std::move(sink));
-    const std::lock_guard lock(mutex_);
-    submit();
-    logger_ = std::make_shared<spdlog::async_logger>("", output, pool_);
-    output_.swap(output);
 }
 
 }  // namespace oncegate::telemetry

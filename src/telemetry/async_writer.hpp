@@ -9,14 +9,11 @@
 #include <condition_variable>
 #include <cstddef>
 #include <cstdint>
-#include <cstdio>
 #include <memory>
 #include <mutex>
 #include <string>
 #include <string_view>
 #include <thread>
-
-#include "base/result.hpp"
 
 namespace spdlog {
 class logger;
@@ -30,8 +27,6 @@ namespace oncegate::telemetry {
 /// Writes log lines to a file descriptor, with a timeout. Not thread-safe.
 class LogSink {
  public:
-    /// Opens a file for appending. Creates the file and its directory if necessary.
-    static Result<LogSink, Error> open(const std::string& path);
     /// Writes to a descriptor that the caller owns.
     explicit LogSink(int descriptor);
 
@@ -42,7 +37,6 @@ class LogSink {
     void end_line(std::chrono::milliseconds timeout);
 
  private:
-    std::unique_ptr<std::FILE, int (*)(std::FILE*)> file_{nullptr, std::fclose};  ///< owns the descriptor after open()
     int descriptor_;
     std::size_t chunk_max_;
     bool mid_line_ = false;
@@ -70,9 +64,6 @@ class AsyncWriter {
     void write(std::string_view line, Priority priority = Priority::batched);
     /// Blocks until all lines are written, for at most one second.
     void flush();
-    /// Switches the output to `sink`. Lines logged before this call still go to the previous sink, except for lines
-    /// that have not been passed to spdlog yet because its queue is full.
-    void set_sink(LogSink sink);
     /// Returns the number of lines that were lost.
     const std::atomic<std::uint64_t>& dropped() const { return dropped_; }
 
@@ -84,7 +75,7 @@ class AsyncWriter {
     std::atomic<std::uint64_t> dropped_ = 0;
     std::atomic<bool> stopping_ = false;
     std::condition_variable drained_;
-    std::mutex mutex_;  ///< guards the next five members; never held during I/O
+    std::mutex mutex_;  ///< guards the next three members; never held during I/O
     std::string block_;
     std::size_t pending_bytes_ = 0;  ///< unwritten bytes in `block_` and in spdlog's queue
     std::size_t queued_blocks_ = 0;

@@ -121,10 +121,10 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
                 scrape.counter("requests_total", "Requests handled, by route and outcome", count, labels);
             if (count > 0)
                 scrape.histogram("request_duration_seconds", "Total time to handle a request", durations, labels);
-            if (route.shadowed.values[i] == 0 && !route.export_all_shadowed) continue;
-            scrape.counter("shadow_total",
-                           "Requests in shadow mode, by the outcome they would have had if the policy were enforced",
-                           route.shadowed.values[i], {{"route", name}, {"would_be", outcome_names[i]}});
+            if (route.would_be.values[i] == 0 && !route.export_all_would_be) continue;
+            scrape.counter("would_be_total",
+                           "Requests with mode: observe that the policy would not have forwarded, by outcome",
+                           route.would_be.values[i], {{"route", name}, {"would_be", outcome_names[i]}});
         }
         const Scrape::Labels labels{{"route", name}};
         scrape.gauge("requests_in_flight", "Requests in progress", route.in_flight, labels);

@@ -57,7 +57,7 @@ class Metrics final : public store::StoreObserver {
 
     struct Route {
         ByLabel<Outcome::rejected, DurationHistogram> requests;
-        ByLabel<Outcome::rejected> shadowed;
+        ByLabel<Outcome::rejected> would_be;
         ByLabel<Delivery::undelivered> deliveries;
         std::atomic<int> in_flight;
         Counter unrecorded, expired_key_retries, takeovers, stale_completions;
@@ -65,7 +65,7 @@ class Metrics final : public store::StoreObserver {
         std::array<Counter, 2> repeated_writes;  ///< Those that were forwarded, and those that were stopped.
         /// Whether outcomes with a count of 0 are exported. Prometheus sees no increase in a series that starts at 1,
         /// so an alert would miss the first event.
-        std::atomic<bool> export_all_outcomes, export_all_shadowed;
+        std::atomic<bool> export_all_outcomes, export_all_would_be;
     };
     struct Upstream {
         DurationHistogram duration;

@@ -31,14 +31,11 @@ class Peer {
     bool is_removed() const { return removed_.load(std::memory_order_relaxed); }
     /// Returns how often the peer was marked down or ejected. Pools close their idle connections when this changes.
     std::uint64_t down_count() const { return down_count_.load(std::memory_order_relaxed); }
-    /// Returns the number of requests that all threads have in progress on the peer.
-    std::atomic<int>& active_requests() { return active_requests_; }
 
  private:
     friend class Health;
     std::size_t server_;
     std::string address_;
-    std::atomic<int> active_requests_ = 0;
     std::atomic<bool> removed_ = false;
     std::atomic<bool> down_ = false;
     std::atomic<std::chrono::steady_clock::rep> ejected_until_ = 0;  ///< 0 if the peer is not ejected.

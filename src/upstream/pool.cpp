@@ -121,7 +121,6 @@ struct Pool::State {
         return {purpose == Purpose::keyed ? options.max_keyed_streams : 1, Start::immediate};
     }
 
-    int load(std::size_t index) const { return peers[index]->shared->active_requests(); }
     /// Returns the peer that is `offset` positions after the round-robin cursor.
     std::size_t round_robin_index(std::size_t offset) const { return (next_peer + offset) % peers.size(); }
     std::optional<std::size_t> preferred(clock::time_point now) const;
@@ -144,25 +143,16 @@ struct Pool::State {
 
 /// Returns the peer to try first, or nullopt if no peer is usable.
 std::optional<std::size_t> Pool::State::preferred(clock::time_point now) const {
-    std::optional<std::size_t> best;
     for (std::size_t offset = 0; offset < peers.size(); ++offset) {
         const std::size_t index = round_robin_index(offset);
-        if (!options.health->usable(*peers[index]->shared, now)) continue;
-        if (options.balance == base::Balance::round_robin) return index;
-        if (!best || load(index) < load(*best)) best = index;
+        if (options.health->usable(*peers[index]->shared, now)) return index;
     }
-    return best;
+    return std::nullopt;
 }
 
 std::vector<std::size_t> Pool::State::by_preference() const {
     std::vector<std::size_t> order(peers.size());
     for (std::size_t offset = 0; offset < order.size(); ++offset) order[offset] = round_robin_index(offset);
-    if (options.balance == base::Balance::least_requests) {
-        // Other threads change the counts, so the sort needs a copy.
-        std::vector<int> loads;
-        for (std::size_t index = 0; index < peers.size(); ++index) loads.push_back(load(index));
-        std::ranges::stable_sort(order, {}, [&](std::size_t index) { return loads[index]; });
-    }
     return order;
 }
 
@@ -289,8 +279,6 @@ PooledConnection Pool::check_out(const std::shared_ptr<PoolPeer>& peer, clock::t
     PooledConnection acquired;
     acquired.pool_ = this;
     acquired.peer_ = peer;
-    acquired.active_ = {peer->shared.get(), PooledConnection::EndRequest{peer}};
-    ++peer->shared->active_requests();
     if (state_->expects_http2(*peer, purpose)) {
         acquired.http2_stream_ = peer->group(purpose).open.open_any_stream();
     } else {

@@ -28,7 +28,6 @@ namespace oncegate::upstream {
 
 struct PoolOptions {
     std::vector<base::Endpoint> servers;
-    base::Balance balance = base::Balance::round_robin;
     base::Protocol protocol = base::Protocol::http1;
     std::size_t max_keyed_streams = 16;         ///< The maximum number of keyed requests per HTTP/2 connection.
     std::shared_ptr<Health> health;             ///< Optional, shared between pools, and indexed like `servers`.
@@ -92,9 +91,6 @@ class PooledConnection {
     void report_success();
     /// Reports that the connection failed or timed out before a response head.
     void report_failure();
-    /// Removes this request from the server's active request count, which `least_requests` load balancing uses.
-    /// Releasing or closing the connection also removes it.
-    void end_active_request() { active_.reset(); }
 
     /// Returns the connection to the pool if the request is complete and the connection is reusable.
     void finish() &&;
@@ -107,18 +103,12 @@ class PooledConnection {
     struct Close {
         void operator()(net::BufferedStream* connection) const;
     };
-    /// Owns the peer, because a move assignment replaces `peer_` before it ends the previous request.
-    struct EndRequest {
-        std::shared_ptr<PoolPeer> owner;
-        void operator()(Peer* peer) const { --peer->active_requests(); }
-    };
     PooledConnection() = default;
     bool needs_ping() const { return is_http2() && http2_stream_->needs_ping(); }
 
     Pool* pool_ = nullptr;
     std::shared_ptr<PoolPeer> peer_;
     async::Semaphore::Permit permit_;
-    std::unique_ptr<Peer, EndRequest> active_;
     std::unique_ptr<net::BufferedStream, Close> connection_;
     std::unique_ptr<codec::http1::ClientRequest> request_;
     std::unique_ptr<codec::http2::RequestStream> http2_stream_;

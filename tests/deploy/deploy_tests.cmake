@@ -3,7 +3,8 @@ if(ONCEGATE_SANITIZE)
   return()
 endif()
 
-foreach(name credentials drain image compose monitoring manual pages commands standard_yaml admin_openapi schema)
+foreach(name credentials drain image compose monitoring manual pages commands standard_yaml admin_openapi schema
+    old_configurations)
   oncegate_python_test("deploy: ${name}" deploy deploy/${name}_test.py)
 endforeach()
 foreach(name kubernetes workflow)

@@ -143,12 +143,13 @@ class Queries(OnPostgres, SystemCase):
     def test_every_query_returns_samples(self):
         upstream = self.upstream()
         config = self.config(upstream)
-        config["routes"].insert(0, {"name": "shadow", "match": {"methods": ["POST"], "path": "/shadow"}, "upstream": "app",
-                                    "idempotency": {"mode": "shadow", "key": {"syntax": "any"}, "scope": ["route"]}})
+        config["routes"].insert(0, {"name": "trial", "match": {"methods": ["POST"], "path": "/trial"},
+                                    "upstream": "app",
+                                    "idempotency": {"mode": "observe", "key": {"syntax": "any"}, "scope": ["route"]}})
         proxy = self.proxy(config)
         for _ in range(2):
             proxy.post('"k"')
-            proxy.request("POST", "/shadow", keyed('"k"'), b"{}")
+            proxy.request("POST", "/trial", keyed('"k"'), b"{}")
         upstream.respond_with(CLOSE)
         proxy.post('"lost"')
         on_sqlite = self.proxy(self.config(upstream, store={"url": "sqlite:records.db"}))

@@ -599,7 +599,7 @@ components:
             required: [name, mode, outcomes, would_be, unprotected, latency_ms]
             properties:
               name: {type: string}
-              mode: {enum: [enforce, shadow, "off"]}
+              mode: {enum: [enforce, observe, "off"]}
               outcomes: {$ref: "#/components/schemas/OutcomeCounts"}
               would_be: {$ref: "#/components/schemas/OutcomeCounts"}
               unprotected: {type: integer}

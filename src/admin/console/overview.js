@@ -90,16 +90,16 @@ function show_routes({ routes }) {
   }, routes));
 }
 
-function show_shadow({ routes }) {
-  const shadowed = routes.filter((route) => route.mode === 'shadow' || count_all(route.would_be) > 0);
-  const entries = shadowed.map(({ name, outcomes, would_be }) => {
+function show_observed({ routes }) {
+  const observed = routes.filter((route) => route.mode === 'observe' || count_all(route.would_be) > 0);
+  const entries = observed.map(({ name, outcomes, would_be }) => {
     const replays = count_group(would_be, replayed);
     const rejections = Object.entries(would_be).filter(([outcome]) => !replayed.outcomes.includes(outcome));
     return make_entry(name, make('span.muted', plural(count_all(outcomes), 'request')),
       `Would have replayed ${format_count(replays)}`,
       rejections.map(([outcome, count]) => `Would have rejected ${format_count(count)}: ${words(outcome)}`));
   });
-  fill($('#shadow'), entries.length > 0 ? entries : make('li.muted', 'No route is in shadow mode.'));
+  fill($('#observed'), entries.length > 0 ? entries : make('li.muted', 'No route has mode: observe.'));
 }
 
 function show_rejections({ rejections }) {
@@ -116,7 +116,7 @@ export function show_overview(overview, window) {
   draw_charts(overview);
   show_health(overview);
   show_routes(overview);
-  show_shadow(overview);
+  show_observed(overview);
   show_rejections(overview);
 }
 

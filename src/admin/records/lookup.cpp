@@ -58,7 +58,6 @@ std::string format_scope(const config::Route& route) {
 
 std::string normalize_key(const core::KeyRule& rule, std::string_view text) {
     core::KeyRule lenient = rule;
-    lenient.min_length = 1;
     lenient.max_length = std::numeric_limits<std::size_t>::max();
     lenient.pattern = nullptr;
     lenient.reject_personal_data = false;

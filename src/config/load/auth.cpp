@@ -77,23 +77,16 @@ constexpr Setting<Authorize> authorize_settings[] = {
      "The request headers to send to the service."},
     {"forward", member<&Authorize::forward, read_forwarded_headers>(), header_names,
      "The headers to copy from the authorization service's response to the upstream request."},
-    {"timeout", member<&Authorize::timeout>(), duration(1ms, 1h),
-     "The timeout for the complete authorization response, after which the client receives 504."},
 };
 
 /// Returns the index of the upstream through which to reach the authorization service at `url`. If an existing upstream
 /// has that service as its only server, it is reused with its TLS and pool settings. Otherwise a new upstream named
 /// "authorize ORIGIN" is added, with apostrophes appended if that name is taken.
-std::size_t find_or_add_upstream(const ServiceUrl& url, milliseconds timeout, std::vector<Upstream>& upstreams) {
+std::size_t find_or_add_upstream(const ServiceUrl& url, std::vector<Upstream>& upstreams) {
     const auto scheme = url.server.is_https() ? "https://" : "http://";
     std::string implicit_name = fmt::format("authorize {}{}", scheme, url.server.authority);
     for (std::size_t i = 0; i < upstreams.size(); ++i) {
-        auto& upstream = upstreams[i];
-        if (upstream.servers.size() != 1 || upstream.servers.front() != url.server) continue;
-        if (upstream.implicit) {
-            upstream.timeouts.connect = std::min(upstream.timeouts.connect, timeout);
-        }
-        return i;
+        if (upstreams[i].servers.size() == 1 && upstreams[i].servers.front() == url.server) return i;
     }
     const auto has_same_name = [&](const Upstream& upstream) { return upstream.name == implicit_name; };
     while (std::ranges::any_of(upstreams, has_same_name)) implicit_name.append("'");
@@ -101,7 +94,6 @@ std::size_t find_or_add_upstream(const ServiceUrl& url, milliseconds timeout, st
     service.name = std::move(implicit_name);
     service.implicit = true;
     service.servers.push_back(url.server);
-    service.timeouts.connect = std::min(service.timeouts.connect, timeout);
     upstreams.push_back(std::move(service));
     return upstreams.size() - 1;
 }
@@ -192,7 +184,7 @@ void read_issuer(const Section& section, Diagnostics& errors, Jwt& jwt) {
 }
 
 void resolve_service(const Node& node, std::vector<Upstream>& upstreams, Authorize& authorize) {
-    authorize.upstream = find_or_add_upstream(*parse_service_url(node.find("url")->text), authorize.timeout, upstreams);
+    authorize.upstream = find_or_add_upstream(*parse_service_url(node.find("url")->text), upstreams);
 }
 
 void check_auth(const Node& node, const Route& route, Diagnostics& errors) {

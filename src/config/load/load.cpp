@@ -42,7 +42,7 @@ void load_document(const Node& root, Config& config, Diagnostics& errors) {
                     errors);
     }
     for (const auto& route : config.routes) {
-        if (config.store.is_none() && route.policy && route.policy->mode != core::Mode::off)
+        if (config.store.is_none() && route.policy && route.policy->mode == core::Mode::enforce)
             errors.add(*root.find("store")->find("url"), "cannot be none, because route '{}' has an idempotency policy",
                        route.name);
     }
@@ -64,6 +64,7 @@ LoadResult load_text(std::string_view yaml, const std::string& file_name, const 
             errors.add(SourceLocation{1, 1},
                        "the configuration is empty; the server, upstreams and routes sections are required");
         } else {
+            take_removed_settings(*root, errors, config.ignored_settings);
             load_document(*root, config, errors);
         }
     }

@@ -8,7 +8,6 @@
 #include "config/addresses.hpp"
 #include "config/load/sections.hpp"
 #include "config/policy/content.hpp"
-#include "core/key/syntax.hpp"
 #include "core/policy/presets.hpp"
 #include "http/known_fields.hpp"
 #include "http/routing/cors.hpp"
@@ -118,17 +117,6 @@ Result<void, Error> check_response_edit(std::string_view name) {
     return Error{"is consumed by the proxy and is never sent to clients"};
 }
 
-/// Returns true if `value` appears to contain a variable copied from an nginx, Envoy or HAProxy configuration. Oncegate
-/// does not expand such variables, so it would send their names as literal text.
-bool contains_variable(std::string_view value) {
-    // Within longer text, only well-known nginx variables count, because `$` could be a currency sign.
-    constexpr auto nginx = R"(\$[a-z][a-z0-9_]*|.*\$\{?(host|scheme|request|uri|)"
-                           R"((http|remote|server|proxy|ssl|upstream|arg|cookie|realip|time)_).*)";
-    constexpr auto envoy = R"(.*%[A-Z_]{3,}(\([^)]*\))?%.*)";  // Percent-encoding has only two characters.
-    static const auto pattern = core::KeyPattern::compile(fmt::format("{}|{}", nginx, envoy)).value();
-    return pattern->matches(value) || base::contains(value, "%[");
-}
-
 /// Validates a header value (RFC 9110, section 5.5). Surrounding whitespace is rejected because recipients strip it.
 bool is_field_value(std::string_view value) {
     const bool printable = std::ranges::all_of(value, [](char c) {
@@ -136,18 +124,6 @@ bool is_field_value(std::string_view value) {
         return c == '\t' || (byte >= 0x20 && byte != 0x7f);
     });
     return printable && base::trim_ows(value).size() == value.size();
-}
-
-constexpr const char* variables_unsupported =
-    "appears to contain an nginx, Envoy or HAProxy variable, which is not supported";
-
-/// Returns a suffix for the error about an unsupported variable. If `value` refers to the client's address (as in
-/// nginx's `$remote_addr`), the suffix points out X-Forwarded-For. Otherwise it is empty.
-std::string client_hint(std::string_view value) {
-    const bool is_client_address =
-        value.find("remote_addr") != std::string_view::npos || value.find("forwarded_for") != std::string_view::npos ||
-        value.find("REMOTE_ADDRESS") != std::string_view::npos || value.find("[src]") != value.npos;
-    return is_client_address ? "; the client address is already sent in X-Forwarded-For" : "";
 }
 
 constexpr std::string_view empty_block = "must not be empty; add an entry or remove the key";
@@ -179,9 +155,6 @@ void read_edits(const Node& node, Diagnostics& errors, http::HeaderEdits& edits)
             if (!is_field_value(value.text)) {
                 errors.add(value,
                            "a header value must not contain control characters, or start or end with whitespace");
-            }
-            if (contains_variable(value.text)) {
-                errors.add(value, "'{}' {}{}", value.text, variables_unsupported, client_hint(value.text));
             }
             edits.set.emplace_back(name, value.text);
         }
@@ -233,10 +206,6 @@ void read_host(const Node& node, Diagnostics& errors, HostRule& host) {
             return errors.add(node, "unknown value '{}'; did you mean '{}'?", *value, keyword);
         }
     }
-    if (contains_variable(*value)) {
-        return errors.add(node, "'{}' {}; use 'host: preserve' to forward the client's Host header", redact_url(*value),
-                          variables_unsupported);
-    }
     if (has_invalid_port(*value))
         return errors.add(node, "'{}' has an invalid port; use a port between 1 and 65535", redact_url(*value));
     if (!is_host_with_port(*value)) {
@@ -277,7 +246,7 @@ constexpr Setting<Route> route_timeout_settings[] = {
     {"response", member<&Route::response_timeout>(), duration(1ms, 24h), described("the upstream's value"),
      "Overrides the upstream's `timeouts.response`."},
     {"body_idle", member<&Route::body_idle>(), duration(1ms, 24h), described("the server's value"),
-     "Overrides `server.timeouts.body_idle` in both directions."},
+     "Overrides `server.timeouts.body_idle` for reading requests and responses."},
 };
 
 constexpr Setting<Route> route_limit_settings[] = {
@@ -316,8 +285,6 @@ constexpr Setting<Cors> cors_settings[] = {
      "Oncegate's idempotency headers."},
     {"allow_credentials", member<&Cors::allow_credentials>(), boolean,
      "Allows browsers to send cookies and client certificates in cross-origin requests."},
-    {"max_age", member<&Cors::max_age>(), duration(0s, 365 * 24h),
-     "How long browsers may cache a preflight response, in whole seconds."},
 };
 
 /// Rejects `*` in the CORS settings if `allow_credentials` is true, because browsers do not treat `*` as a wildcard in

@@ -224,11 +224,9 @@ void check_limits(const Section& section, Diagnostics& errors, Limits& limits) {
 constexpr Setting<Timeouts> timeout_settings[] = {
     {"head", member<&Timeouts::head>(), duration(1ms, 24h), "The timeout for receiving the request line and headers."},
     {"body_idle", member<&Timeouts::body_idle>(), duration(1ms, 24h),
-     "The maximum time between two reads of a request or response body."},
+     "The maximum time between two reads or two writes of a request or response body."},
     {"keep_alive", member<&Timeouts::keep_alive>(), duration(1ms, 24h),
      "How long an idle client connection stays open."},
-    {"write_idle", member<&Timeouts::write_idle>(), duration(1ms, 24h),
-     "How long Oncegate waits when a client or upstream stops reading the data sent to it."},
     {"drain", member<&Timeouts::drain>(), duration(0s, 24h),
      "How long active requests and upgraded connections, such as WebSockets, may continue during a graceful shutdown."},
 };
@@ -261,12 +259,6 @@ constexpr Setting<Log> log_settings[] = {
      "The format of the access log and the error log."},
     {"keys", choice<&Log::keys, Log::Keys::hash, Log::Keys::plain>("hash plain"),
      "Whether the access log contains only a hash of each idempotency key or also the key itself."},
-    {"hash_key_file", member<&Log::hash_key>(), nullable(secret_path), described("a secret saved in the store"),
-     "A file that contains the secret used to hash idempotency keys and request fingerprints in logs."},
-    {"file", member<&Log::file>(), nullable(text_value("file path", name)), described("standard output"),
-     "The destination of the access log."},
-    {"slow", member<&Log::slow>(), nullable(duration(1ms, 24h)), none,
-     "Writes a message to the error log when a request takes at least this long."},
     {"access", member<&Log::access>(), boolean, "Whether to write the access log."},
 };
 

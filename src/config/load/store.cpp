@@ -105,7 +105,6 @@ constexpr ValueType store_location(std::string_view label, TextReader read) {
 constexpr Setting<Store::Cache> cache_settings[] = {
     {"size", member<&Store::Cache::bytes>(), byte_size(0, tib),
      "The size of the in-memory LRU response cache, or `0` to disable it."},
-    // The maximum is `max_entry_age` in store/cache/response_cache.hpp.
     {"max_age", member<&Store::Cache::max_age>(), duration(100ms, 30s),
      "How long an instance may keep replaying a response from its in-memory cache after another instance deletes the "
      "record or the database becomes unavailable."},

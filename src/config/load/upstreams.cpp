@@ -10,7 +10,6 @@ namespace oncegate::config {
 namespace {
 
 using namespace std::chrono_literals;
-using base::Balance;
 using base::Ejection;
 using base::Protocol;
 using http::Handoff;
@@ -54,25 +53,13 @@ constexpr Setting<Health> health_settings[] = {
      "The path to request with `GET`, using the server's own name as `Host`."},
     {"interval", member<&Health::interval>(), duration(10ms, 24h),
      "The time between checks, and the timeout for each check."},
-    {"unhealthy_after", member<&Health::unhealthy_after>(), integer(1, 1000),
-     "The number of consecutive failed checks that mark a server unhealthy."},
-    {"healthy_after", member<&Health::healthy_after>(), integer(1, 1000),
-     "The number of consecutive successful checks that mark a server healthy."},
 };
 
 constexpr Setting<Ejection> ejection_settings[] = {
     {"failures", member<&Ejection::failures>(), integer(0, 1000),
      "The number of consecutive connection errors or timeouts after which a server is ejected, that is, temporarily "
      "removed from load balancing."},
-    {"time", member<&Ejection::time>(), duration(10ms, 24h),
-     "How long a failing server is excluded from load balancing before Oncegate sends it one request to test whether "
-     "it has recovered."},
 };
-
-void check_ejection(const Section& section, Diagnostics& errors, const Ejection& ejection) {
-    if (const Node* time = section.find("time"); time != nullptr && ejection.failures == 0)
-        errors.add(*time, "has no effect because 'failures: 0' disables the ejection of failing servers");
-}
 
 std::optional<std::string> tls_server_name(const Node& node, Diagnostics& errors) {
     auto host = name(node, errors);
@@ -114,8 +101,6 @@ constexpr Setting<Upstream> upstream_settings[] = {
      "The maximum number of concurrent keyed requests on one HTTP/2 connection."},
     {"throttle", member<&Upstream::throttle>(), boolean,
      "Limits the concurrency of new keys while attempts end with an unknown outcome."},
-    {"balance", choice<&Upstream::balance, Balance::round_robin, Balance::least_requests>("round_robin least_requests"),
-     "The load balancing algorithm."},
     {"handoff",
      choice<&Upstream::handoff, Handoff::automatic, Handoff::confirm, Handoff::fresh, Handoff::reuse>(
          "auto confirm fresh reuse"),
@@ -126,9 +111,8 @@ constexpr Setting<Upstream> upstream_settings[] = {
     {"health", nullable(section<&Upstream::health, health_settings>("{ path: /healthz }")), none,
      "Enables active health checks."},
     {"ejection",
-     section<&Upstream::ejection, ejection_settings, check_ejection>(
-         "{ failures: 3 }, or { failures: 0 } to disable ejection"),
-     none, "Temporarily removes failing servers from load balancing."},
+     section<&Upstream::ejection, ejection_settings>("{ failures: 3 }, or { failures: 0 } to disable ejection"), none,
+     "Temporarily removes failing servers from load balancing."},
     {"tls", nullable(section<&Upstream::tls, upstream_tls_settings, check_upstream_tls>()), none,
      "The TLS settings for `https://` servers."},
 };

@@ -146,8 +146,6 @@ constexpr Setting<KeyRule> key_settings[] = {
      "The part of the request that contains the idempotency key."},
     {"required", member<&KeyRule::required>(), boolean, "Whether to reject requests that have no idempotency key."},
     {"syntax", choice<&KeyRule::syntax>(), "Whether clients must enclose the idempotency key in double quotes."},
-    {"min_length", member<&KeyRule::min_length>(), integer(1, 4096),
-     "The minimum key length in Unicode code points, excluding the enclosing quotes."},
     {"max_length", member<&KeyRule::max_length>(), integer(1, 4096),
      "The maximum key length in code points, excluding quotes."},
     {"pattern", member<&KeyRule::pattern_text, read_pattern>(), nullable(text_value("RE2 expression")), none,

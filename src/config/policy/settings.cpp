@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 
 #include "base/result.hpp"
 #include "base/text/ascii.hpp"
@@ -77,9 +76,6 @@ constexpr Setting<InFlightRule> in_flight_settings[] = {
      "How to handle a duplicate that arrives while the original request is still running."},
     {"wait", member<&InFlightRule::wait, nullptr, show_wait>(), duration(1ms, 1h), none,
      "How long a duplicate request waits for the original to finish before it is rejected with status 409."},
-    {"retry_after", member<&InFlightRule::retry_after>(), duration(0s, 24h),
-     "The `Retry-After` delay in the 409 response that a duplicate receives while the original request is running or "
-     "its outcome is unknown."},
 };
 
 void read_scope_limit(const Node& node, Diagnostics& errors, Policy& policy) {
@@ -162,8 +158,6 @@ constexpr Setting<AskRule> ask_settings[] = {
      "Declares that an empty list at `ask.result` means that the original request was not executed."},
     {"post", member<&AskRule::post, read_path, show_ask_post>(), text_value("path pattern"),
      described("derived from `ask.get`"), "The path of the `POST` requests whose results `ask.get` finds."},
-    {"done", member<&AskRule::done, read_statuses>(), probe_statuses,
-     "The statuses from the `ask.get` URL that mean the original request was executed."},
     {"not_done", member<&AskRule::not_done, read_statuses>(), probe_statuses,
      "The statuses from the `ask.get` URL that mean the original request was not executed."},
     {"not_done_after", member<&AskRule::not_done_after>(), duration(0s, 24h),
@@ -179,8 +173,7 @@ void read_ask(const Node& node, Diagnostics& errors, AskRule& rule) {
     // A 404 response from a list means that the URL is wrong. A lookup by label only confirms by default.
     if (!rule.result.empty() || (has_label && section.find("not_done") == nullptr)) rule.not_done = {};
     if (rule.release_if_empty && rule.result.empty()) errors.add(node, "ask.release_if_empty requires ask.result");
-    if (rule.done.overlaps(rule.not_done))
-        errors.add(node, "a status code cannot be in both ask.done and ask.not_done");
+    if (rule.not_done.contains(200)) errors.add(node, "ask.not_done cannot contain 200, which means executed");
     if (!rule.result.empty() && section.find("not_done") != nullptr)
         errors.add(node, "ask.not_done cannot be combined with ask.result, because only an empty list is evidence");
 
@@ -261,45 +254,16 @@ constexpr Setting<RecordRule> record_settings[] = {
      "The response headers and trailers that Oncegate does not store, and therefore does not replay to retries."},
     {"respect_no_store", member<&RecordRule::respect_no_store>(), boolean,
      "Prevents Oncegate from storing responses that have `Cache-Control: no-store`."},
-    {"accept_encoding", choice<&RecordRule::accept_encoding>(),
-     "The `Accept-Encoding` header to send to the upstream."},
     {"labels", member<&RecordRule::labels, read_labels>(),
      by_name(one_of("header:NAME query:NAME json:/POINTER form:NAME jwt:CLAIM key"),
              "mapping of label names to sources"),
      none, "Values from the request that are stored with its record, so that an operator can identify the request."},
 };
 
-/// Returns true if `name` cannot be used for `replay.marker`, the header that marks a response as a replay, because it
-/// would overwrite a header that HTTP or the proxy relies on.
-bool is_reserved_header(std::string_view name) {
-    constexpr std::array connection{"Connection", "Keep-Alive",      "TE", "Trailer", "Transfer-Encoding",
-                                    "Upgrade",    "Proxy-Connection"};
-    constexpr std::array response{"Content-Length", "Content-Encoding", "Content-Type", "Date",
-                                  "Location",       "Retry-After",      "Set-Cookie"};
-    constexpr std::array proxy{"Idempotency-Recorded", "Idempotency-Refreshed", "Idempotency-Outcome"};
-    const auto same = [&](std::string_view other) { return base::iequals(other, name); };
-    return std::ranges::any_of(connection, same) || std::ranges::any_of(response, same) ||
-           std::ranges::any_of(proxy, same);
-}
-
-std::optional<std::string> marker(const Node& node, Diagnostics& errors) {
-    if (node.kind == Node::Kind::blank || (node.kind == Node::Kind::scalar && node.text.empty())) return std::string();
-    auto value = field_name(node, errors);
-    if (value && is_reserved_header(*value)) {
-        return errors.reject(node, "'{}' is a reserved response header; choose a different name", *value);
-    }
-    return value;
-}
-
 constexpr Setting<ReplayRule> replay_settings[] = {
     {"mode", choice<&ReplayRule::mode>(),
      "Whether a retry receives the recorded response (`stored`) or the current state of the resource that the original "
      "request created (`refresh`)."},
-    {"marker", member<&ReplayRule::marker>(), nullable(text_value("header name", marker), ValueType::Blank::empty),
-     "The name of the response header that Oncegate sets to `true` to tell the client that a response is a replay."},
-    {"date", choice<&ReplayRule::date>(),
-     "Whether the `Date` header of a replayed response contains the recorded date (`original`) or the current time "
-     "(`now`)."},
     {"exclude_headers", member<&ReplayRule::exclude_headers>(), header_names,
      "The recorded headers to omit from replays, such as `[Set-Cookie]`."},
 };
@@ -482,14 +446,12 @@ constexpr Setting<Policy> policy_rows[] = {
      "The body format of the errors that Oncegate generates."},
     {"documentation", member<&Policy::documentation>(), nullable(text_value("URL", http_url)),
      described("the built-in policy page"), "The documentation page that Oncegate's error responses link to."},
-    {"status_endpoint", member<&Policy::status_endpoint>(), boolean,
-     "Lets a client check the progress of an earlier request without repeating it."},
 };
 
 /// The order of the top-level keys in `oncegate explain`. A key that is not listed follows them.
 constexpr std::string_view explain_order =
     "mode key scope credentials fingerprint in_flight max_in_flight_per_scope lease unknown_outcome ask ttl after_ttl "
-    "tombstone store_down expose_token status_endpoint record replay errors documentation";
+    "tombstone store_down expose_token record replay errors documentation";
 
 /// Appends the settings of `table`, which belong to the member `group`.
 template <class Rule>

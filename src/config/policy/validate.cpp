@@ -25,10 +25,6 @@ using core::UnknownOutcome;
 
 void check_key(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& key = resolved.policy.key;
-    if (key.min_length > key.max_length) {
-        errors.add(resolved.node_for("key.min_length", "key.max_length"),
-                   "key.min_length ({}) must not exceed key.max_length ({})", key.min_length, key.max_length);
-    }
     const bool has_non_header_source = std::ranges::any_of(key.from, [](const auto& parts) {
         return std::ranges::any_of(parts, [](const KeyLocation& part) {
             return part.kind != KeyLocation::Kind::header && part.kind != KeyLocation::Kind::signed_content;
@@ -166,22 +162,6 @@ void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
 }
 
-/// Reports `key.from` and `scope` entries that conflict with `status_endpoint`. A client queries the status of an
-/// idempotency key with a separate GET request, so the key and scope cannot depend on the body, method or path of the
-/// original request.
-void check_status_endpoint(const ResolvedPolicy& resolved, Diagnostics& errors) {
-    const Policy& policy = resolved.policy;
-    if (!policy.status_endpoint) return;
-    const auto report = [&](const std::string& reason) { errors.add(resolved.node_for("status_endpoint"), reason); };
-    if (core::reads_body(policy.key) || core::uses_signed_content(policy.key))
-        report("requires a key in a header or query parameter, but key.from reads the request body");
-    for (const auto& part : policy.scope) {
-        const bool needs_original_request =
-            part.kind == core::ScopePart::Kind::method || part.kind == core::ScopePart::Kind::path;
-        if (needs_original_request) report("cannot be enabled when the scope includes " + core::scope_part_name(part));
-    }
-}
-
 /// Checks that the background retry delays in the `completer` block are shorter than `ttl`. Otherwise a stored request
 /// would expire before the proxy sends it.
 void check_completer_times(const ResolvedPolicy& resolved, Diagnostics& errors) {
@@ -211,10 +191,9 @@ void check_async_replay_settings(const ResolvedPolicy& resolved, Diagnostics& er
 
 void check_async(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
-    if (policy.mode == core::Mode::shadow) {
-        errors.add(
-            resolved.node_for("mode"),
-            "'shadow' cannot be combined with delivery: async because shadow mode forwards every request immediately");
+    if (policy.mode == core::Mode::observe) {
+        errors.add(resolved.node_for("mode"),
+                   "'observe' cannot be combined with delivery: async because it forwards every request immediately");
     }
     if (policy.unknown_outcome == UnknownOutcome::ask || policy.unknown_outcome == UnknownOutcome::fail) {
         errors.add(
@@ -294,7 +273,6 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
     check_ignore(resolved, errors);
     check_delivery(resolved, errors);
-    check_status_endpoint(resolved, errors);
     check_grpc_policy(resolved, errors);
 }
 

@@ -13,7 +13,7 @@ namespace {
 /// incorrectly.
 const std::map<std::string_view, std::set<std::string_view>> keys_by_section{
     {"server", {"listeners", "trusted_proxies", "limits"}},
-    {"upstreams.NAME", {"servers", "health", "balance", "handoff", "pool", "ejection"}},
+    {"upstreams.NAME", {"servers", "health", "handoff", "pool", "ejection"}},
     {"match", {"methods", "path"}},
     {"routes[]", {"upstream", "idempotency"}},
     {"idempotency",

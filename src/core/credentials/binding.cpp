@@ -134,16 +134,16 @@ std::optional<CredentialBinding> parse_binding(std::string_view bytes) {
     return binding;
 }
 
-/// The result refers to the response of `record`, whose binding is `bound`.
+/// Returns the cookies that the response of `record`, whose binding is `bound`, has set and not deleted. The result
+/// refers to that response.
 std::vector<http::SetCookie> recorded_cookies(const Record& record, const CredentialBinding& bound,
                                               std::int64_t now_seconds) {
     if (!record.response) return {};
     auto cookies = http::read_set_cookies(record.response->fields, now_seconds);
-    for (auto& cookie : cookies) {
-        if (cookie.value.size() < secret_cookie_bytes_min &&
-            bound.long_values.contains({CredentialKind::cookie, std::string(cookie.name)}))
-            cookie.deletes = true;
-    }
+    std::erase_if(cookies, [&](const http::SetCookie& cookie) {
+        return cookie.deletes || (cookie.value.size() < secret_cookie_bytes_min &&
+                                  bound.long_values.contains({CredentialKind::cookie, std::string(cookie.name)}));
+    });
     return cookies;
 }
 
@@ -162,25 +162,15 @@ class CredentialComparison {
         : key_(key), bound_(bound), set_cookies_(std::move(set_cookies)) {}
 
     /// Returns the name of the first value that is different, additional or missing, or null.
-    const CredentialName* find_difference(const CredentialValues& presented, const CredentialFilter& filter,
-                                          RecordUse use) const {
+    const CredentialName* find_difference(const CredentialValues& presented, const CredentialFilter& filter) const {
         for (const auto& [name, values] : presented) {
-            if (!has_original_value(name, values) && !has_new_value(name, values) && !is_cleared(name, values))
-                return &name;
+            if (!has_original_value(name, values) && !has_new_value(name, values)) return &name;
         }
         for (const auto& [name, digest] : bound_.digests) {
             if (name == mesh_identity_entry) continue;
             // The settings may have changed, so that an addition to `credentials.ignore` repairs earlier records too.
             if (name.second != combined_credentials && !filter.compares(name.first, name.second)) continue;
-            const auto found = presented.find(name);
-            // A combined value may contain a recognized credential, so a status request must present it too.
-            if (found == presented.end() && use == RecordUse::status && name.first != CredentialKind::cookie &&
-                name.second != combined_credentials &&
-                !CredentialFilter{filter.policy, CredentialSet::recognized}.compares(name.first, name.second))
-                continue;
-            if (found != presented.end() && !is_cleared(name, found->second)) continue;
-            if (found != presented.end() && has_original_value(name, found->second)) continue;
-            if (!was_deleted(name) || !has_other_secret(presented, name)) return &name;
+            if (!presented.contains(name)) return &name;
         }
         return nullptr;
     }
@@ -195,42 +185,13 @@ class CredentialComparison {
 
     bool has_new_value(const CredentialName& name, std::span<const std::string> values) const {
         return name.first == CredentialKind::cookie &&
-               std::ranges::all_of(values, [&](const std::string& value) { return was_set(name, value, false); });
+               std::ranges::all_of(values, [&](const std::string& value) { return was_set(name, value); });
     }
 
-    bool was_set(const CredentialName& name, std::string_view value, bool deletes) const {
+    bool was_set(const CredentialName& name, std::string_view value) const {
         return std::ranges::any_of(set_cookies_, [&](const http::SetCookie& cookie) {
-            return cookie.deletes == deletes && cookie.name == name.second && cookie.value.size() == value.size() &&
+            return cookie.name == name.second && cookie.value.size() == value.size() &&
                    CRYPTO_memcmp(cookie.value.data(), value.data(), value.size()) == 0;
-        });
-    }
-
-    bool was_deleted(const CredentialName& name) const {
-        return name.first == CredentialKind::cookie && std::ranges::any_of(set_cookies_, [&](const auto& cookie) {
-                   return cookie.deletes && cookie.name == name.second;
-               });
-    }
-
-    /// A response can delete a cookie with an empty or meaningless value, in which case the client still sends it.
-    bool is_cleared(const CredentialName& name, std::span<const std::string> values) const {
-        return was_deleted(name) && std::ranges::all_of(values, [&](const std::string& value) {
-                   return http::is_empty_cookie_value(value) || was_set(name, value, true);
-               });
-    }
-
-    /// Returns true if a secret in `presented` identifies the caller without the cookie `deleted`. Every value in
-    /// `presented` must already be known to match.
-    bool has_other_secret(const CredentialValues& presented, const CredentialName& deleted) const {
-        const auto is_secret = [](const CredentialName& name) {
-            return classify_name(name.first, name.second) == NameClass::secret;
-        };
-        const bool may_be_secret = is_secret(deleted) || bound_.long_values.contains(deleted);
-        return std::ranges::any_of(presented, [&](const auto& item) {
-            const auto& [name, values] = item;
-            if (!is_secret(name) || is_cleared(name, values)) return false;
-            const bool is_short = name.first == CredentialKind::cookie && values[0].size() < secret_cookie_bytes_min;
-            // A short cookie that only the response set, such as "authenticated=0", proves nothing.
-            return !is_short || (!may_be_secret && bound_.digests.contains(name));
         });
     }
 
@@ -263,7 +224,7 @@ std::string bind_credentials(std::string_view key, CredentialValues credentials,
 }
 
 std::optional<std::string> differing_credential(const CredentialSource& source, const Record& record,
-                                                std::int64_t now_seconds, RecordUse use) {
+                                                std::int64_t now_seconds) {
     const auto bound = parse_binding(record.fingerprint.credentials);
     if (!bound) return "unreadable record";
     // The fingerprint is compared with the record's settings, which may differ from the route's.
@@ -272,7 +233,7 @@ std::optional<std::string> differing_credential(const CredentialSource& source, 
     auto presented = read_credentials(source, filter);
     combine_excess(presented);
     const CredentialComparison comparison(source.key, *bound, recorded_cookies(record, *bound, now_seconds));
-    const auto* name = comparison.find_difference(presented, filter, use);
+    const auto* name = comparison.find_difference(presented, filter);
     return name == nullptr ? std::nullopt : std::optional(printable_name(*name));
 }
 
@@ -287,7 +248,7 @@ bool has_same_caller(std::string_view key, const Record& earlier, const Record& 
         if (found != before->digests.end() && digests_equal(found->second, item.second)) return true;
         return std::ranges::any_of(cookies, [&](const http::SetCookie& cookie) {
             const std::array values{std::string(cookie.value)};
-            return !cookie.deletes && item.first == CredentialName(CredentialKind::cookie, cookie.name) &&
+            return item.first == CredentialName(CredentialKind::cookie, cookie.name) &&
                    digests_equal(item.second, value_digest(key, cookie.name, values));
         });
     };

@@ -20,18 +20,13 @@ std::string bind_credentials(const CredentialSource& source, CredentialSet set,
 std::string bind_credentials(std::string_view key, CredentialValues credentials, CredentialSet set,
                              const std::optional<ScopePrefix>& owner);
 
-enum class RecordUse : std::uint8_t {
-    retry,
-    status,  ///< The request asks only for the record's state, so it may omit headers that are not recognized.
-};
-
 /// Returns nullopt if the request may use `record`. Otherwise it returns the name of a value that differs, such as
 /// "cookie:session", which is printable and is meant only for the operator.
 ///
-/// A cookie also matches the value that the recorded response set. A cookie that the response deleted, or that has
-/// expired at the Unix time `now_seconds`, may be absent if another secret matches.
+/// A cookie also matches the value that the recorded response set, unless that value deletes the cookie or has expired
+/// at the Unix time `now_seconds`.
 std::optional<std::string> differing_credential(const CredentialSource& source, const Record& record,
-                                                std::int64_t now_seconds, RecordUse use = RecordUse::retry);
+                                                std::int64_t now_seconds);
 
 /// Returns true if the request of `later` had the credentials of the request of `earlier`, apart from cookies that the
 /// response of `earlier` set. Both records must belong to `key`.

@@ -49,13 +49,6 @@ bool implies_utf8(std::string_view type) {
     return type == "application/json" || type.ends_with("+json") || type == http::urlencoded_type;
 }
 
-/// The maximum size of a decompressed form or multipart body, which is parsed in memory.
-constexpr std::size_t decoded_form_max = 16U << 20;
-
-/// Returns how many bytes a body of `size` bytes may expand to. The ratio limits the work that a small request can
-/// cause. It exceeds the highest ratio of gzip, which is about 1,000.
-std::size_t decoded_size_limit(std::size_t size) { return std::clamp<std::size_t>(size * 2'000, 4U << 20, 64U << 20); }
-
 /// Returns the Content-Type of a form or multipart body, or an empty view for any other body.
 std::string_view form_content_type(const http::Fields& fields) {
     const auto type = fields.find("Content-Type").value_or("");
@@ -142,15 +135,12 @@ base::Digest content_digest(const http::Fields& fields, const BodyView& body) {
     const auto form_type = form_content_type(fields);
     if (coding.empty()) return uncompressed_digest(form_type, body.bytes, body.digest);
 
+    std::string buffer;
+    const auto content = http::readable_content(fields, body.bytes, buffer);
+    if (!content) return exact_digest(fields, body);
     base::Sha256 hash;
-    std::string form;
-    auto limit = decoded_size_limit(body.bytes.size());
-    if (!form_type.empty()) limit = std::min(limit, decoded_form_max);
-    const auto decoded = http::decode_content(coding, body.bytes, limit, [&](std::string_view block) {
-        hash.update(block);
-        if (!form_type.empty()) form.append(block);
-    });
-    return decoded ? uncompressed_digest(form_type, form, hash.finish()) : exact_digest(fields, body);
+    hash.update(*content);
+    return uncompressed_digest(form_type, form_type.empty() ? "" : *content, hash.finish());
 }
 
 }  // namespace oncegate::core

@@ -49,7 +49,7 @@ bool has_encoded_content(const http::Fields& fields);
 base::Digest exact_digest(const http::Fields& fields, const BodyView& body);
 
 /// Hashes the decoded content. A body that is malformed or exceeds a limit is compared as bytes, so an identical retry
-/// always matches. Decompresses at most 64 MiB and holds at most 16 MiB of the output. Thread-safe.
+/// always matches. Thread-safe.
 base::Digest content_digest(const http::Fields& fields, const BodyView& body);
 
 }  // namespace oncegate::core

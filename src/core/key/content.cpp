@@ -184,7 +184,7 @@ bool is_copy(const Policy& policy, const Record& record, std::chrono::nanosecond
     auto period = copy_period(policy, record.response ? effective_status(policy, *record.response) : 200);
     // The outcome was unknown at first, so the client may be waiting for the Retry-After of a 409.
     if (record.attempt > 1 || completed_ms >= record.lease_until_ms)
-        period = std::max(failure_period(policy), 2 * std::max(held_retry_after, policy.in_flight.retry_after));
+        period = std::max(failure_period(policy), 2 * held_retry_after);
     return period.count() > 0 && milliseconds(record.now_ms - completed_ms) - age < period;
 }
 

@@ -136,6 +136,23 @@ bool reads_body(const FingerprintRule& rule, const http::Fields& fields) {
     return reads_json(rule) || (parses_body && has_encoded_content(fields));
 }
 
+bool is_opaque(const FingerprintRule& rule, const http::Fields& fields, std::string_view body) {
+    if (body.empty() || !reads_body(rule, fields)) return false;
+    std::string buffer;
+    const auto content = http::readable_content(fields, body, buffer);
+    // A malformed body is read as sent, because some clients mislabel uncompressed bodies.
+    return !content && content.error() != http::DecodeError::malformed;
+}
+
+FingerprintRule with_raw_body(FingerprintRule rule) {
+    rule.body = BodyComparison::bytes;
+    rule.ignore.clear();
+    for (auto& part : rule.include) {
+        if (part.kind == FingerprintPart::Kind::json) part = {FingerprintPart::Kind::body, {}, false};
+    }
+    return rule;
+}
+
 Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body) {
     Fingerprint result;
     result.spec = fingerprint_spec(rule);

@@ -44,6 +44,14 @@ bool compares_whole_request(const FingerprintRule& rule);
 /// Returns true if fingerprint() needs BodyView::bytes, in addition to the digest, for a request with `fields`.
 bool reads_body(const FingerprintRule& rule, const http::Fields& fields);
 
+/// Returns true if `rule` compares the content of a request, but the body has a coding or a size that
+/// http::readable_content() does not support.
+bool is_opaque(const FingerprintRule& rule, const http::Fields& fields, std::string_view body);
+
+/// Returns the rule for a request for which is_opaque() is true, which compares the body as bytes. Its spec tells a
+/// later request that the content was not decoded. Version 0.3.0 decoded more bodies.
+FingerprintRule with_raw_body(FingerprintRule rule);
+
 /// Computes the fingerprint of a request.
 Fingerprint fingerprint(const FingerprintRule& rule, const http::RequestHead& head, const BodyView& body);
 

@@ -103,8 +103,7 @@ bool is_binary_event(const KeyRule& rule, const http::RequestHead& head) {
 /// Returns the error for a compressed body that may contain the key. Treating the key as missing would forward the
 /// request without protection if the key is optional.
 KeyError undecodable_body_error(http::DecodeError error) {
-    const auto* reason = error == http::DecodeError::unsupported
-                             ? "its Content-Encoding is not gzip, deflate, br or zstd"
+    const auto* reason = error == http::DecodeError::unsupported ? "its Content-Encoding is not gzip or deflate"
                          : error == http::DecodeError::malformed ? "it does not match its Content-Encoding"
                                                                  : "it exceeds 1 MiB after decompression";
     return {KeyError::Kind::invalid,

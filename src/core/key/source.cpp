@@ -20,7 +20,6 @@ namespace oncegate::core {
 namespace {
 
 constexpr std::size_t lenient_values_max = 16;
-constexpr std::size_t form_content_max = 16U << 20;
 
 using base::contains;
 
@@ -286,14 +285,11 @@ ExtractedKey extract(const KeyLocation& location, const http::RequestHead& head,
 std::optional<std::string> form_methods(const http::RequestHead& head, std::string_view body) {
     const auto type = all_content_types(head);
     if (has_unreadable_charset(type)) return std::nullopt;
-    std::string decoded;
+    std::string buffer;
     // Only Rack parses a body without a type. It ignores Content-Encoding, so the body is also searched as sent.
-    if (const auto coding = http::content_coding(head.fields); !coding.empty() && !type.empty()) {
-        const auto done = http::decode_content(coding, body, form_content_max, [&](auto block) { decoded += block; });
-        if (!done && (done.error() != http::DecodeError::unsupported || contains(coding, ","))) return std::nullopt;
-    }
+    if (!type.empty() && !http::readable_content(head.fields, body, buffer)) return std::nullopt;
     std::string methods;
-    for (const auto content : {body, std::string_view(decoded)}) {
+    for (const auto content : {body, std::string_view(buffer)}) {
         const auto values = lenient_values(head, content, "_method", type.empty());
         if (values.size() > lenient_values_max) return std::nullopt;
         for (const auto value : values) {

@@ -132,13 +132,7 @@ std::size_t count_characters(std::string_view text) {
 }
 
 Result<void, KeyError> check_limits(const KeyRule& rule, const KeyLocation& location, std::string_view key) {
-    const auto characters = count_characters(key);
-    if (characters < rule.min_length) {
-        return invalid(
-            location,
-            fmt::format("is too short. This route requires at least {} characters (key.min_length).", rule.min_length));
-    }
-    if (characters > rule.max_length) {
+    if (count_characters(key) > rule.max_length) {
         return invalid(location, fmt::format("is too long. This route allows at most {} characters (key.max_length).",
                                              rule.max_length));
     }

@@ -9,7 +9,7 @@
 namespace oncegate::core {
 
 // Each table lists the names in the order of the enumerators. The argument only selects the table.
-constexpr auto enum_names(Mode) { return std::array{"enforce", "shadow", "off"}; }
+constexpr auto enum_names(Mode) { return std::array{"enforce", "observe", "off"}; }
 constexpr auto enum_names(KeySyntax) { return std::array{"string", "bare", "any"}; }
 constexpr auto enum_names(KeyLocation::Kind) { return std::array{"header", "query", "json", "form", "signed_content"}; }
 constexpr auto enum_names(CredentialPart::Kind) { return std::array{"header", "cookie", "query", "client_cert"}; }
@@ -19,7 +19,6 @@ constexpr auto enum_names(FingerprintPart::Kind) {
 constexpr auto enum_names(BodyComparison) { return std::array{"auto", "bytes", "json"}; }
 constexpr auto enum_names(InFlightRule::Action) { return std::array{"reject", "wait"}; }
 constexpr auto enum_names(UnknownOutcome) { return std::array{"hold", "ask", "retry", "fail"}; }
-constexpr auto enum_names(AcceptEncoding) { return std::array{"as-is", "identity"}; }
 constexpr auto enum_names(ReplayRule::Content) { return std::array{"stored", "refresh"}; }
 constexpr auto enum_names(ReplayRule::Date) { return std::array{"original", "now"}; }
 constexpr auto enum_names(AfterTtl) { return std::array{"execute", "reject"}; }

@@ -97,9 +97,9 @@ GrpcResult grpc_result(const RecordRule& rule, int http_status, const http::Fiel
     return grpc_results.at(*code < grpc_results.size() ? *code : static_cast<std::size_t>(GrpcCode::unknown));
 }
 
-void prepare_keyed_grpc_call(const RecordRule& rule, http::Fields& fields) {
+void prepare_keyed_grpc_call(const Policy& policy, http::Fields& fields) {
     fields.remove("grpc-timeout");
-    if (rule.accept_encoding == AcceptEncoding::identity) fields.set("grpc-accept-encoding", "identity");
+    if (policy.grpc) fields.set("grpc-accept-encoding", "identity");
 }
 
 http::Fields grpc_trailers(const Problem& problem) {

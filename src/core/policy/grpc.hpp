@@ -25,8 +25,8 @@ struct GrpcResult {
 GrpcResult grpc_result(const RecordRule& rule, int http_status, const http::Fields& status_fields);
 
 /// Adapts the headers of a keyed gRPC call for the upstream. Removes the client's deadline, which would cancel the call
-/// and leave its outcome unknown, and applies `record.accept_encoding` to the compression of messages.
-void prepare_keyed_grpc_call(const RecordRule& rule, http::Fields& fields);
+/// and leave its outcome unknown. With `preset: grpc`, also requests uncompressed messages, which any retry can read.
+void prepare_keyed_grpc_call(const Policy& policy, http::Fields& fields);
 
 /// Returns the trailers that report `problem`. The status is UNAVAILABLE if a retry of the same call can succeed.
 http::Fields grpc_trailers(const Problem& problem);

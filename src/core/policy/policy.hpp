@@ -69,7 +69,7 @@ class StatusSet {
     std::bitset<600> conditional_;
 };
 
-enum class Mode : std::uint8_t { enforce, shadow, off };
+enum class Mode : std::uint8_t { enforce, observe, off };
 
 enum class KeySyntax : std::uint8_t { string, bare, any };
 
@@ -89,7 +89,6 @@ struct KeyRule {
     std::vector<std::vector<KeyLocation>> from{{KeyLocation{KeyLocation::Kind::header, "Idempotency-Key"}}};
     bool required = true;
     KeySyntax syntax = KeySyntax::string;
-    std::size_t min_length = 1;    ///< in characters of the parsed key
     std::size_t max_length = 255;  ///< in characters of the parsed key
     std::string pattern_text;      ///< the source of `pattern`; empty if not set
     std::shared_ptr<const KeyPattern> pattern;
@@ -193,10 +192,10 @@ struct InFlightRule {
     enum class Action : std::uint8_t { reject, wait };
     /// With Action::wait: the maximum number of waiting requests per key and process.
     static constexpr std::size_t max_waiters = 100;
+    static constexpr milliseconds retry_after{1000};
 
     Action action = Action::reject;
     milliseconds wait{0};  ///< with Action::wait: maximum time that a duplicate waits
-    milliseconds retry_after{1000};
 };
 
 enum class UnknownOutcome : std::uint8_t { hold, ask, retry, fail };
@@ -212,13 +211,10 @@ struct AskRule {
     /// A JSON pointer in which the token `*` is the element of a list. If it is not empty, `not_done` is empty.
     std::string result;
     bool release_if_empty = false;  ///< An empty list at `result` means that the request was not executed.
-    StatusSet done{200};
-    StatusSet not_done{404};  ///< empty by default if `get` has a label
+    StatusSet not_done{404};        ///< empty by default if `get` has a label
     /// How long after the end of an attempt the upstream may still be processing the request.
     milliseconds not_done_after{60'000};
 };
-
-enum class AcceptEncoding : std::uint8_t { as_is, identity };
 
 /// An entry of `record.labels`: a request value that is stored with the record for operators.
 struct LabelRule {
@@ -237,16 +233,17 @@ struct RecordRule {
     std::uint64_t body_limit = 64ULL << 20;  ///< bytes
     std::vector<std::string> exclude_headers;
     bool respect_no_store = false;
-    AcceptEncoding accept_encoding = AcceptEncoding::as_is;
     std::vector<LabelRule> labels;
 };
+
+/// The response header that marks a replay.
+inline constexpr std::string_view replay_marker = "Idempotent-Replayed";
 
 struct ReplayRule {
     enum class Content : std::uint8_t { stored, refresh };
     enum class Date : std::uint8_t { original, now };
     Content mode = Content::stored;
-    std::string marker = "Idempotent-Replayed";  ///< the header that marks a replay; empty disables it
-    Date date = Date::original;
+    Date date = Date::original;  ///< only a preset sets this
     std::vector<std::string> exclude_headers;
 };
 
@@ -303,14 +300,12 @@ struct Policy {
     ErrorTemplates errors;      ///< if empty, errors are RFC 9457 problem documents
     std::string documentation;  ///< the URL that errors link to; defaults to the built-in policy page
     bool expose_token = false;
-    bool status_endpoint = false;
     std::optional<CompleterRule> completer;  ///< the background retry schedule; always set with Delivery::async
     Delivery delivery = Delivery::sync;
     AcceptedResponse accepted;       ///< used only with Delivery::async
     std::optional<OrderRule> order;  ///< used only with Delivery::async
 
-    /// Returns true if requests are stored for background delivery. Shadow mode stores none, because it must have no
-    /// effect that clients can observe.
+    /// Returns true if requests are stored for background delivery.
     bool stores_requests() const { return completer.has_value() && mode == Mode::enforce; }
 };
 

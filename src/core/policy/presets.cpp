@@ -97,7 +97,6 @@ void grpc(Policy& policy) {
     policy.grpc = true;
     policy.key.syntax = KeySyntax::bare;
     policy.record.free_statuses = StatusSet{401, 403};
-    policy.record.accept_encoding = AcceptEncoding::identity;
 }
 
 struct Preset {

@@ -169,8 +169,7 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
 }
 
 bool is_throttled(const Policy& policy) {
-    return policy.mode == Mode::enforce && policy.delivery != Delivery::async &&
-           policy.unknown_outcome != UnknownOutcome::retry;
+    return policy.delivery != Delivery::async && policy.unknown_outcome != UnknownOutcome::retry;
 }
 
 Throttle::Outcome throttle_outcome(const Policy& policy, const UpstreamOutcome& outcome) {
@@ -196,7 +195,7 @@ bool may_have_checkpoint(const Policy& policy, const UpstreamOutcome& outcome, D
 
 ProbeResult classify_probe(const AskRule& rule, std::optional<int> status, milliseconds age) {
     if (!status) return ProbeResult::inconclusive;
-    if (rule.done.contains(*status)) return ProbeResult::done;
+    if (*status == 200) return ProbeResult::done;
     if (!rule.not_done.contains(*status)) return ProbeResult::inconclusive;
     return classify_absence(rule, age);
 }

@@ -16,6 +16,8 @@ struct DecisionInput {
     bool may_wait = true;  ///< True if the request still has time to wait for the original request to finish.
     bool credentials_match = true;
     bool always_waits = false;  ///< `in_flight.action: reject` does not apply to this request
+    /// If false, the record's fingerprint cannot be computed for this request, so a mismatch proves nothing.
+    bool is_comparable = true;
 };
 
 struct Forward {};        ///< forward the request if it holds the claim; otherwise try to claim again

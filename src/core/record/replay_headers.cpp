@@ -21,9 +21,9 @@ http::Fields for_replay(const http::Fields& stored, const ReplayRule& rule, std:
     bool needs_date = rule.date == ReplayRule::Date::now;
     const bool keep_dates = !needs_date;
     http::Fields fields;
-    fields.reserve(stored.size() + 2, stored.memory_bytes() + rule.marker.size() + http_date.size() + 16);
+    fields.reserve(stored.size() + 2, stored.memory_bytes() + replay_marker.size() + http_date.size() + 16);
     for (const auto field : stored) {
-        if (is_excluded(field.name) || (!rule.marker.empty() && base::iequals(field.name, rule.marker))) continue;
+        if (is_excluded(field.name) || base::iequals(field.name, replay_marker)) continue;
         if (keep_dates || !base::iequals(field.name, "Date")) {
             fields.add(field.name, is_retry_hint(field) ? std::string_view("false") : field.value);
         } else if (needs_date) {
@@ -32,7 +32,7 @@ http::Fields for_replay(const http::Fields& stored, const ReplayRule& rule, std:
         }
     }
     if (needs_date) fields.add("Date", http_date);
-    if (!rule.marker.empty()) fields.add(rule.marker, "true");
+    fields.add(replay_marker, "true");
     return fields;
 }
 

@@ -22,7 +22,7 @@ std::optional<ScopeLimit> scope_limit(const CredentialSource& source, const std:
                                       const std::string& upstream, std::size_t pool_size) {
     const auto& policy = source.policy;
     const auto configured = policy.max_in_flight_per_scope;
-    if (configured == 0U || policy.mode != Mode::enforce || policy.delivery == Delivery::async) return std::nullopt;
+    if (configured == 0U || policy.delivery == Delivery::async) return std::nullopt;
 
     std::vector<ScopeValue> group;
     bool has_claim = false;

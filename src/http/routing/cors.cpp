@@ -101,7 +101,7 @@ void CorsHeaders::apply(Fields& fields) const {
     if (is_inherited() && allow_origin.empty() && !fields.contains(allow_origin_field)) return;
     vary_by_origin(fields);
     if (!is_inherited()) fields.remove(expose_field);
-    if (!is_inherited() || inherited_headers(fields, origin).is_denied) {
+    if (!is_inherited() || !allows_origin(fields, origin)) {
         for (const auto name : {allow_origin_field, allow_credentials_field}) fields.remove(name);
         if (allow_origin.empty()) return;
         fields.add(allow_origin_field, allow_origin);
@@ -111,19 +111,22 @@ void CorsHeaders::apply(Fields& fields) const {
 }
 
 void CorsHeaders::mark_if_private(Fields& fields) const {
-    if (is_inherited() && !is_denied && inherited_headers(fields, origin).is_denied) fields.add(private_mark, "?1");
+    if (is_inherited() && !allows_origin(fields, origin)) fields.add(private_mark, "?1");
 }
 
 bool take_private_mark(Fields& fields) { return fields.contains(private_mark) && fields.remove(private_mark) > 0; }
 
+bool allows_origin(const Fields& fields, std::string_view origin) {
+    const auto allowed = fields.combined(allow_origin_field);
+    return allowed == "*" || allowed == origin;
+}
+
 CorsHeaders inherited_headers(const Fields& fields, std::string_view origin) {
     CorsHeaders headers;
     headers.origin = origin;
-    const auto allowed = fields.combined(allow_origin_field).value_or("");
-    headers.is_denied = allowed != "*" && allowed != origin;
-    if (headers.is_denied) return headers;
-    headers.allow_origin = allowed;
-    if (allowed != "*" && fields.combined(allow_credentials_field) == "true")
+    if (!allows_origin(fields, origin)) return headers;
+    headers.allow_origin = fields.combined(allow_origin_field).value_or("");
+    if (headers.allow_origin != "*" && fields.combined(allow_credentials_field) == "true")
         headers.credentials = Credentials::included;
     headers.expose = fields.combined(expose_field).value_or("");
     return headers;
@@ -138,7 +141,7 @@ Fields PreflightResponse::fields() const {
     out.remove(expose_field);
     out.add("Access-Control-Allow-Methods", methods);
     if (!headers.empty()) out.add("Access-Control-Allow-Headers", headers);
-    out.add("Access-Control-Max-Age", std::to_string(max_age_s));
+    out.add("Access-Control-Max-Age", "600");
     return out;
 }
 

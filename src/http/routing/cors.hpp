@@ -38,7 +38,6 @@ struct CorsHeaders {
     /// The request's Origin if these headers come from the upstream's preflight response, or empty if they come from
     /// the configuration.
     std::string origin = {};
-    bool is_denied = false;  ///< The upstream has refused `origin`, as opposed to not having responded.
 
     bool is_inherited() const { return !origin.empty(); }
 
@@ -55,7 +54,9 @@ struct CorsHeaders {
 /// Removes the mark of CorsHeaders::mark_if_private(), and returns true if it was present.
 bool take_private_mark(Fields& fields);
 
-/// Returns what a response with `fields` grants to `origin` (Fetch standard, "CORS check"), as inherited headers.
+/// Returns true if a response with `fields` allows `origin` (Fetch standard, "CORS check").
+bool allows_origin(const Fields& fields, std::string_view origin);
+/// Returns what a response with `fields` grants to `origin`, as inherited headers.
 CorsHeaders inherited_headers(const Fields& fields, std::string_view origin);
 
 /// The headers of a preflight response. The Access-Control-* headers are omitted if the origin is not allowed.
@@ -63,7 +64,6 @@ struct PreflightResponse {
     CorsHeaders cors;
     std::string methods;
     std::string headers;
-    std::int64_t max_age_s = 0;
 
     Fields fields() const;
 };

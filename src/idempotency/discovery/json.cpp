@@ -34,7 +34,7 @@ json::object key_json(const core::KeyRule& rule) {
         {"from", to_json_array(rule.from, [&](const auto& locations) { return to_json_array(locations, name); })},
         {"required", rule.required},
         {"syntax", to_string(rule.syntax)},
-        {"min_length", rule.min_length},
+        {"min_length", 1},
         {"max_length", rule.max_length},
         {"pattern", or_null(rule.pattern_text)},
         {"reject_personal_data", rule.reject_personal_data},
@@ -85,7 +85,7 @@ json::object route_json(const config::Route& route, std::string_view page_url, s
             {"in_flight",
              {{"action", to_string(policy.in_flight.action)},
               {"wait_ms", policy.in_flight.wait.count()},
-              {"retry_after_ms", policy.in_flight.retry_after.count()}}},
+              {"retry_after_ms", core::InFlightRule::retry_after.count()}}},
             {"unknown_outcome", to_string(policy.unknown_outcome)},
             {"delivery", to_string(policy.delivery)},
             {"accepted_status", is_async ? json::value(policy.accepted.status) : json::value()},
@@ -99,13 +99,13 @@ json::object route_json(const config::Route& route, std::string_view page_url, s
               {"respect_no_store", policy.record.respect_no_store}}},
             {"replay",
              {{"mode", to_string(policy.replay.mode)},
-              {"marker", or_null(policy.replay.marker)},
+              {"marker", core::replay_marker},
               {"date", to_string(policy.replay.date)}}},
             {"ttl_ms", policy.ttl.count()},
             {"after_ttl", to_string(policy.after_ttl)},
             {"tombstone_ms", policy.tombstone.count()},
             {"store_down", to_string(policy.store_down)},
-            {"status_endpoint", policy.status_endpoint},
+            {"status_endpoint", false},
             {"errors", errors_json(policy.errors)}};
 }
 

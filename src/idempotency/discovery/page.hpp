@@ -21,7 +21,7 @@ bool prefers_json(std::string_view accept);
 
 /// Returns the policy page as JSON. `page_url` is the base of the error type URIs, such as "<page_url>#key-missing".
 std::string policy_page_json(const config::Config& config, std::string_view page_url);
-/// Returns the policy page as HTML. `example` is a curl command for the reader to try, and may be empty.
-std::string policy_page_html(const config::Config& config, std::string_view example = {});
+/// Returns the same document as HTML, with an anchor for each route and each error.
+std::string policy_page_html(const config::Config& config);
 
 }  // namespace oncegate::idempotency

@@ -47,7 +47,7 @@ Task<bool> retire_record(Engine& engine, const KeyedRequest& keyed, const core::
     store::Delete removal;
     removal.id = record.id;
     removal.created_ms = record.created_ms;
-    removal.invalidates = false;  // Clients could otherwise disable all caches; see invalidations_listed_max.
+    removal.invalidates = false;  // These records are never read from a cache.
     const auto removed = co_await call_store(keyed.request, engine.store, removal);
     co_return removed.has_value();
 }

@@ -1,10 +1,7 @@
 #include "proxy/filters/cors.hpp"
 
-#include "async/counters.hpp"
-#include "async/with_timeout.hpp"
 #include "core/credentials/names.hpp"
 #include "http/field_values.hpp"
-#include "http/routing/edits.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
 #include "proxy/routing.hpp"
@@ -17,8 +14,6 @@ namespace {
 
 constexpr std::string_view requested_headers_field = "Access-Control-Request-Headers";
 constexpr std::string_view allowed_headers_field = "Access-Control-Allow-Headers";
-constexpr std::uint64_t max_own_preflights = 32;
-constexpr codec::Timeout own_preflight_timeout{2000};
 constexpr std::size_t max_preflight_body = 1U << 20;
 
 http::Credentials credentials_mode(const config::Cors& cors) {
@@ -30,7 +25,7 @@ http::Credentials credentials_mode(const config::Cors& cors) {
 std::string exposed_headers(const config::Route& route) {
     std::string names;
     if (route.policy) {
-        http::add_field_name(names, route.policy->replay.marker);
+        http::add_field_name(names, core::replay_marker);
         http::add_field_name(names, "Idempotency-Recorded");
         http::add_field_name(names, "Idempotency-Refreshed");
     }
@@ -107,38 +102,12 @@ bool is_unavailable(const SubrequestResult& response) {
 
 bool allows_origin(const http::ResponseHead& response, const http::RequestHead& request) {
     return response.status / 100 == 2 &&
-           !http::inherited_headers(response.fields, http::request_origin(request).value_or("")).is_denied;
-}
-
-/// Converts the head of a request to that of its preflight. Like a browser's preflight, it has no credentials.
-void convert_to_preflight(http::RequestHead& head, std::string_view method) {
-    head.method = "OPTIONS";
-    head.fields.remove_if([](const http::FieldView& field) {
-        return !http::reported_scheme(field) &&
-               std::ranges::none_of(std::array{"Host", "Origin", "User-Agent", "Via", "Forwarded", "X-Forwarded-For",
-                                               "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix"},
-                                    [&](std::string_view name) { return base::iequals(field.name, name); });
-    });
-    head.fields.add("Access-Control-Request-Method", method);
-}
-
-/// Returns the route that would forward the browser's preflight for the request. Returns nullopt if there is none or
-/// the preflight would need authorization, so that the proxy reaches nothing that the client cannot reach.
-std::optional<std::size_t> own_preflight_route(const RequestContext& request) {
-    auto head = request.head();
-    convert_to_preflight(head, request.head().method);
-    const auto& routes = request.snapshot().routes();
-    const config::RequestDetails details{request.client.peer().trust >= http::Peer::Trust::host};
-    const auto [index, bypass] = find_forwarding_route(routes, request.config(), head, request.route_index, details);
-    if (!index || bypass) return std::nullopt;
-    const auto& route = request.config().routes[*index];
-    if (route.authorize || route.signature) return std::nullopt;
-    return *index;
+           http::allows_origin(response.fields, http::request_origin(request).value_or(""));
 }
 
 /// Sends a preflight to the route's upstream, and applies the route's header settings to the response.
 Task<SubrequestResult> exchange(const RequestContext& request, http::RequestHead head, telemetry::Timings& timings) {
-    const codec::FetchLimits limits{request.server().timeouts.write_idle, request.response_timeout(),
+    const codec::FetchLimits limits{request.server().timeouts.body_idle, request.response_timeout(),
                                     max_preflight_body};
     auto response = co_await subrequest(request, request.route.upstream, std::move(head), limits, timings);
     if (response) {
@@ -148,7 +117,7 @@ Task<SubrequestResult> exchange(const RequestContext& request, http::RequestHead
     co_return response;
 }
 
-/// Like exchange(), for a preflight that the proxy has built or changed. If it lists no header, it first asks about
+/// Like exchange(), for a preflight from which the key headers were removed. If it lists no header, it first asks about
 /// Content-Type, because an upstream that copies the list into its response may fail without one.
 Task<SubrequestResult> ask_upstream(const RequestContext& request, http::RequestHead head,
                                     telemetry::Timings& timings) {
@@ -194,37 +163,8 @@ std::optional<http::CorsHeaders> cors_fields(ProcessContext& process, const Down
     if (!origin) return std::nullopt;
     const auto known = process.preflights.find(cache_key(client, route));
     auto headers = http::inherited_headers(known.value_or(http::Fields()), *origin);
-    headers.is_denied = headers.is_denied && known;
     headers.expose.append(", ").append(exposed_headers(route));
     return headers;
-}
-
-bool needs_own_preflight(ProcessContext& process, const Downstream& client, const config::Route& route) {
-    // A script can read a response only in the mode `cors`. A submitted form, for example, has the mode `navigate`.
-    return foreign_origin(client, route) && client.request().fields.find("Sec-Fetch-Mode").value_or("cors") == "cors" &&
-           !process.preflights.is_fresh(cache_key(client, route));
-}
-
-Task<void> send_own_preflight(const RequestContext& request) {
-    const auto index = own_preflight_route(request);
-    async::Reservation slot(request.process.own_preflights);
-    if (!index || !slot.grow_to(1, max_own_preflights)) co_return;
-    const RequestContext preflight{request.process, request.worker_config, request.client, request.info, *index};
-    auto head = preflight.upstream_head();
-    convert_to_preflight(head, request.head().method);
-    http::apply(preflight.route.request_headers, head.fields);
-    telemetry::Timings timings;
-    auto sending = ask_upstream(preflight, std::move(head), timings);
-    auto response = co_await async::with_timeout(own_preflight_timeout, std::move(sending));
-
-    auto& cache = request.process.preflights;
-    const auto key = cache_key(request.client, request.route);
-    if (!response || is_unavailable(*response)) co_return cache.postpone(key);
-    auto& result = (*response)->head;
-    // Many upstreams list only the requested headers, and the browser may have requested more.
-    if (const auto known = cache.find(key))
-        http::extend_list(result.fields, allowed_headers_field, known->combined(allowed_headers_field).value_or(""));
-    cache.store(key, allows_origin(result, request.head()) ? result.fields : http::Fields());
 }
 
 Task<void> forward_preflight(RequestContext& request, const config::Route& announced) {
@@ -236,7 +176,7 @@ Task<void> forward_preflight(RequestContext& request, const config::Route& annou
     const auto key = cache_key(request.client, announced);
     if (is_unavailable(response)) {
         // The browser then sends its request, and the page can read the replay or the error.
-        if (auto known = cache.find(key); known && !known->empty())
+        if (auto known = cache.find(key); known)
             response = codec::BufferedResponse{http::response_head(204, std::move(*known)), {}};
         if (!response) co_return co_await request.reject(preflight_failed(request, response.error()));
     } else if (allows_origin(response->head, request.head())) {
@@ -256,7 +196,6 @@ Task<void> respond_to_preflight(Downstream& client, const config::Route& route) 
     response.cors = configured_headers(route, client.request());
     response.methods = allowed_methods(route, http::preflight_method(client.request()).value_or(std::string_view()));
     response.headers = allowed_headers(route);
-    response.max_age_s = std::chrono::floor<std::chrono::seconds>(route.cors->max_age).count();
     http::ResponseHead head;
     head.status = 204;
     head.reason = "No Content";

@@ -22,12 +22,4 @@ Task<void> respond_to_preflight(Downstream& client, const config::Route& route);
 /// response is used.
 Task<void> forward_preflight(RequestContext& request, const config::Route& announced);
 
-/// Returns true if cors_fields() depends on a preflight response that is not cached. The browser may have sent its
-/// preflight to another instance, or none at all.
-bool needs_own_preflight(ProcessContext& process, const Downstream& client, const config::Route& route);
-
-/// Sends a preflight for the request to the upstream and caches the result. The duration and the number of concurrent
-/// calls are limited. A failure affects only the CORS headers of the response.
-Task<void> send_own_preflight(const RequestContext& request);
-
 }  // namespace oncegate::proxy

@@ -40,8 +40,8 @@ Task<Result<void, Rejection>> authenticate_sender(RequestContext& request, Buffe
     const auto verify = [&](std::string_view bytes) {
         verified = core::verify_signature(rule, secrets, fields, bytes, now);
     };
-    if (const auto cost = BodyCost::hashing(secrets.size() + 1); !body.try_inspect(cost, verify)) {
-        const auto inspected = co_await body.inspect(cost, verify);
+    if (!body.try_inspect(verify)) {
+        const auto inspected = co_await body.inspect(verify);
         if (!inspected) co_return inspected.error();
     }
     if (!verified) co_return invalid_signature(request, verified.error());
@@ -63,7 +63,7 @@ Task<std::optional<http::RequestHead>> head_for_delivery(const RouteContext& req
     const auto sign = [&](std::string_view bytes) {
         core::renew_signature(*rule, secrets, head.fields, bytes, signature_time());
     };
-    auto signing = inspect_body(request, nullptr, body, BodyCost::hashing(2 * secrets.size()), sign);
+    auto signing = inspect_body(request, nullptr, body, sign);
     const auto is_signed = co_await std::move(signing);
     if (!is_signed) co_return std::nullopt;
     co_return std::move(head);

@@ -35,14 +35,6 @@ Task<CallResult> invalidate_after(ResponseCache& cache, RecordId id, Task<CallRe
     co_return result;
 }
 
-Task<async::NextStep> poll_once(Store& store, ResponseCache& cache) {
-    const auto started = Clock::now();
-    const PollInvalidations poll;
-    const auto result = co_await store.execute(poll);
-    if (result.has_value()) cache.apply_invalidations(*result, started, Clock::now());
-    co_return started + cache.poll_interval() - Clock::now();
-}
-
 /// Caches the finished records that are read from the inner store. Delete is the only operation that changes a finished
 /// record; any new operation that does so must also invalidate the cache.
 class CachedStore final : public Store {
@@ -71,10 +63,6 @@ class CachedStore final : public Store {
 
 std::unique_ptr<Store> make_cached_store(std::unique_ptr<Store> store, ResponseCache& cache) {
     return std::make_unique<CachedStore>(std::move(store), cache);
-}
-
-void poll_invalidations(async::Services& services, Store& store, ResponseCache& cache) {
-    services.every("invalidation poll", cache.poll_interval(), [&store, &cache] { return poll_once(store, cache); });
 }
 
 }  // namespace oncegate::store

@@ -4,7 +4,6 @@
 
 #include <memory>
 
-#include "async/services.hpp"
 #include "store/cache/response_cache.hpp"
 #include "store/store.hpp"
 
@@ -12,9 +11,5 @@ namespace oncegate::store {
 
 /// Wraps `store` with `cache`. All io_contexts share the cache, and it must outlive their stores.
 std::unique_ptr<Store> make_cached_store(std::unique_ptr<Store> store, ResponseCache& cache);
-
-/// Starts a service that polls `store` for invalidations and applies them to `cache`. Run one per process; without it
-/// the cache returns no records. `store` and `cache` must outlive the service.
-void poll_invalidations(async::Services& services, Store& store, ResponseCache& cache);
 
 }  // namespace oncegate::store

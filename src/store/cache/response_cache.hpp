@@ -1,16 +1,15 @@
 #pragma once
-// An LRU cache of finished records, limited in bytes, that lets replays skip the database. It performs no I/O:
-// CachedStore inserts records and poll_invalidations() removes deleted ones.
+// An LRU cache of finished records, limited in bytes, that lets replays skip the database. It performs no I/O.
 //
-// The cache never returns a record more than store.cache.max_age after another process deleted it. All instants use the
-// local monotonic clock. An entry expires no later than its record: the remaining TTL, as measured by the store's
-// clock, is counted from the start of the read.
+// An entry expires store.cache.max_age after its read began. A read that begins after a deletion cannot find the
+// record, so no record is returned more than max_age after another process deleted it. An entry also expires with its
+// record: the remaining TTL, as measured by the store's clock, is counted from the start of the read. All instants use
+// the local monotonic clock.
 
 #include <atomic>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
-#include <limits>
 #include <list>
 #include <memory>
 #include <mutex>
@@ -32,11 +31,6 @@ class ResponseCache {
     using Clock = base::SteadyClock;
     using Instant = Clock::time_point;
 
-    /// The time after which even a frequently used record is read from the store again. The store retains deletion
-    /// notices for twice as long (invalidation_window), so the cache still sees a notice whose commit was delayed.
-    static constexpr milliseconds max_entry_age{30'000};
-    static_assert(max_entry_age * 2 <= invalidation_window);
-
     struct Bounds {
         std::size_t bytes = 64U << 20;
         milliseconds max_age{2'000};
@@ -51,20 +45,12 @@ class ResponseCache {
     /// or larger than a quarter of a shard.
     void insert(std::shared_ptr<const Record> record, Instant started, Instant now);
 
-    /// Applies the result of a PollInvalidations command that ran from `started` to `finished`. Calls to this
-    /// function must not overlap.
-    void apply_invalidations(const Invalidations& poll, Instant started, Instant finished);
-
-    /// Removes a record that this process deleted or may have deleted. `invalidated_at` must be after the deletion.
-    void invalidate(const RecordId& id, Instant invalidated_at);
+    /// Removes a record that this process deleted or may have deleted. `now` must be after the deletion.
+    void invalidate(const RecordId& id, Instant now);
 
     /// Sets the capacity to `bytes`, but at most to Bounds::bytes, and evicts a limited number of the least recently
     /// used entries. Returns false if the cache is still too large; the caller should then repeat the call.
     bool resize(std::uint64_t bytes);
-
-    /// Returns how often to poll the store for deleted records. The cache stops serving records if no poll succeeds for
-    /// max_age, so the interval allows three polls in that time.
-    milliseconds poll_interval() const { return max_age_ / 3; }
 
     struct Counts {
         std::size_t bytes = 0;
@@ -79,25 +65,16 @@ class ResponseCache {
  private:
     struct Entry {
         std::shared_ptr<const Record> record;
-        Instant started;
         Instant deadline;
         std::size_t bytes;
     };
     using Entries = std::list<Entry>;
 
-    /// Prevents a read that started before an invalidation from caching the deleted record again.
-    struct Barrier {
-        std::int64_t at_ms = std::numeric_limits<std::int64_t>::min();
-        Instant invalidated_at;
-        Instant listed;  ///< when the invalidation was last reported
-    };
-
     struct alignas(64) Shard {
         mutable std::mutex mutex;
         Entries entries;  ///< most recently used first
         std::unordered_map<RecordId, Entries::iterator, core::RecordIdHash> by_id;
-        std::unordered_map<RecordId, Barrier, core::RecordIdHash> barriers;
-        Instant not_before = Instant::min();  ///< reads that started earlier are not cached
+        Instant not_before = Instant::min();  ///< the last deletion; an earlier read may have found that record
         Counts counts;
     };
 
@@ -105,19 +82,11 @@ class ResponseCache {
 
     Shard& shard_for(const RecordId& id) { return shards_[id[31] % shards_.size()]; }
     static void remove_entry(Shard& shard, Entries::iterator entry, Entries& out);
-    static void drop(Shard& shard, const RecordId& id, Entries& out);
-    void apply_invalidation(const Invalidation& invalidation, Instant finished);
-    void drop_all(Instant finished);
-    void prune_barriers(Instant finished);
 
     const milliseconds max_age_;
     std::vector<Shard> shards_;
     const std::size_t max_bytes_;
     std::atomic<std::size_t> shard_bytes_;  ///< The current capacity of each shard.
-    /// The start of the last successful poll plus max_age. After this time, find() returns no records.
-    std::atomic<Clock::rep> valid_until_ = std::numeric_limits<Clock::rep>::min();
-    std::int64_t schema_version_ = 0;  ///< used only by apply_invalidations()
-    std::int64_t last_poll_ms_ = 0;    ///< the store's time at the last poll; used only by apply_invalidations()
 };
 
 }  // namespace oncegate::store

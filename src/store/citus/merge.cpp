@@ -38,17 +38,4 @@ CountRecords::Output merge_partitions(const CountRecords&, std::vector<CountReco
     return total;
 }
 
-Invalidations merge_partitions(const PollInvalidations&, std::vector<Invalidations> polls) {
-    Invalidations all;
-    for (const auto& poll : polls) {
-        all.now_ms = std::max(all.now_ms, poll.now_ms);
-        all.schema_version = std::max(all.schema_version, poll.schema_version);
-        all.too_many = all.too_many || poll.too_many;
-        std::ranges::copy(poll.listed, std::back_inserter(all.listed));
-    }
-    all.too_many = all.too_many || all.listed.size() > invalidations_listed_max;
-    if (all.too_many) all.listed.clear();
-    return all;
-}
-
 }  // namespace oncegate::store

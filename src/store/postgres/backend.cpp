@@ -45,7 +45,7 @@ Partition command_partition(const Call& command, std::size_t partitions) {
 
 /// Returns whether a command uses only the tables that stay on the coordinator.
 bool needs_no_partition(const Call& command) {
-    return std::holds_alternative<ListRoutes>(command) || std::holds_alternative<UpdateRoutes>(command) ||
+    return std::holds_alternative<ListRoutes>(command) || std::holds_alternative<PutRoutes>(command) ||
            std::holds_alternative<FindScanBound>(command);
 }
 

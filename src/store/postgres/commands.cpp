@@ -157,47 +157,14 @@ class PgCommand {
                        first_row<read_checkpoint>);
     }
 
-    Reply run(const PollInvalidations&) {
-        auto transaction =
-            make_transaction(make_query(Sql::read_clock),
-                             make_query(Sql::poll_invalidations, invalidation_window, invalidations_listed_max + 1));
-        const auto results = co_await database_.execute(std::move(transaction));
-        if (!results) co_return results.error();
-        Invalidations invalidations;
-        PgRow clock(results->front());
-        invalidations.now_ms = clock.integer();
-        invalidations.schema_version = clock.integer();
-        invalidations.too_many = row_count(results->back()) > invalidations_listed_max;
-        if (!invalidations.too_many) invalidations.listed = all_rows<read_invalidation>(results->back());
-        co_return invalidations;
-    }
+    Reply run(const ListRoutes&) { return convert(database_.query(Sql::list_routes), all_rows<read_stored_route>); }
 
-    /// Reads the instances first. An instance that stops in the meantime has then already stored its last use.
-    Reply run(const ListRoutes&) {
-        auto transaction = make_transaction(make_query(Sql::read_clock), make_query(Sql::list_instances),
-                                            make_query(Sql::list_routes), make_query(Sql::read_clock_skew));
-        return convert(database_.execute(std::move(transaction)), [](const std::vector<PgResult>& results) {
-            return ListRoutes::Output{PgRow(results[0]).integer(), all_rows<read_stored_route>(results[2]),
-                                      all_rows<read_instance>(results[1]), PgRow(results[3]).integer()};
-        });
-    }
-
-    Reply run(const UpdateRoutes& command) {
+    Reply run(const PutRoutes& command) {
         PgTransaction transaction;
-        auto& queries = transaction.queries;
-        for (const auto& row : command.merge) {
-            queries.push_back(make_query(Sql::merge_route, PgText(row.id), PgText(row.route), PgText(row.settings),
-                                         row.first_used_ms, row.last_used_ms, row.revision, PgText(row.acknowledged)));
-        }
-        if (const auto& row = command.put_instance)
-            queries.push_back(
-                make_query(Sql::put_instance, PgText(row->name), PgText(row->settings_ids), row->renewed_ms));
-        for (const auto& row : command.delete_instances)
-            queries.push_back(make_query(Sql::delete_instance, PgText(row.name), row.renewed_ms));
-        if (const auto& row = command.delete_route)
-            queries.push_back(make_query(Sql::delete_route, PgText(row->id), row->last_used_ms));
+        for (const auto& row : command.rows)
+            transaction.queries.push_back(make_query(Sql::put_route, PgText(row.id), PgText(row.settings)));
         return convert(database_.execute(std::move(transaction)),
-                       [](const std::vector<PgResult>&) { return UpdateRoutes::Output(); });
+                       [](const std::vector<PgResult>&) { return PutRoutes::Output(); });
     }
 
     Reply run(const ListRecords& command) { return convert(list_records(database_, command)); }

@@ -201,19 +201,7 @@ class SqliteCall {
             if (const auto deleted = db_.execute(SqliteSql::delete_record, (*found)->number); !deleted)
                 return deleted.error();
         }
-        if (!call.invalidates) return WriteResult::applied;
-        return applied(db_.execute(SqliteSql::invalidate, call.id, call.reason, now_ms_));
-    }
-
-    CallResult run(const PollInvalidations&) {
-        const auto version = db_.query_one(SqliteSql::read_version, read_integer);
-        if (!version) return version.error();
-        auto listed = db_.query_all(SqliteSql::poll_invalidations, read_invalidation,
-                                    now_ms_ - invalidation_window.count(), invalidations_listed_max + 1);
-        if (!listed) return listed.error();
-        const bool too_many = listed->size() > invalidations_listed_max;
-        if (too_many) listed->clear();
-        return Invalidations{now_ms_, version->value_or(0), too_many, std::move(*listed)};
+        return WriteResult::applied;
     }
 
     CallResult run(const DequeueDue& call) {
@@ -316,8 +304,6 @@ class SqliteCall {
     }
 
     CallResult run(const Reap& call) {
-        const auto old = db_.execute(SqliteSql::delete_old_invalidations, now_ms_ - invalidation_window.count());
-        if (!old) return old.error();
         auto reaped = reap_records(call.limit, now_ms_ - (is_disk_full_ ? 0 : call.grace.count()));
         if (!reaped) return reaped.error();
         const auto locks = db_.execute(SqliteSql::delete_expired_locks, now_ms_, call.limit);
@@ -339,28 +325,14 @@ class SqliteCall {
         return call_result(db_.query_one(SqliteSql::count_open_records, read, now_ms_, exact_count_max));
     }
 
-    CallResult run(const ListRoutes&) {
-        auto routes = db_.query_all(SqliteSql::list_routes, read_stored_route);
-        if (!routes) return routes.error();
-        auto instances = db_.query_all(SqliteSql::list_instances, read_instance);
-        if (!instances) return instances.error();
-        return ListRoutes::Output{now_ms_, std::move(*routes), std::move(*instances)};
-    }
+    CallResult run(const ListRoutes&) { return call_result(db_.query_all(SqliteSql::list_routes, read_stored_route)); }
 
-    CallResult run(const UpdateRoutes& call) {
-        Changes written;
-        const auto write = [&](SqliteSql statement, const auto&... values) {
-            if (written) written = db_.execute(statement, values...);
-        };
-        for (const auto& row : call.merge) {
-            write(SqliteSql::merge_route, row.id, row.route, row.settings, row.first_used_ms, row.last_used_ms,
-                  row.revision, row.acknowledged);
+    CallResult run(const PutRoutes& call) {
+        for (const auto& row : call.rows) {
+            if (const auto written = db_.execute(SqliteSql::put_route, row.id, row.settings); !written)
+                return written.error();
         }
-        if (const auto& row = call.put_instance)
-            write(SqliteSql::put_instance, row->name, row->settings_ids, row->renewed_ms);
-        for (const auto& row : call.delete_instances) write(SqliteSql::delete_instance, row.name, row.renewed_ms);
-        if (const auto& row = call.delete_route) write(SqliteSql::delete_route, row->id, row->last_used_ms);
-        return written ? CallResult(UpdateRoutes::Output()) : written.error();
+        return PutRoutes::Output();
     }
 
     /// Needs no statement: the writer has opened the file and prepared the claim statements, and it checks that the
@@ -424,7 +396,7 @@ class SqliteCall {
             return db_.query_while(SqliteSql::list_by_id, visit, start.after_id, start.last_id);
         if (call.matches_state(core::State::completed) || call.matches_state(core::State::not_replayable) ||
             call.matches_state(core::State::tombstone))
-            return db_.query_while(SqliteSql::list_newest, visit, start.before_number, call.created_until_ms);
+            return db_.query_while(SqliteSql::list_newest, visit, start.before_number);
         return db_.query_while(SqliteSql::list_newest_open, visit, start.before_number);
     }
 

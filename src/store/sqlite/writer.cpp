@@ -28,7 +28,6 @@ struct IsReadOnly {
     bool operator()(const GetCheckpoint&) const { return true; }
     bool operator()(const ListRecords&) const { return true; }
     bool operator()(const CountRecords&) const { return true; }
-    bool operator()(const PollInvalidations&) const { return true; }
     bool operator()(const ListRoutes&) const { return true; }
     bool operator()(const Probe&) const { return true; }
     template <class Write>

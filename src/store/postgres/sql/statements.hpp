@@ -43,7 +43,6 @@ enum class Sql : std::uint8_t {
     put_checkpoint,
     get_checkpoint,
     read_clock,
-    poll_invalidations,
 
     // delivery/
     store_request,
@@ -83,12 +82,7 @@ enum class Sql : std::uint8_t {
 
     // routes/
     list_routes,
-    list_instances,
-    read_clock_skew,
-    merge_route,
-    delete_route,
-    put_instance,
-    delete_instance,
+    put_route,
 
     // setup/
     find_tables,

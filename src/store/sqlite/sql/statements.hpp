@@ -28,11 +28,8 @@ enum class SqliteSql : std::uint8_t {
     put_chunk,
     get_chunk,
     delete_record,
-    invalidate,
     put_checkpoint,
     get_checkpoint,
-    read_version,
-    poll_invalidations,
 
     // delivery/
     store_request,
@@ -55,7 +52,6 @@ enum class SqliteSql : std::uint8_t {
     make_tombstone,
     delete_response,
     delete_expired_locks,
-    delete_old_invalidations,
     count_open_records,
 
     // listing/
@@ -65,11 +61,7 @@ enum class SqliteSql : std::uint8_t {
 
     // routes/
     list_routes,
-    list_instances,
-    merge_route,
-    delete_route,
-    put_instance,
-    delete_instance,
+    put_route,
 };
 
 /// Returns the text of a statement without its comment lines. The reference is valid for the life of the process.

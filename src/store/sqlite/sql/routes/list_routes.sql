@@ -1,2 +1,7 @@
--- Lists the stored route settings.
-SELECT id, route, settings, first_used_ms, last_used_ms, revision, acknowledged FROM route_settings;
+-- Lists the stored routes. The rows of version 0.3.0 apply until their route has a row of its own, unless the operator
+-- has abandoned their keys.
+SELECT id, settings FROM routes
+UNION ALL
+SELECT route, '[' || settings || ']'
+FROM route_settings
+WHERE acknowledged IN ('', 'withdrawn') AND route NOT IN (SELECT id FROM routes);

@@ -1,0 +1,149 @@
+#include "server/route_check.hpp"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+
+#include "base/clock.hpp"
+#include "config/format.hpp"
+
+namespace oncegate::server {
+namespace {
+
+using namespace std::chrono_literals;
+using Clock = base::SteadyClock;
+
+constexpr auto record_search_limit = 3s;
+constexpr auto route_check_lock_limit = 24h;
+
+Error comparison_error(const store::StoreError& error) {
+    return Error{"cannot compare the routes with those in the store: " + error.detail};
+}
+
+/// Returns "has" or "may have" if `route` has unexpired records or the search reaches `deadline`, and otherwise an
+/// empty string.
+Task<Result<std::string_view, Error>> find_records(store::Store& store, const config::RouteIdentity& route,
+                                                   Clock::time_point deadline) {
+    store::ListRecords query;
+    query.states = {core::State::in_flight, core::State::unknown, core::State::completed, core::State::not_replayable};
+    if (route.keeps_tombstones) query.states.push_back(core::State::tombstone);
+    if (route.scope_has_route) query.route = route.id;
+    query.limit = 1;
+    query.with_response_heads = false;
+    do {
+        auto page = co_await store.execute(query);
+        if (!page) co_return comparison_error(page.error());
+        if (!page->records.empty()) co_return std::string_view("has");
+        if (page->next.empty()) co_return std::string_view();
+        query.cursor = std::move(page->next);
+    } while (Clock::now() < deadline);
+    co_return std::string_view("may have");
+}
+
+}  // namespace
+
+RouteCheck::RouteCheck(const Executor& executor, store::Store& store, const proxy::ConfigSnapshot& snapshot,
+                       telemetry::Logger& log)
+    : store_(store), log_(log), lock_(executor, 1), config_(snapshot.config()), closed_(snapshot.closed_routes()) {
+    for (auto& is_closed : *closed_) is_closed = true;
+}
+
+Task<async::NextStep> RouteCheck::refresh() {
+    const auto permit = co_await lock_.acquire(route_check_lock_limit);
+    const auto started = Clock::now();
+    if (!status_) {
+        auto verdict = co_await compare(config_);
+        for (std::size_t index = 0; verdict && index < closed_->size(); ++index)
+            (*closed_)[index] = verdict->refused.contains(index);
+        if (verdict && verdict->refusal.empty()) {
+            accept(std::move(*verdict));
+        } else {
+            const Result<void, Error> status = verdict ? Error{verdict->refusal} : verdict.error();
+            if (std::exchange(status_, status) != status) log_.error("not ready: " + status.error().message);
+            // A refusal ends when the records expire. The search for them must not burden the database.
+            co_return verdict ? std::max<async::Delay>(1s, 10 * (Clock::now() - started)) : 250ms;
+        }
+    }
+    co_await save();
+    co_return 1s;
+}
+
+Task<Result<void, Error>> RouteCheck::replace(const config::Config& next, const Apply& apply) {
+    const auto permit = co_await lock_.acquire(route_check_lock_limit);
+    // A new certificate, password or `mode: off` must not depend on the store or on other instances.
+    const bool is_known = std::ranges::includes(config::encode_identities(config::route_identities(config_)),
+                                                config::encode_identities(config::route_identities(next)));
+    auto verdict = co_await compare(next);
+    if (!(is_known && status_)) {
+        if (verdict && !verdict->refusal.empty()) co_return Error{verdict->refusal};
+        if (!verdict && !is_known) co_return verdict.error();
+    }
+    auto closed = std::make_shared<proxy::ClosedRoutes>(next.routes.size());
+    for (auto& is_closed : *closed) is_closed = !status_ && !verdict;
+    if (auto applied = apply(closed); !applied) co_return applied;
+    config_ = next;
+    closed_ = std::move(closed);
+    if (verdict && verdict->refusal.empty()) {
+        accept(std::move(*verdict));
+        co_await save();
+    }
+    co_return Result<void, Error>();
+}
+
+Task<Result<RouteCheck::Verdict, Error>> RouteCheck::compare(const config::Config& next) {
+    const store::ListRoutes list;
+    const auto rows = co_await store_.execute(list);
+    if (!rows) co_return comparison_error(rows.error());
+    const auto deadline = Clock::now() + record_search_limit;
+    const auto routes = config::route_identities(next);
+    Verdict verdict;
+    verdict.rows = config::encode_identities(routes);
+    std::set<std::string> conflicts, entries;
+    for (const auto& row : *rows) {
+        for (const auto& stored : config::decode_identities(row.id, row.settings)) {
+            const auto change = config::find_identity_change(stored, routes);
+            // An empty row replaces that of a route that was renamed or has lost its policy.
+            if (!change.refusal.empty() || !change.warning.empty()) verdict.rows.try_emplace(row.id, "[]");
+            if (!change.warning.empty()) {
+                verdict.warnings.push_back(fmt::format(
+                    "route '{}' has changed: {}; retries of the affected keys execute again", row.id, change.warning));
+            }
+            if (change.refusal.empty()) continue;
+            if (next.store.abandon_keys.contains(change.acknowledgment)) {
+                verdict.warnings.push_back(
+                    fmt::format("applied {} from store.abandon_keys; retries of the affected keys execute again",
+                                change.acknowledgment));
+                continue;
+            }
+            const auto found = co_await find_records(store_, stored, deadline);
+            if (!found) co_return found.error();
+            if (found->empty()) continue;
+            conflicts.insert(fmt::format("route '{}' {} unexpired keys, and {}", row.id, *found, change.refusal));
+            entries.insert(change.acknowledgment);
+            verdict.refused.insert(change.routes.begin(), change.routes.end());
+        }
+    }
+    if (conflicts.empty()) co_return verdict;
+    verdict.refusal = fmt::format(
+        "{0}; retries would execute again; to accept that with store.abandon_keys, add 'abandon_keys: {1}' to the "
+        "store section (for oncegate proxy: --set 'store.abandon_keys={1}')",
+        fmt::join(conflicts, "; "), config::yaml_text(std::vector(entries.begin(), entries.end())));
+    co_return verdict;
+}
+
+void RouteCheck::accept(Verdict verdict) {
+    status_ = Result<void, Error>();
+    for (const auto& warning : verdict.warnings) log_.warning(warning);
+    unsaved_.rows.clear();
+    for (auto& [id, settings] : verdict.rows) unsaved_.rows.push_back({id, std::move(settings)});
+}
+
+Task<void> RouteCheck::save() {
+    if (unsaved_.rows.empty()) co_return;
+    const auto saved = co_await store_.execute(unsaved_);
+    if (!saved) co_return log_.warn_throttled("store", "cannot save the routes: " + saved.error().detail);
+    unsaved_.rows.clear();
+}
+
+}  // namespace oncegate::server

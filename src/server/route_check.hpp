@@ -1,0 +1,62 @@
+#pragma once
+// Compares the configured routes with the settings that the store has for each route ID, and refuses a change after
+// which a retry would not find its record. See "Route settings" in ARCHITECTURE.md.
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "async/semaphore.hpp"
+#include "async/services.hpp"
+#include "config/record_identity.hpp"
+#include "proxy/config_snapshot.hpp"
+#include "store/store.hpp"
+
+namespace oncegate::server {
+
+/// Use it only on the executor's thread. The store and the logger must outlive it.
+class RouteCheck {
+ public:
+    /// Activates a reloaded configuration with the given flags.
+    using Apply = std::function<Result<void, Error>(std::shared_ptr<proxy::ClosedRoutes>)>;
+
+    /// Closes all routes of `snapshot` until they have been compared.
+    RouteCheck(const Executor& executor, store::Store& store, const proxy::ConfigSnapshot& snapshot,
+               telemetry::Logger& log);
+
+    /// Until status() succeeds, compares the routes and opens those that have no conflict. Then stores their settings.
+    /// Returns the delay before the next call.
+    Task<async::NextStep> refresh();
+    /// Calls `apply` if the routes of `next` have no conflict, and returns its result. Otherwise returns an error for
+    /// the operator. New or changed routes require the store. The arguments must outlive the task.
+    Task<Result<void, Error>> replace(const config::Config& next, const Apply& apply);
+
+    /// Returns an error until all routes have been accepted. It never fails again after that.
+    const Result<void, Error>& status() const { return status_; }
+
+ private:
+    /// The result of comparing a configuration with the store.
+    struct Verdict {
+        std::string refusal;                      ///< the message for the operator, or empty if there is no conflict
+        std::set<std::size_t> refused;            ///< the indexes of the routes that have a conflict
+        std::vector<std::string> warnings;        ///< to log if the configuration is applied
+        std::map<std::string, std::string> rows;  ///< to store if the configuration is applied
+    };
+
+    Task<Result<Verdict, Error>> compare(const config::Config& next);
+    void accept(Verdict verdict);
+    Task<void> save();
+
+    store::Store& store_;
+    telemetry::Logger& log_;
+    async::Semaphore lock_;  ///< serializes the public coroutines
+    config::Config config_;
+    std::shared_ptr<proxy::ClosedRoutes> closed_;
+    store::PutRoutes unsaved_;
+    Result<void, Error> status_ = Error{"the routes have not been compared with the store yet"};
+};
+
+}  // namespace oncegate::server

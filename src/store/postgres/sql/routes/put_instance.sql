@@ -1,4 +1,0 @@
--- Registers an instance or renews its row.
---   $1 name   $2 the IDs of its route settings   $3 the store's time
-INSERT INTO instances (name, settings_ids, renewed_ms) VALUES ($1, $2, $3)
-ON CONFLICT (name) DO UPDATE SET settings_ids = excluded.settings_ids, renewed_ms = excluded.renewed_ms;

@@ -1,2 +1,0 @@
--- Returns the schema version. The cache is cleared when it changes.
-SELECT max(version) FROM schema_migrations;
