@@ -87,10 +87,8 @@ std::optional<std::string_view> match(std::string_view pattern, std::string_view
     return path_parameter.find('/') == std::string_view::npos ? std::optional(path_parameter) : std::nullopt;
 }
 
-}  // namespace
-
-bool is_read(std::string_view method) { return method == "GET" || method == "HEAD"; }
-
+/// Returns the error response if the request is not allowed. A write must be declared as JSON and must not come from
+/// another origin, which prevents cross-site request forgery.
 Result<void, Response> check_access(Access access, const http::RequestHead& head, const config::Admin& admin) {
     const bool needs_token = access == Access::observers || access == Access::operators;
     if (needs_token && !admin.token.empty() && !has_token(head, admin.token))
@@ -106,6 +104,8 @@ Result<void, Response> check_access(Access access, const http::RequestHead& head
     if (!is_json(head)) return problem(415, "The Content-Type must be application/json.");
     return {};
 }
+
+}  // namespace
 
 Result<RouteMatch, Response> route_request(const http::RequestHead& head, const config::Admin& admin) {
     const auto path = http::split_target(head.target).path;

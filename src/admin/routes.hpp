@@ -23,12 +23,8 @@ enum class Access : std::uint8_t {
     attempts,   ///< requires only the attempt token in the path, so upstreams do not need admin rights
 };
 
-/// Returns the error response if the request is not allowed. A write must be declared as JSON and must not come from
-/// another origin, which prevents cross-site request forgery.
-Result<void, Response> check_access(Access access, const http::RequestHead& head, const config::Admin& admin);
-
 /// Returns true for GET and HEAD.
-bool is_read(std::string_view method);
+inline bool is_read(std::string_view method) { return method == "GET" || method == "HEAD"; }
 
 struct Endpoint {
     std::string_view method;  ///< GET also matches HEAD

@@ -3,13 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
-#include <boost/json/parse.hpp>
 #include <string>
 #include <utility>
 
+#include "admin/api/json_body.hpp"
 #include "admin/endpoints.hpp"
 #include "base/clock.hpp"
 #include "base/result.hpp"
@@ -24,38 +23,34 @@ namespace json = boost::json;
 
 constexpr std::chrono::minutes default_duration{10};
 constexpr std::chrono::hours max_duration{24};
-constexpr std::array<std::string_view, 4> level_names{"debug", "info", "warning", "error"};  // indexed by Log::Level
+using telemetry::level_names;
 
-Result<void, Error> read_member(std::string_view name, const json::value& value, const config::Config& config,
-                                telemetry::LogOverride& setting) {
-    if (value.is_null()) return {};
-    if (!value.is_string()) return Error{fmt::format("\"{}\" must be a string.", name)};
-    const std::string_view text = value.get_string();
-    if (name == "level") {
-        const auto* const found = std::ranges::find(level_names, text);
-        if (found == level_names.end()) return Error{"\"level\" must be debug, info, warning or error."};
+telemetry::LogOverride read_log_override(JsonBody& body, const config::Config& config) {
+    constexpr auto any_length = std::string::npos;
+    telemetry::LogOverride setting{std::nullopt, "", base::SteadyClock::now() + default_duration};
+    if (body.take("level") != nullptr) {
+        const auto* const found = std::ranges::find(level_names, body.text("level", any_length));
+        if (found == level_names.end()) body.add_error("\"level\" must be debug, info, warning or error.");
         setting.level = static_cast<config::Log::Level>(found - level_names.begin());
-    } else if (name == "route") {
-        if (std::ranges::count(config.routes, text, &config::Route::name) == 0)
-            return Error{"\"route\" must be the name of a configured route."};
-        setting.route = text;
-    } else if (name == "duration") {
-        const auto duration = config::parse_duration(text);
-        if (!duration) return Error{fmt::format("\"duration\" is invalid: {}.", duration.error().message)};
-        if (duration->count() <= 0 || *duration > max_duration)
-            return Error{"\"duration\" must be between 1ms and 24h."};
-        setting.until = base::SteadyClock::now() + *duration;
-    } else {
-        return Error{fmt::format(
-            "The body has an unknown member \"{}\". The valid members are \"level\", \"route\" and \"duration\".",
-            name)};
     }
-    return {};
+    if (body.take("route") != nullptr) {
+        setting.route = body.text("route", any_length);
+        if (std::ranges::count(config.routes, setting.route, &config::Route::name) == 0)
+            body.add_error("\"route\" must be the name of a configured route.");
+    }
+    if (body.take("duration") != nullptr) {
+        const auto duration = config::parse_duration(body.text("duration", any_length));
+        if (!duration)
+            body.add_error(fmt::format("\"duration\" is invalid: {}.", duration.error().message));
+        else if (duration->count() <= 0 || *duration > max_duration)
+            body.add_error("\"duration\" must be between 1ms and 24h.");
+        else
+            setting.until = base::SteadyClock::now() + *duration;
+    }
+    return setting;
 }
 
 }  // namespace
-
-namespace json = boost::json;
 
 Task<Response> show_health(const Request&) { co_return Response{.body = "ok\n"}; }
 
@@ -87,16 +82,9 @@ Task<Response> show_log(const Request& request) {
 }
 
 Task<Response> change_log(const Request& request) {
-    boost::system::error_code error;
-    const auto body = json::parse(request.body, error);
-    if (error) co_return problem(400, "The body is not valid JSON.");
-    if (!body.is_object()) co_return problem(400, "The body must be a JSON object.");
-    telemetry::LogOverride setting;
-    setting.until = base::SteadyClock::now() + default_duration;
-    for (const auto& [name, value] : body.get_object()) {
-        if (const auto result = read_member(name, value, *request.services.status.config(), setting); !result)
-            co_return problem(400, result.error().message);
-    }
+    JsonBody body(request.body);
+    auto setting = read_log_override(body, *request.services.status.config());
+    if (const auto valid = body.validate(); !valid) co_return valid.error();
     request.services.log.set_override(std::move(setting));
     co_return co_await show_log(request);
 }

@@ -15,6 +15,9 @@ struct AdminUnreachable : std::runtime_error {
     using std::runtime_error::runtime_error;
 };
 
+/// Ends the message of an AdminUnreachable error that a wrong address may have caused.
+inline constexpr const char* address_hint = "; start the proxy, or set the admin address with -c FILE or --admin URL";
+
 struct AdminReply {
     int status = 0;
     std::string body;

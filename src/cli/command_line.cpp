@@ -3,7 +3,6 @@
 #include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
-#include <iostream>
 
 #include "cli/commands.hpp"
 #include "cli/serve.hpp"
@@ -74,8 +73,7 @@ CLI::App* add_health(CLI::App& program, HealthOptions& options) {
                      "URL of the admin listener (default: ONCEGATE_ADMIN or http://127.0.0.1:9901)")
         ->type_name("URL")
         ->excludes(file);
-    const auto liveness = [&options](std::int64_t) { options.subject = HealthOptions::Subject::liveness; };
-    health->add_flag("--live", liveness, "Check liveness only, ignoring the state of the store");
+    health->add_flag("--live", options.live, "Check liveness only, ignoring the state of the store");
     add_examples(*health, {"oncegate health", "oncegate health --live --admin http://127.0.0.1:9901"});
     return health;
 }
@@ -124,10 +122,7 @@ int run(int argc, char** argv) {
     try {
         program.parse(argc, argv);
     } catch (const CLI::ParseError& error) {
-        if (const auto message = unknown_command(program)) {
-            std::cerr << "oncegate: " << *message << '\n';
-            return exit_bad_input;
-        }
+        if (const auto message = unknown_command(program)) return fail(exit_bad_input, *message);
         // Convert the exit codes of the CLI11 library to the codes that oncegate documents.
         return program.exit(error) == 0 ? exit_ok : exit_bad_input;
     }
@@ -137,7 +132,7 @@ int run(int argc, char** argv) {
     if (*explain) return run_explain(config_file, method, url, headers);
     if (*migrate) return run_migrate(migrate_options);
     if (*health) return run_health(health_options);
-    if (*demo) return run_demo_upstream(bind, std::cout);
+    if (*demo) return run_demo_upstream(bind);
     return exit_code;  // The `keys` command has already run inside program.parse() and has set `exit_code`.
 }
 

@@ -4,9 +4,7 @@
 // A function whose name starts with `run` returns an ExitCode. A command that is added to `program` runs inside
 // program.parse(), so its `exit_code` must stay valid until that call returns.
 
-#include <cstdint>
 #include <optional>
-#include <ostream>
 #include <string>
 #include <vector>
 
@@ -28,6 +26,9 @@ enum ExitCode : int { exit_ok = 0, exit_bad_input = 1, exit_runtime_error = 2 };
 int run(int argc, char** argv);
 
 // config_commands.cpp
+
+/// Prints `message` to standard error after the name of the program, and returns `code`.
+ExitCode fail(ExitCode code, std::string_view message);
 
 /// Loads a configuration file. If it is invalid, prints the errors to standard error and returns nullopt.
 std::optional<config::Config> load_or_report(const std::string& file);
@@ -59,11 +60,9 @@ Result<http::RequestHead, Error> make_explain_request(const std::string& method,
 // health.cpp
 
 struct HealthOptions {
-    enum class Subject : std::uint8_t { readiness, liveness };
-
     std::string config_file;  ///< if set, the admin address is read from this file instead of `admin`
     std::string admin;        ///< see admin_endpoint()
-    Subject subject = Subject::readiness;
+    bool live = false;        ///< check liveness instead of readiness
 };
 
 /// Returns 0 if the instance is healthy and 1 otherwise. Container health checks support no other exit code.
@@ -94,7 +93,7 @@ void add_report_command(CLI::App& program, int& exit_code);
 
 // demo/upstream.cpp
 
-/// Serves on `bind` (ADDRESS:PORT) until SIGINT or SIGTERM, writes messages to `out` and returns the exit code.
-int run_demo_upstream(const std::string& bind, std::ostream& out);
+/// Serves on `bind` (ADDRESS:PORT) until SIGINT or SIGTERM.
+int run_demo_upstream(const std::string& bind);
 
 }  // namespace oncegate::cli

@@ -19,6 +19,11 @@
 
 namespace oncegate::cli {
 
+ExitCode fail(ExitCode code, std::string_view message) {
+    std::cerr << "oncegate: " << message << '\n';
+    return code;
+}
+
 std::optional<config::Config> load_or_report(const std::string& file) {
     auto loaded = config::load_file(file, config::process_environment());
     for (const auto& error : loaded.errors) std::cerr << error.text() << '\n';
@@ -51,10 +56,7 @@ int run_explain(const std::string& file, const std::string& method, const std::s
     const auto config = load_or_report(file);
     if (!config) return exit_bad_input;
     const auto request = make_explain_request(method, url, headers);
-    if (!request) {
-        std::cerr << "oncegate: " << request.error().message << '\n';
-        return exit_bad_input;
-    }
+    if (!request) return fail(exit_bad_input, request.error().message);
     std::cout << config::explain(*config, *request);
     return exit_ok;
 }
@@ -63,10 +65,8 @@ int run_migrate(const MigrateOptions& options) {
     const auto config = options.config_file.empty() ? load_proxy_store(options.store, options.name)
                                                     : load_or_report(options.config_file);
     if (!config) return exit_bad_input;
-    if (options.from && config->store.url.starts_with("sqlite:")) {
-        std::cerr << "oncegate: --from copies into the configured store, which must be PostgreSQL\n";
-        return exit_bad_input;
-    }
+    if (options.from && config->store.url.starts_with("sqlite:"))
+        return fail(exit_bad_input, "--from copies into the configured store, which must be PostgreSQL");
     try {
         const store::DatabaseOptions target{config->store.url, config->store.schema, config->store.timeout};
         const auto database = store::open_database(target);
@@ -77,10 +77,8 @@ int run_migrate(const MigrateOptions& options) {
         }
         const auto report = [](const std::string& message) { std::cerr << "oncegate: " << message << '\n'; };
         server::wait_for_database(*database, target.timeout, report);
-        if (const auto migrated = database->migrate(); !migrated) {
-            std::cerr << "oncegate: " << migrated.error().message << '\n';
-            return exit_runtime_error;
-        }
+        if (const auto migrated = database->migrate(); !migrated)
+            return fail(exit_runtime_error, migrated.error().message);
         if (const auto path = database->created_path(); !path.empty())
             std::cout << "created a new database: " << path << '\n';
         std::cout << "the store schema is up to date\n";
@@ -88,12 +86,14 @@ int run_migrate(const MigrateOptions& options) {
         const auto& schema = options.from_schema.empty() ? target.schema : options.from_schema;
         const auto conflicts = store::import_store({*options.from, schema, target.timeout}, target, std::cout);
         if (conflicts == 0) return exit_ok;
-        std::cerr << "oncegate: conflicts: " << conflicts
-                  << "; both stores have a record for these keys, so their requests may have executed twice\n";
+        return fail(
+            exit_runtime_error,
+            fmt::format(
+                "conflicts: {}; both stores have a record for these keys, so their requests may have executed twice",
+                conflicts));
     } catch (const std::exception& error) {
-        std::cerr << "oncegate: store: " << error.what() << '\n';
+        return fail(exit_runtime_error, fmt::format("store: {}", error.what()));
     }
-    return exit_runtime_error;
 }
 
 Result<http::RequestHead, Error> make_explain_request(const std::string& method, const std::string& url,

@@ -27,21 +27,13 @@ Result<base::Endpoint, Error> health_endpoint(const HealthOptions& options) {
 
 int run_health(const HealthOptions& options) {
     const auto server = health_endpoint(options);
-    if (!server) {
-        fmt::print(stderr, "oncegate: {}\n", server.error().message);
-        return exit_bad_input;
-    }
+    if (!server) return fail(exit_bad_input, server.error().message);
     try {
-        const auto reply = AdminClient(*server, {}, health_timeout)
-                               .get(options.subject == HealthOptions::Subject::liveness ? "/healthz" : "/readyz");
+        const auto reply = AdminClient(*server, {}, health_timeout).get(options.live ? "/healthz" : "/readyz");
         fmt::print(reply.status == 200 ? stdout : stderr, "{}\n", reply.body);
         return reply.status == 200 ? exit_ok : exit_bad_input;
     } catch (const AdminUnreachable& error) {
-        fmt::print(
-            stderr,
-            "oncegate: no response from {}; start the proxy, or set the admin address with -c FILE or --admin URL\n",
-            error.what());
-        return exit_bad_input;
+        return fail(exit_bad_input, fmt::format("no response from {}{}", error.what(), address_hint));
     }
 }
 

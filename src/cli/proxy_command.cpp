@@ -436,10 +436,7 @@ std::string describe_proxy_failure(const server::StartupError& error) {
 
 int run_proxy(const ProxyOptions& options) {
     ProxyDocument document;
-    if (const auto built = document.build(options); !built) {
-        std::cerr << "oncegate: " << built.error().message << '\n';
-        return exit_bad_input;
-    }
+    if (const auto built = document.build(options); !built) return fail(exit_bad_input, built.error().message);
     for (const auto& warning : document.warnings()) std::cerr << "oncegate: warning: " << warning << '\n';
     if (const auto created = document.create_state_directory(); !created) {
         std::cerr << "oncegate: " << created.error().message << '\n';
@@ -449,8 +446,7 @@ int run_proxy(const ProxyOptions& options) {
         return run_server(
             {"oncegate", [&](auto& messages) { return document.load(messages); }, describe_proxy_failure});
     document.print(std::cout);
-    if (!std::cout) std::cerr << "oncegate: cannot write to standard output\n";
-    return std::cout ? exit_ok : exit_runtime_error;
+    return std::cout ? exit_ok : fail(exit_runtime_error, "cannot write to standard output");
 }
 
 /// Adds the settings in ONCEGATE_SET before those of --set. Lines separate them, because YAML values contain commas.

@@ -21,13 +21,11 @@ void raise_descriptor_limit() {
     setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-/// Disables core dumps regardless of system settings, because memory contains keys, responses and secrets.
-void disable_core_dumps() { prctl(PR_SET_DUMPABLE, 0); }
-
 }  // namespace
 
 int run_server(const ConfigSource& source) {
-    disable_core_dumps();
+    // Disable core dumps regardless of system settings, because memory contains keys, responses and secrets.
+    prctl(PR_SET_DUMPABLE, 0);
     std::vector<std::string> errors;
     auto config = source.load(errors);
     for (const auto& error : errors) std::cerr << error << '\n';
@@ -44,11 +42,9 @@ int run_server(const ConfigSource& source) {
         std::cerr << source.name << ": " << error.what() << '\n';
         return exit_bad_input;
     } catch (const server::StartupError& error) {
-        std::cerr << "oncegate: " << source.describe_failure(error) << '\n';
-        return exit_runtime_error;
+        return fail(exit_runtime_error, source.describe_failure(error));
     } catch (const std::exception& error) {
-        std::cerr << "oncegate: " << error.what() << '\n';
-        return exit_runtime_error;
+        return fail(exit_runtime_error, error.what());
     }
 }
 

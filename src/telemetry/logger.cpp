@@ -3,7 +3,6 @@
 #include <fmt/chrono.h>
 #include <unistd.h>
 
-#include <array>
 #include <boost/json/serialize.hpp>
 #include <utility>
 
@@ -15,7 +14,6 @@ Logger::Logger(const config::Log& options)
     : json_(options.format == config::Log::Format::json), level_(options.level), writer_(LogSink(STDERR_FILENO)) {}
 
 std::string Logger::format_line(Level level, std::string_view message, std::string_view audit) const {
-    constexpr std::array<std::string_view, 4> level_names{"debug", "info", "warning", "error"};
     const auto name = level_names[static_cast<std::size_t>(level)];
     const auto unix_ms = base::unix_time_ms();
     const auto time = fmt::format("{:%FT%T}.{:03}Z", fmt::gmtime(unix_ms / 1000), unix_ms % 1000);

@@ -1,6 +1,7 @@
 #pragma once
 // The error log, which is written to standard error.
 
+#include <array>
 #include <atomic>
 #include <chrono>
 #include <cstdint>
@@ -15,6 +16,9 @@
 
 namespace oncegate::telemetry {
 
+/// Indexed by config::Log::Level.
+inline constexpr std::array<std::string_view, 4> level_names{"debug", "info", "warning", "error"};
+
 /// A temporary change of the log settings. The default value changes nothing.
 struct LogOverride {
     std::optional<config::Log::Level> level;  ///< replaces `log.level`
@@ -27,7 +31,6 @@ class Logger {
  public:
     explicit Logger(const config::Log& options);
 
-    void debug(std::string_view message) { log(Level::debug, message); }
     void info(std::string_view message) { log(Level::info, message); }
     void warning(std::string_view message) { log(Level::warning, message); }
     void error(std::string_view message) { log(Level::error, message); }

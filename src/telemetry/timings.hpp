@@ -64,9 +64,6 @@ class ScopedTimer {
     explicit ScopedTimer(Timings& timings, std::string_view operation = {}) : timings_(timings) {
         timings_.start(operation);
     }
-    /// Adopts a call for which Timings::start() was already called.
-    struct Adopt {};
-    ScopedTimer(Timings& timings, Adopt) : timings_(timings) {}
     ~ScopedTimer() { timings_.stop(); }
     ScopedTimer(const ScopedTimer&) = delete;
     ScopedTimer& operator=(const ScopedTimer&) = delete;

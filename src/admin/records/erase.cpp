@@ -9,7 +9,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 #include "admin/endpoints.hpp"
-#include "admin/records/change.hpp"
+#include "admin/records/audit.hpp"
 #include "admin/records/lookup.hpp"
 #include "async/task_set.hpp"
 #include "base/clock.hpp"

@@ -1,17 +1,13 @@
 #include "admin/records/json.hpp"
 
-#include <algorithm>
 #include <boost/json/array.hpp>
-#include <boost/json/object.hpp>
 #include <boost/json/serialize.hpp>
 #include <cstdlib>
 #include <utility>
 
 #include <fmt/chrono.h>
-#include <ctime>
 #include "base/text/encoding.hpp"
 #include "core/record/ordering.hpp"
-#include "core/record/retry_schedule.hpp"
 #include "core/record/summary.hpp"
 #include "store/transitions.hpp"
 
@@ -86,10 +82,7 @@ std::string_view display_reason(const Record& record, const RecordDetails& detai
 }  // namespace
 
 std::string format_time(std::int64_t unix_ms) {
-    const std::time_t seconds = unix_ms / 1000;
-    std::tm utc{};
-    gmtime_r(&seconds, &utc);
-    return fmt::format("{:%Y-%m-%dT%H:%M:%S}.{:03}Z", utc, unix_ms % 1000);
+    return fmt::format("{:%FT%T}.{:03}Z", fmt::gmtime(unix_ms / 1000), unix_ms % 1000);
 }
 
 std::optional<std::int64_t> parse_time(std::string_view text) {

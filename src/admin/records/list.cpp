@@ -35,6 +35,11 @@ namespace oncegate::admin {
 
 namespace {
 
+std::optional<std::int64_t> parse_time_or_age(std::string_view text, std::int64_t now_ms) {
+    if (const auto age = config::parse_duration(text)) return now_ms - age->count();
+    return parse_time(text);
+}
+
 /// A record must satisfy every condition. An empty member matches all records.
 struct RecordFilter {
     std::vector<std::string> states;  ///< state names as the API reports them; the record must have one of them
@@ -49,78 +54,70 @@ struct RecordFilter {
 
     /// Adds the condition of a decoded query parameter. A duration is relative to `now_ms`. Returns an error if the
     /// name is unknown or the value is invalid.
-    Result<void, Error> add(std::string_view name, std::string_view value, std::int64_t now_ms);
+    Result<void, Error> add(std::string_view name, std::string_view value, std::int64_t now_ms) {
+        if (name == "state") {
+            while (!value.empty()) {
+                states.emplace_back(base::take_until(value, ','));
+                if (stored_states(states.back()).empty())
+                    return Error{fmt::format("The state parameter must be {}.", state_names)};
+            }
+        } else if (name == "route") {
+            route = value;
+        } else if (name == "since" || name == "until") {
+            if (value.empty()) return {};
+            const auto time = parse_time_or_age(value, now_ms);
+            if (!time) {
+                return Error{fmt::format(
+                    "The {} parameter must be a time such as 2026-01-31T12:00:00Z, or a duration such as 15m.", name)};
+            }
+            (name == "since" ? since_ms : until_ms) = *time;
+        } else if (name == "reason") {
+            reason = base::to_lower(value);
+        } else if (name == "request_id") {
+            request_id = value;
+        } else if (name == "search") {
+            search = value;
+        } else if (name == "label") {
+            const auto equals = value.find('=');
+            if (equals == 0 || equals == std::string_view::npos)
+                return Error{"The label parameter must be NAME=VALUE."};
+            labels.push_back({std::string(value.substr(0, equals)), std::string(value.substr(equals + 1))});
+        } else {
+            return Error{
+                "The query has an unknown parameter. The valid parameters are state, route, since, until, reason, "
+                "label, "
+                "request_id, search, limit and cursor."};
+        }
+        return {};
+    }
 
     /// Tests the conditions that need no RecordDetails, so that the caller can avoid loading them.
-    bool matches_request(const core::Record& record) const;
-    /// Tests the state and the reason.
-    bool matches_outcome(const core::Record& record, const RecordDetails& details) const;
-};
-
-std::optional<std::int64_t> parse_time_or_age(std::string_view text, std::int64_t now_ms) {
-    if (const auto age = config::parse_duration(text)) return now_ms - age->count();
-    return parse_time(text);
-}
-
-Result<void, Error> RecordFilter::add(std::string_view name, std::string_view value, std::int64_t now_ms) {
-    if (name == "state") {
-        while (!value.empty()) {
-            states.emplace_back(base::take_until(value, ','));
-            if (stored_states(states.back()).empty())
-                return Error{fmt::format("The state parameter must be {}.", state_names)};
-        }
-    } else if (name == "route") {
-        route = value;
-    } else if (name == "since" || name == "until") {
-        if (value.empty()) return {};
-        const auto time = parse_time_or_age(value, now_ms);
-        if (!time) {
-            return Error{fmt::format(
-                "The {} parameter must be a time such as 2026-01-31T12:00:00Z, or a duration such as 15m.", name)};
-        }
-        (name == "since" ? since_ms : until_ms) = *time;
-    } else if (name == "reason") {
-        reason = base::to_lower(value);
-    } else if (name == "request_id") {
-        request_id = value;
-    } else if (name == "search") {
-        search = value;
-    } else if (name == "label") {
-        const auto equals = value.find('=');
-        if (equals == 0 || equals == std::string_view::npos) return Error{"The label parameter must be NAME=VALUE."};
-        labels.push_back({std::string(value.substr(0, equals)), std::string(value.substr(equals + 1))});
-    } else {
-        return Error{
-            "The query has an unknown parameter. The valid parameters are state, route, since, until, reason, label, "
-            "request_id, search, limit and cursor."};
+    bool matches_request(const core::Record& record) const {
+        if (record.created_ms < since_ms || record.created_ms >= until_ms) return false;
+        if (!route.empty() && record.route != route) return false;
+        const auto has_prefix = [&](const IdPrefix& id) { return std::equal(id.begin(), id.end(), record.id.begin()); };
+        const bool searches_summary = !search.empty() && std::ranges::none_of(key_ids, has_prefix);
+        if (labels.empty() && request_id.empty() && !searches_summary) return true;
+        const auto summary = core::decode_summary(record.summary);
+        if (!summary || (!request_id.empty() && summary->request_id != request_id)) return false;
+        if (searches_summary && summary->request_id != search &&
+            std::ranges::count(summary->labels, search, &core::Label::value) == 0)
+            return false;
+        return std::ranges::all_of(labels,
+                                   [&](const auto& label) { return std::ranges::count(summary->labels, label) > 0; });
     }
-    return {};
-}
 
-bool RecordFilter::matches_request(const core::Record& record) const {
-    if (record.created_ms < since_ms || record.created_ms >= until_ms) return false;
-    if (!route.empty() && record.route != route) return false;
-    const auto has_prefix = [&](const IdPrefix& id) { return std::equal(id.begin(), id.end(), record.id.begin()); };
-    const bool searches_summary = !search.empty() && std::ranges::none_of(key_ids, has_prefix);
-    if (labels.empty() && request_id.empty() && !searches_summary) return true;
-    const auto summary = core::decode_summary(record.summary);
-    if (!summary || (!request_id.empty() && summary->request_id != request_id)) return false;
-    if (searches_summary && summary->request_id != search &&
-        std::ranges::count(summary->labels, search, &core::Label::value) == 0)
-        return false;
-    return std::ranges::all_of(labels,
-                               [&](const auto& label) { return std::ranges::count(summary->labels, label) > 0; });
-}
-
-bool RecordFilter::matches_outcome(const core::Record& record, const RecordDetails& details) const {
-    if (!states.empty() && std::ranges::count(states, display_state(record, details)) == 0) return false;
-    const bool is_quoted = reason.size() >= 2 && reason.starts_with('"') && reason.ends_with('"');
-    const auto has_reason = [&](std::string_view text) {
-        if (is_quoted) return base::iequals(text, std::string_view(reason).substr(1, reason.size() - 2));
-        return base::to_lower(text).find(reason) != std::string::npos;
-    };
-    return has_reason(record.reason) || (details.request && has_reason(details.request->reason));
-}
+    /// Tests the state and the reason.
+    bool matches_outcome(const core::Record& record, const RecordDetails& details) const {
+        if (!states.empty() && std::ranges::count(states, display_state(record, details)) == 0) return false;
+        const bool is_quoted = reason.size() >= 2 && reason.starts_with('"') && reason.ends_with('"');
+        const auto has_reason = [&](std::string_view text) {
+            if (is_quoted) return base::iequals(text, std::string_view(reason).substr(1, reason.size() - 2));
+            return base::to_lower(text).find(reason) != std::string::npos;
+        };
+        return has_reason(record.reason) || (details.request && has_reason(details.request->reason));
+    }
+};
 
 constexpr std::size_t page_default = 100;
 constexpr std::size_t page_max = 1000;
@@ -139,7 +136,7 @@ struct ListQuery {
 };
 
 Result<ListQuery, Response> read_list_query(const Request& request) {
-    const auto now = std::chrono::floor<std::chrono::milliseconds>(base::SystemClock::now());
+    const auto now_ms = base::unix_time_ms();
     ListQuery query;
     for (auto& [name, value] : query_parameters(request.head)) {
         if (name == "cursor") {
@@ -148,7 +145,7 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
             query.limit = base::parse_integer<std::size_t>(value).value_or(0);
             if (query.limit == 0 || query.limit > page_max)
                 return problem(400, "The limit parameter must be an integer from 1 to 1000.");
-        } else if (const auto added = query.filter.add(name, value, now.time_since_epoch().count()); !added) {
+        } else if (const auto added = query.filter.add(name, value, now_ms); !added) {
             return problem(400, added.error().message);
         }
     }

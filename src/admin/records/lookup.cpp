@@ -10,7 +10,6 @@
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 #include "core/key/key.hpp"
-#include "core/record/scope.hpp"
 #include "http/routing/route_table.hpp"
 #include "http/target.hpp"
 

@@ -7,7 +7,6 @@
 #include <boost/json/parse.hpp>
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
-#include "core/policy/problem.hpp"
 #include "http/content_coding.hpp"
 #include "http/field_values.hpp"
 #include "http/routing/rewrite.hpp"

@@ -3,16 +3,16 @@
 #include <algorithm>
 #include <boost/json/object.hpp>
 #include <chrono>
+#include <limits>
 #include <utility>
 
 #include <fmt/format.h>
 #include <optional>
 #include "admin/endpoints.hpp"
-#include "admin/records/change.hpp"
+#include "admin/records/audit.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 #include "admin/records/supplied_response.hpp"
-#include "base/clock.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/claim.hpp"
 
@@ -98,6 +98,51 @@ Result<void, AuditResult> validate_release(State state, std::string_view name, s
     if (name != in_flight) return {};
     return rejected(409, "delivery pending",
                     "Releasing the record would discard a stored request that is queued for delivery." + hint);
+}
+
+/// With the `if` member, a change applies only to the record that the operator has seen, and not to a later attempt or
+/// to a new record with the same key. A member that is not set matches any record.
+struct Precondition {
+    std::optional<std::string> state;
+    std::optional<std::uint32_t> attempt;
+    std::optional<std::int64_t> created_ms;
+
+    /// `current_state` is the record's state as the API reports it.
+    bool holds(const Record& record, std::string_view current_state) const {
+        return (!state || *state == current_state) && (!attempt || *attempt == record.attempt) &&
+               (!created_ms || *created_ms == record.created_ms);
+    }
+};
+
+/// Returns false if the member is unknown or its value is invalid.
+bool read_condition(std::string_view name, const json::value& value, Precondition& precondition) {
+    if (name == "state" && value.is_string()) {
+        precondition.state = std::string(value.get_string());
+        return !stored_states(*precondition.state).empty();
+    }
+    if (name == "attempt" && value.is_int64()) {
+        precondition.attempt = static_cast<std::uint32_t>(value.get_int64());
+        return value.get_int64() >= 1 && value.get_int64() <= std::numeric_limits<std::uint32_t>::max();
+    }
+    if (name == "created_at" && value.is_string()) {
+        precondition.created_ms = parse_time(value.get_string());
+        return precondition.created_ms.value_or(0) > 0;
+    }
+    return false;
+}
+
+/// Reads the optional member `if`. Validation errors are recorded in `body`.
+Precondition read_precondition(JsonBody& body) {
+    Precondition precondition;
+    const auto* input = body.take("if");
+    if (input == nullptr) return precondition;
+    bool valid = input->is_object();
+    if (valid) {
+        for (const auto& member : input->get_object())
+            valid = valid && read_condition(member.key(), member.value(), precondition);
+    }
+    if (!valid) body.add_error(R"("if" must be an object with the "state", "attempt" and "created_at" of a record.)");
+    return precondition;
 }
 
 /// The record that a request changes.

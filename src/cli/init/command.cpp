@@ -1,6 +1,7 @@
 // `oncegate init`: writes a new configuration file, optionally derived from an OpenAPI document.
 
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
@@ -8,25 +9,183 @@
 #include <filesystem>
 #include <iostream>
 
+#include "base/text/ascii.hpp"
 #include "cli/commands.hpp"
-#include "cli/init/generate.hpp"
+#include "cli/init/document.hpp"
+#include "cli/init/routes.hpp"
+#include "config/format.hpp"
 #include "config/load/load.hpp"
 #include "config/yaml/readers.hpp"
+#include "core/key/syntax.hpp"
 
 namespace oncegate::cli {
 namespace init {
 namespace {
+
+using config::yaml_text;
 
 constexpr const char* examples = R"(Examples:
   oncegate init --to http://127.0.0.1:3000
   oncegate init --openapi openapi.yaml --to http://127.0.0.1:3000
   oncegate init --openapi openapi.json -o -)";
 
+/// The conventional name of the output of `oncegate schema`.
+constexpr std::string_view schema_file = "oncegate.schema.json";
+
+/// Applies to every configuration that is derived from a document.
+constexpr std::string_view record_id_warning =
+    "This file does not use the records of `oncegate proxy`. If you switch, retries of earlier requests execute again.";
+
 struct Options {
-    std::string openapi;
-    std::string upstream;
+    std::string openapi;        ///< The path of an OpenAPI document in JSON or YAML.
+    bool has_document = false;  ///< --openapi was given, even with an empty path.
+    std::string upstream;       ///< The upstream's URL, or empty to read ONCEGATE_TO at startup.
     std::string output = "oncegate.yaml";
 };
+
+constexpr std::string_view layout = R"({heading}
+server:
+  listeners:
+    # Clients connect to this address instead of the application. Use :8080 to accept remote clients.
+    - bind: ${{ONCEGATE_LISTEN:-127.0.0.1:8080}}
+{tls}  limits: {{ request_body: 1GiB }}
+
+store:
+  # In production, use an absolute path on persistent storage. If the records are lost, retries execute again.
+  # Replicas need PostgreSQL.
+  url: "${{ONCEGATE_STORE{store_default}}}"
+  required: true
+
+upstreams:
+  app:
+    servers: [{upstream}]
+    timeouts: {{ response: 60s }}
+    pool: {{ max_connections: 10000 }}
+
+policies:
+  api:
+    # A request without a key is forwarded without protection. Set `required: true` to reject it instead.
+    # `syntax: any` accepts both quoted and bare keys.
+    key: {{ from: {from}, required: false, syntax: any{max_length} }}
+    # Requests are duplicates only if they have the same key and the same values here. `caller` is the API key or
+    # JWT subject in the Authorization header. `?` marks a value that may be absent.
+    scope: {scope}
+{credentials}    # A concurrent duplicate waits for the original response before it gets 409.
+    in_flight: {{ action: wait, wait: 5s }}
+{policies}
+# The first matching route is used.
+routes:
+{routes}  # All other requests, including WebSocket connections, are forwarded without deduplication.
+  - name: everything-else
+    match: {{ path: /** }}
+    upstream: app
+    upgrade: true
+    timeouts: {{ body_idle: 1h }}
+)";
+
+constexpr std::string_view tls_settings = R"(      tls:
+        certificate: ${ONCEGATE_TLS_CERTIFICATE:-tls.crt}
+        private_key: ${ONCEGATE_TLS_PRIVATE_KEY:-tls.key}
+        client_ca: ${ONCEGATE_TLS_CLIENT_CA:-client-ca.crt}
+        client_auth: optional
+)";
+
+std::string heading(const Options& options, const Api& api) {
+    std::error_code ignored;
+    const bool has_schema_file =
+        std::filesystem::exists(std::filesystem::path(options.output).replace_filename(schema_file), ignored);
+    std::string text = has_schema_file ? fmt::format("# yaml-language-server: $schema={}\n", schema_file) : "";
+    text +=
+        "# Created by `oncegate init`. Validate it with `oncegate check -c FILE` and run it with `oncegate serve "
+        "-c FILE`.\n";
+    text += fmt::format("# {}\n", record_id_warning);
+    if (!api.not_derived.empty()) text += "#\n# Not derived from the OpenAPI document:\n";
+    for (const auto& message : api.not_derived) text += fmt::format("# - {}\n", message);
+    return text;
+}
+
+std::string key_sources(const Key& key) {
+    return key.sources.size() == 1 ? yaml_text(key.sources[0]) : fmt::format("{{ any: {} }}", yaml_text(key.sources));
+}
+
+/// Converts `text` to lowercase words with hyphens, and appends a number if the name is already in `names`.
+std::string unique_name(std::string_view text, std::set<std::string>& names) {
+    const auto is_word = [](char c) { return base::is_alpha(c) || base::is_digit(c); };
+    std::string stem;
+    for (; !text.empty(); base::take_while(text, std::not_fn(is_word))) {
+        if (!stem.empty()) stem += '-';
+        stem += base::to_lower(base::take_while(text, is_word));
+    }
+    auto name = stem.empty() ? stem = "route" : stem;
+    for (int number = 2; !names.insert(name).second; ++number) name = fmt::format("{}-{}", stem, number);
+    return name;
+}
+
+std::string render(const Options& options, const Api& api, const std::vector<PlannedRoute>& planned) {
+    std::vector<std::pair<Key, std::string>> policy_names{{planned.back().key, "api"}};
+    std::set<std::string> names{"api", "other-operations", "everything-else"};
+    // A derived file has other record IDs than `oncegate proxy`, so it does not reuse that command's route name.
+    const std::string last_name = options.has_document ? "other-operations" : "api";
+    std::string policies;
+    std::string routes;
+    for (const auto& route : planned) {
+        auto policy = std::ranges::find(policy_names, route.key, &std::pair<Key, std::string>::first);
+        if (policy == policy_names.end()) {
+            const auto name = unique_name(route.key.required ? "required-key" : "optional-key", names);
+            policy = policy_names.emplace(policy, route.key, name);
+            policies += fmt::format("  {}:\n    policy: api\n    key: {{ from: {}, required: {} }}\n", name,
+                                    key_sources(route.key), route.key.required);
+        }
+        const bool is_last = &route == &planned.back();
+        if (is_last && options.has_document)
+            routes += "  # This route also protects paths that the document does not list.\n";
+        const auto words = route.methods.size() == 1 ? route.methods[0] + route.path : route.path;
+        routes += fmt::format(
+            "  - name: {}\n    match: {{ methods: {}, path: {} }}\n    upstream: app\n"
+            "    timeouts: {{ body_idle: 5m }}\n    idempotency: {{ policy: {} }}\n\n",
+            is_last ? last_name : yaml_text(unique_name(words, names)), yaml_text(route.methods), yaml_text(route.path),
+            policy->second);
+    }
+    // Without a document, the records of `oncegate proxy` remain valid. With one, operations share routes, and an API
+    // may accept the same key for two operations.
+    std::vector<std::string> scope{"route", "caller?"};
+    if (options.has_document) scope = {"route", "method", "path", "caller?"};
+    // The credentials are optional so that the upstream still decides which combinations it accepts.
+    for (const auto& component : api.scope) scope.push_back(component + "?");
+    const std::vector<std::string> include(api.credentials.begin(), api.credentials.end());
+    const auto credentials =
+        include.empty() ? "" : fmt::format("    credentials: {{ include: {} }}\n", yaml_text(include));
+    const auto length = std::min<std::size_t>(api.max_key_length, 4096);
+    const auto max_length = length > core::KeyRule().max_length ? fmt::format(", max_length: {}", length) : "";
+    const auto upstream =
+        options.upstream.empty() ? R"("${ONCEGATE_TO:-http://127.0.0.1:3000}")" : yaml_text(options.upstream);
+    // If ONCEGATE_STORE is set, the configuration must not default to SQLite.
+    const auto* store_default = std::getenv("ONCEGATE_STORE") != nullptr ? "" : ":-sqlite:oncegate.db";
+    return fmt::format(layout, fmt::arg("heading", heading(options, api)), fmt::arg("upstream", upstream),
+                       fmt::arg("store_default", store_default),
+                       fmt::arg("tls", api.scope.contains("client_cert") ? tls_settings : ""),
+                       fmt::arg("from", key_sources(planned.back().key)), fmt::arg("max_length", max_length),
+                       fmt::arg("scope", yaml_text(scope)), fmt::arg("credentials", credentials),
+                       fmt::arg("policies", policies), fmt::arg("routes", routes));
+}
+
+/// Reads the OpenAPI document. Prints the errors and returns nullopt if it is unreadable or invalid.
+std::optional<Api> load_api(const Options& options) {
+    const auto text = config::read_file(options.openapi);
+    if (!text) {
+        std::cerr << "oncegate: cannot read " << options.openapi << ": " << text.error().message << '\n';
+        return std::nullopt;
+    }
+    config::Diagnostics errors;
+    const auto root = parse_document(*text, errors);
+    auto api = root && errors.count() == 0 ? read_api(*root, errors) : Api();
+    for (const auto& error : errors.sorted(options.openapi)) std::cerr << error.text() << '\n';
+    if (errors.count() > 0) return std::nullopt;
+    if (api.operations.empty()) api.not_derived.insert("routes: no POST, PUT, PATCH or DELETE operation was found");
+    if (options.upstream.empty())
+        api.not_derived.insert("upstream: a document does not name the internal address; set ONCEGATE_TO");
+    return api;
+}
 
 /// Creates the file `path`, which must not exist, and removes it again if the write fails. Returns an errno value or 0.
 int create_file(const std::string& path, std::string_view text) {
@@ -40,11 +199,11 @@ int create_file(const std::string& path, std::string_view text) {
 }
 
 /// Loads the generated text and prints any errors.
-bool loads(const std::string& yaml, const Input& input) {
+bool loads(const std::string& yaml, const Options& options) {
     // The loader only checks that TLS files are readable, so the document stands in for those yet to be supplied.
     const auto environment = [&](const std::string& name) -> std::optional<std::string> {
         if (name == "ONCEGATE_STORE") return config::Store().url;
-        return name.starts_with("ONCEGATE_TLS_") ? std::optional(input.openapi_file) : std::nullopt;
+        return name.starts_with("ONCEGATE_TLS_") ? std::optional(options.openapi) : std::nullopt;
     };
     const auto loaded = config::load_text(yaml, "", environment);
     for (const auto& error : loaded.errors)
@@ -52,45 +211,31 @@ bool loads(const std::string& yaml, const Input& input) {
     return loaded.errors.empty();
 }
 
-int run_init(const Options& options, bool has_document) {
+int run_init(const Options& options) {
+    auto api = options.has_document ? load_api(options) : Api();
+    if (!api) return exit_bad_input;
+    auto routes = plan_routes(*api);
+    if (!options.has_document) {
+        for (const auto header : core::key_headers) routes.back().key.add(fmt::format("header:{}", header));
+    }
+    const auto yaml = render(options, *api, routes);
+    if (!loads(yaml, options)) return exit_bad_input;
     const auto& output = options.output;
-    Input input{std::nullopt, options.openapi, options.upstream};
-    if (has_document) {
-        auto text = config::read_file(input.openapi_file);
-        if (!text) {
-            std::cerr << "oncegate: cannot read " << input.openapi_file << ": " << text.error().message << '\n';
-            return exit_bad_input;
-        }
-        input.openapi = std::move(*text);
-    }
-    std::error_code ignored;
-    input.has_schema_file =
-        std::filesystem::exists(std::filesystem::path(output).replace_filename(schema_file), ignored);
-    input.has_store_variable = std::getenv("ONCEGATE_STORE") != nullptr;
-    const auto generated = generate(input);
-    if (!generated) {
-        for (const auto& error : generated.error()) std::cerr << error.text() << '\n';
-        return exit_bad_input;
-    }
-    if (!loads(generated->yaml, input)) return exit_bad_input;
     if (output == "-") {
-        if (!(std::cout << generated->yaml << std::flush)) {
-            std::cerr << "oncegate: cannot write to standard output\n";
-            return exit_runtime_error;
-        }
-    } else if (const int error = create_file(output, generated->yaml); error == EEXIST) {
-        std::cerr << "oncegate: " << output << " already exists; remove it or choose another file with --output\n";
-        return exit_bad_input;
+        if (!(std::cout << yaml << std::flush)) return fail(exit_runtime_error, "cannot write to standard output");
+    } else if (const int error = create_file(output, yaml); error == EEXIST) {
+        return fail(exit_bad_input,
+                    fmt::format("{} already exists; remove it or choose another file with --output", output));
     } else if (error != 0) {
-        std::cerr << "oncegate: cannot write " << output << ": " << std::strerror(error) << '\n';
-        return exit_runtime_error;
+        return fail(exit_runtime_error, fmt::format("cannot write {}: {}", output, std::strerror(error)));
     } else {
         std::cout << "Created " << output << ". Review it, then run: oncegate serve -c " << output << '\n';
     }
-    if (has_document) std::cerr << "Warning: " << record_id_warning << '\n';
-    if (!has_document) std::cerr << "To keep the records of `oncegate proxy`, use its option --print-config instead.\n";
-    if (!generated->not_derived.empty()) std::cerr << "Not derived from " << input.openapi_file << ":\n";
-    for (const auto& message : generated->not_derived) std::cerr << "  - " << message << '\n';
+    if (options.has_document) std::cerr << "Warning: " << record_id_warning << '\n';
+    if (!options.has_document)
+        std::cerr << "To keep the records of `oncegate proxy`, use its option --print-config instead.\n";
+    if (!api->not_derived.empty()) std::cerr << "Not derived from " << options.openapi << ":\n";
+    for (const auto& message : api->not_derived) std::cerr << "  - " << message << '\n';
     return exit_ok;
 }
 
@@ -108,8 +253,10 @@ void add_init_command(CLI::App& program, int& exit_code) {
     command->add_option("-o,--output", options->output, "File to create, or - for standard output")
         ->capture_default_str()
         ->type_name("FILE");
-    command->callback(
-        [command, options, &exit_code] { exit_code = init::run_init(*options, command->count("--openapi") > 0); });
+    command->callback([command, options, &exit_code] {
+        options->has_document = command->count("--openapi") > 0;
+        exit_code = init::run_init(*options);
+    });
 }
 
 }  // namespace oncegate::cli

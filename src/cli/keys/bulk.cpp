@@ -14,7 +14,6 @@
 #include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
-#include "cli/keys/api.hpp"
 #include "cli/keys/output.hpp"
 
 namespace oncegate::cli {
@@ -174,32 +173,15 @@ void require_confirmation(const KeysOptions& options, const json::array& preview
     if (base::trim_ows(answer) != std::to_string(preview.size())) throw BadInput("cancelled; nothing was changed");
 }
 
-struct BulkOutcome {
-    enum class Kind : std::uint8_t { changed, skipped, failed };
-    Kind kind = Kind::failed;
-    std::string detail;
-    bool stop = false;  ///< the failure would also affect the remaining records
-};
-
-BulkOutcome change_previewed(const AdminClient& admin, const KeysOptions& options, const json::object& record,
-                             BulkAction action) {
+/// Requests the change of one record, on the condition that it is still as it was listed.
+AdminReply change_previewed(const AdminClient& admin, const KeysOptions& options, const json::object& record,
+                            BulkAction action) {
     auto body = change_body(options);
     body["if"] = precondition_of(record);
     // A state counts as confirmed only if the operator named it in the filter.
     const bool named = std::ranges::count(options.filter.states, string_at(record, "state")) > 0;
     if (action == BulkAction::release && named) body["state"] = record.at("state");
-    int status = 0;
-    try {
-        const auto reply =
-            admin.post(fmt::format("/v1/records/{}/{}", string_at(record, "id"), action_name(action)), body);
-        status = reply.status;
-        const auto result = parse_response(reply);
-        return {BulkOutcome::Kind::changed, string_at(result, "was") + " -> " + string_at(result, "now")};
-    } catch (const std::exception& error) {
-        if (status == 404 || status == 409 || status == 412)
-            return {BulkOutcome::Kind::skipped, fmt::format("skipped: {}", error.what())};
-        return {BulkOutcome::Kind::failed, fmt::format("failed: {}", error.what()), status != 500};
-    }
+    return admin.post(fmt::format("/v1/records/{}/{}", string_at(record, "id"), action_name(action)), body);
 }
 
 ExitCode change_all_previewed(const AdminClient& admin, const KeysOptions& options, const json::array& preview,
@@ -208,18 +190,22 @@ ExitCode change_all_previewed(const AdminClient& admin, const KeysOptions& optio
     std::size_t done = 0;
     json::array skipped;
     json::array failed;
-    for (const auto& value : preview) {
-        const auto& record = value.as_object();
-        const auto outcome = change_previewed(admin, options, record, action);
-        std::cerr << fmt::format("[{}/{}] {}: {}\n", ++done, preview.size(), string_at(record, "key_hash"),
-                                 outcome.detail);
-        if (outcome.kind == BulkOutcome::Kind::changed) {
+    for (bool stop = false; !stop && done < preview.size();) {
+        const auto& record = preview[done].as_object();
+        AdminReply reply;
+        std::string detail;
+        try {
+            reply = change_previewed(admin, options, record, action);
+            const auto result = parse_response(reply);
+            detail = string_at(result, "was") + " -> " + string_at(result, "now");
             ++changed;
-        } else {
-            auto& list = outcome.kind == BulkOutcome::Kind::skipped ? skipped : failed;
-            list.push_back(json::object{{"id", record.at("id")}, {"detail", outcome.detail}});
+        } catch (const std::exception& error) {
+            const bool is_skipped = reply.status == 404 || reply.status == 409 || reply.status == 412;
+            detail = fmt::format("{}: {}", is_skipped ? "skipped" : "failed", error.what());
+            (is_skipped ? skipped : failed).push_back(json::object{{"id", record.at("id")}, {"detail", detail}});
+            stop = !is_skipped && reply.status != 500;  // Other failures would also affect the remaining records.
         }
-        if (outcome.stop) break;
+        std::cerr << fmt::format("[{}/{}] {}: {}\n", ++done, preview.size(), string_at(record, "key_hash"), detail);
     }
     const auto remaining = preview.size() - done;
     if (options.json) {

@@ -140,7 +140,7 @@ ExitCode update_record(const AdminClient& admin, const KeysOptions& options, con
 }
 
 /// Implements `keys release` and `keys redeliver`, for one record or for a filter.
-ExitCode change_records(const AdminClient& admin, const KeysOptions& options, BulkAction action) {
+ExitCode change_records(BulkAction action, const AdminClient& admin, const KeysOptions& options) {
     if (options.reason.empty() && !options.dry_run) throw BadInput("--reason is required");
     const auto& filter = options.filter;
     if (options.id.empty() && options.key.empty()) {
@@ -193,14 +193,6 @@ ExitCode erase_records(const AdminClient& admin, const KeysOptions& options) {
     return exit_ok;
 }
 
-ExitCode release_records(const AdminClient& admin, const KeysOptions& options) {
-    return change_records(admin, options, BulkAction::release);
-}
-
-ExitCode redeliver_records(const AdminClient& admin, const KeysOptions& options) {
-    return change_records(admin, options, BulkAction::redeliver);
-}
-
 ExitCode resolve_record(const AdminClient& admin, const KeysOptions& options) {
     return update_record(admin, options, "/resolve", supplied_response(options));
 }
@@ -211,18 +203,13 @@ int run_command(const Command& command, const KeysOptions& options) {
     try {
         return command(make_client(options), options);
     } catch (const AdminFailure& failure) {
-        std::cerr << "oncegate: admin API request failed: " << failure.what() << '\n';
-        return exit_runtime_error;
+        return fail(exit_runtime_error, fmt::format("admin API request failed: {}", failure.what()));
     } catch (const AdminUnreachable& failure) {
         const bool uses_default_address = options.admin_url.empty() && options.config_file.empty();
-        std::cerr << "oncegate: admin API request failed: " << failure.what()
-                  << (uses_default_address ? "; start the proxy, or set the admin address with -c FILE or --admin URL"
-                                           : "")
-                  << '\n';
-        return exit_runtime_error;
+        const auto* hint = uses_default_address ? address_hint : "";
+        return fail(exit_runtime_error, fmt::format("admin API request failed: {}{}", failure.what(), hint));
     } catch (const std::exception& failure) {
-        std::cerr << "oncegate: " << failure.what() << '\n';
-        return exit_bad_input;
+        return fail(exit_bad_input, failure.what());
     }
 }
 
@@ -346,7 +333,7 @@ void add_keys_command(CLI::App& program, int& exit_code) {
     auto& show = add(show_record, "show", "Show a record with its request and response",
                      {"ID", "--route create-payment --scope 'caller=Bearer a' --key order-7"});
 
-    auto& release = add(release_records, "release",
+    auto& release = add(std::bind_front(change_records, BulkAction::release), "release",
                         "Delete records so that retries are executed; states other than unknown and undelivered "
                         "require --state",
                         {"ID --reason 'not in the ledger'", "ID --state completed --reason 'no payment made'",
@@ -358,7 +345,8 @@ void add_keys_command(CLI::App& program, int& exit_code) {
                          "      --reason 'found in the ledger'"});
     add_response_options(resolve, options);
 
-    auto& redeliver = add(redeliver_records, "redeliver", "Resend dead letters or pending retries to the upstream",
+    auto& redeliver = add(std::bind_front(change_records, BulkAction::redeliver), "redeliver",
+                          "Resend dead letters or pending retries to the upstream",
                           {"ID --reason 'receiver restored'", "--all --reason 'receiver restored'",
                            "--state undelivered --route hooks --reason 'receiver restored' --dry-run"});
     redeliver.add_flag("--allow-duplicate", options.allow_duplicate,

@@ -3,15 +3,14 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <boost/json/parse.hpp>
 #include <random>
 
 #include "base/clock.hpp"
+#include "base/json/document.hpp"
 #include "http/field_values.hpp"
 
 namespace oncegate::telemetry {
 
-namespace json = boost::json;
 using std::chrono::milliseconds;
 
 namespace {
@@ -31,13 +30,8 @@ milliseconds with_jitter(milliseconds delay) {
 
 /// Returns true if the response reports a partial success, such as `{"partialSuccess": {"rejectedSpans": "5"}}`.
 bool has_rejected_spans(std::string_view body) {
-    boost::system::error_code error;
-    const auto response = json::parse(json::string_view(body.data(), body.size()), error);
-    if (error || !response.is_object()) return false;
-    const auto* partial = response.as_object().if_contains("partialSuccess");
-    if (partial == nullptr || !partial->is_object()) return false;
-    const auto* rejected = partial->as_object().if_contains("rejectedSpans");
-    return rejected != nullptr && *rejected != json::value("0") && *rejected != json::value(0);
+    const auto rejected = base::json_text_at(body, "/partialSuccess/rejectedSpans").value;
+    return !rejected.empty() && rejected != "0";
 }
 
 }  // namespace
@@ -58,10 +52,10 @@ void SpanExporter::start(async::Services& services) {
 
 Task<async::NextStep> SpanExporter::export_spans() {
     if (pool_) {
-        const bool is_last = !is_current(pool_collector_);
+        const bool is_last = !is_current();
         auto batch = spans_.take();
-        if (batch.spans > 0) co_await deliver(*pool_, pool_collector_, std::move(batch));
-        if (!is_last) co_return is_current(pool_collector_) ? export_interval : milliseconds(0);
+        if (batch.spans > 0) co_await deliver(std::move(batch));
+        if (!is_last) co_return is_current() ? export_interval : milliseconds(0);
         pool_.reset();
     }
     if (stopping_) {
@@ -101,40 +95,36 @@ bool SpanExporter::open_pool() {
     return true;
 }
 
-Task<void> SpanExporter::deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch) {
+Task<void> SpanExporter::deliver(SpanBuffer::Batch batch) {
     const auto body = export_request(batch.text, source_);
     const auto deadline = base::SteadyClock::now() + export_retry_timeout;
     auto result = SendResult::retry;
     for (auto backoff = export_backoff_min;; backoff = std::min(backoff * 2, export_backoff_max)) {
-        result = co_await send(pool, collector, body);
+        result = co_await send(body);
         const auto wait = std::max<milliseconds>(with_jitter(backoff), retry_after_);
-        if (result != SendResult::retry || !is_current(collector) || base::SteadyClock::now() + wait > deadline) break;
+        if (result != SendResult::retry || !is_current() || base::SteadyClock::now() + wait > deadline) break;
         co_await wake_.wait(wait);
     }
     (result == SendResult::accepted ? metrics_.spans_sent : metrics_.spans_dropped) += batch.spans;
 }
 
-Task<SpanExporter::SendResult> SpanExporter::send(upstream::Pool& pool, const config::Tracing& collector,
-                                                  const std::string& body) {
+Task<SpanExporter::SendResult> SpanExporter::send(const std::string& body) {
     retry_after_ = std::chrono::seconds(0);
-    http::RequestHead head;
-    head.method = "POST";
-    head.target = collector.target;
-    head.fields.add("Content-Type", "application/json");
+    http::RequestHead head{
+        "POST", pool_collector_.target, http::HttpVersion::http11, {{"Content-Type", "application/json"}}};
     head.fields.add("User-Agent", fmt::format("oncegate/{}", source_.version));
-    const auto response = co_await upstream::fetch(pool, std::move(head), body, limits);
+    const auto response = co_await upstream::fetch(*pool_, std::move(head), body, limits);
     if (!response) {
         log_status(response.error().message);
         co_return SendResult::retry;
     }
+    const auto& authority = pool_collector_.server.authority;
     const auto status = response->head.status;
     if (status < 300) {
-        log_status(has_rejected_spans(response->body)
-                       ? fmt::format("{}: some spans were rejected", collector.server.authority)
-                       : "");
+        log_status(has_rejected_spans(response->body) ? fmt::format("{}: some spans were rejected", authority) : "");
         co_return SendResult::accepted;
     }
-    log_status(fmt::format("{}: status {}", collector.server.authority, status));
+    log_status(fmt::format("{}: status {}", authority, status));
     // The OTLP/HTTP specification lists the retryable statuses.
     if (status != 429 && status != 502 && status != 503 && status != 504) co_return SendResult::rejected;
     retry_after_ = http::retry_after(response->head.fields);

@@ -16,7 +16,7 @@
 #include "config/config.hpp"
 #include "telemetry/logger.hpp"
 #include "telemetry/metrics.hpp"
-#include "telemetry/otlp/encoder.hpp"
+#include "telemetry/otlp/request_spans.hpp"
 #include "upstream/fetch.hpp"
 
 namespace oncegate::telemetry {
@@ -27,7 +27,7 @@ class SpanBuffer {
     static constexpr std::size_t bytes_max = 8U << 20;
 
     struct Batch {
-        std::string text;  ///< Comma-separated JSON objects written by SpanEncoder.
+        std::string text;  ///< Comma-separated JSON objects written by append_spans().
         std::size_t spans = 0;
     };
 
@@ -76,11 +76,11 @@ class SpanExporter {
     Task<async::NextStep> export_spans();
     /// Creates the pool for the configured collector. Logs an error and returns false on failure.
     bool open_pool();
-    Task<void> deliver(upstream::Pool& pool, const config::Tracing& collector, SpanBuffer::Batch batch);
-    Task<SendResult> send(upstream::Pool& pool, const config::Tracing& collector, const std::string& body);
+    Task<void> deliver(SpanBuffer::Batch batch);
+    Task<SendResult> send(const std::string& body);
     /// Logs the result of an export if it differs from the previous result. An empty `error` means success.
     void log_status(const std::string& error);
-    bool is_current(const config::Tracing& collector) const { return !stopping_ && collector_ == collector; }
+    bool is_current() const { return !stopping_ && collector_ == pool_collector_; }
 
     SpanBuffer& spans_;
     Metrics& metrics_;

@@ -1,16 +1,82 @@
 #include "telemetry/otlp/request_spans.hpp"
 
+#include <fmt/format.h>
+
 #include <algorithm>
-#include <array>
-#include <charconv>
+#include <iterator>
 
 #include "base/clock.hpp"
+#include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
 #include "http/target.hpp"
-#include "telemetry/otlp/encoder.hpp"
 
 namespace oncegate::telemetry {
 
 namespace {
+
+constexpr std::size_t value_bytes_max = 1024;
+
+/// Appends one span to a comma-separated list of spans. Construct it, add the attributes, and then call end().
+class SpanEncoder {
+ public:
+    /// The SPAN_KIND_* values of OTLP.
+    enum class Kind : std::uint8_t { internal = 1, server = 2, client = 3 };
+
+    struct Header {
+        http::SpanContext context;
+        std::string_view parent;  ///< The parent span ID, or empty for a root span.
+        Kind kind = Kind::internal;
+        std::string_view name;
+        std::chrono::nanoseconds start{};  ///< `start` and `end` are relative to the Unix epoch.
+        std::chrono::nanoseconds end{};
+    };
+
+    SpanEncoder(std::string& out, const Header& header) : out_(out) {
+        if (!out_.empty()) out_.push_back(',');
+        const auto to = std::back_inserter(out_);
+        fmt::format_to(to, R"({{"traceId":"{}","spanId":"{}")", header.context.trace(), header.context.span());
+        if (!header.parent.empty()) fmt::format_to(to, R"(,"parentSpanId":"{}")", header.parent);
+        out_.append(R"(,"name":)");
+        base::append_quoted(out_, header.name);
+        fmt::format_to(to, R"(,"kind":{},"startTimeUnixNano":"{}","endTimeUnixNano":"{}","attributes":[)",
+                       static_cast<int>(header.kind), header.start.count(), header.end.count());
+    }
+
+    /// Adds an attribute. Keys must be unique. String values may come from clients and are truncated to 1024 bytes.
+    void attribute(std::string_view key, std::string_view value) {
+        begin_attribute(key);
+        out_.append(R"({"stringValue":)");
+        base::append_quoted(out_, value.substr(0, value_bytes_max));
+        out_.append("}}");
+    }
+
+    void attribute(std::string_view key, std::int64_t value) {
+        begin_attribute(key);
+        fmt::format_to(std::back_inserter(out_), R"({{"intValue":"{}"}}}})", value);
+    }
+
+    /// Finishes the span. A non-empty `error` sets `error.type` and the error status. `link` is added as a span link if
+    /// it has a span ID.
+    void end(std::string_view error, const http::SpanContext& link = {}) {
+        if (!error.empty()) attribute("error.type", error);
+        out_.push_back(']');
+        if (!link.span().empty()) {
+            fmt::format_to(std::back_inserter(out_), R"(,"links":[{{"traceId":"{}","spanId":"{}"}}])", link.trace(),
+                           link.span());
+        }
+        if (!error.empty()) out_.append(R"(,"status":{"code":2})");  // STATUS_CODE_ERROR
+        out_.push_back('}');
+    }
+
+ private:
+    void begin_attribute(std::string_view key) {
+        out_.append(first_ ? R"({"key":")" : R"(,{"key":")").append(key).append(R"(","value":)");
+        first_ = false;
+    }
+
+    std::string& out_;
+    bool first_ = true;
+};
 
 using Kind = SpanEncoder::Kind;
 
@@ -24,14 +90,10 @@ void add_method(SpanEncoder& span, std::string_view method) {
     if (!is_standard_method(method)) span.attribute("http.request.method_original", method);
 }
 
-const config::Route* find_route(const RequestInfo& info, const config::Config& config) {
-    const auto name_matches = [&](const config::Route& route) { return route.name == info.route; };
-    const auto found = std::find_if(config.routes.begin(), config.routes.end(), name_matches);
-    return found == config.routes.end() ? nullptr : &*found;
-}
-
-std::string_view route_pattern(const config::Route* route) {
-    return route != nullptr && route->match.path ? std::string_view(route->match.path->text()) : std::string_view();
+/// Returns the path pattern of the request's route, or an empty string if it has none or no route matched.
+std::string_view route_pattern(const RequestInfo& info, const config::Config& config) {
+    const auto route = std::ranges::find(config.routes, info.route, &config::Route::name);
+    return route != config.routes.end() && route->match.path ? std::string_view(route->match.path->text()) : "";
 }
 
 /// Adds `server.address` and `server.port` from the authority in the client's request.
@@ -41,9 +103,8 @@ void add_server(SpanEncoder& span, std::string_view authority) {
     const auto colon = authority.find(':', host.size());
     if (host.starts_with('[')) host = host.substr(1, host.size() - 2);
     span.attribute("server.address", host);
-    std::int64_t port = 0;
     if (colon == std::string_view::npos) return;
-    std::from_chars(authority.data() + colon + 1, authority.data() + authority.size(), port);
+    const auto port = base::parse_integer<std::int64_t>(authority.substr(colon + 1)).value_or(0);
     if (port > 0) span.attribute("server.port", port);
 }
 
@@ -66,10 +127,10 @@ std::string error_type(const Timing& call) {
 class SpanWriter {
  public:
     SpanWriter(std::string& out, const RequestInfo& info, const SpanInput& input)
-        : out_(out), info_(info), input_(input), route_(find_route(info, input.config)) {}
+        : out_(out), info_(info), input_(input) {}
 
     void request() const {
-        const auto pattern = route_pattern(route_);
+        const auto pattern = route_pattern(info_, input_.config);
         std::string title(span_name(info_.method));
         if (!pattern.empty()) title.append(" ").append(pattern);
         SpanEncoder span(out_, {info_.tracing.span, info_.tracing.parent, Kind::server, title, unix_time(input_.start),
@@ -142,7 +203,6 @@ class SpanWriter {
     std::string& out_;
     const RequestInfo& info_;
     const SpanInput& input_;
-    const config::Route* route_;  ///< Null if no route matched.
 };
 
 }  // namespace
@@ -161,6 +221,17 @@ void append_spans(std::string& out, const RequestInfo& info, const SpanInput& in
     spans.children(info.authorization, Dependency::authorization);
     spans.children(info.store, Dependency::store);
     spans.children(info.upstream, Dependency::upstream);
+}
+
+std::string export_request(std::string_view spans, const Resource& source) {
+    std::string out = R"({"resourceSpans":[{"resource":{"attributes":[)"
+                      R"({"key":"service.name","value":{"stringValue":"oncegate"}},)"
+                      R"({"key":"service.version","value":{"stringValue":)";
+    base::append_quoted(out, source.version);
+    out.append(R"(}},{"key":"service.instance.id","value":{"stringValue":)");
+    base::append_quoted(out, source.instance);
+    out.append(R"(}}]},"scopeSpans":[{"scope":{"name":"oncegate"},"spans":[)").append(spans);
+    return out.append("]}]}]}");
 }
 
 }  // namespace oncegate::telemetry
