@@ -2,6 +2,8 @@
 // Runs blocking calls (DNS lookups, file I/O, synchronous libraries) on a dedicated thread, one at a time, so that they
 // do not stall an event loop.
 
+#include <pthread.h>
+
 #include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/thread_pool.hpp>
@@ -22,10 +24,9 @@ namespace oncegate::async {
 class BlockingThread {
  public:
     /// `name` is the thread name that tools such as top display. It is truncated to 15 characters.
-    explicit BlockingThread(const std::string& name);
-    ~BlockingThread();
-    BlockingThread(const BlockingThread&) = delete;
-    BlockingThread& operator=(const BlockingThread&) = delete;
+    explicit BlockingThread(const std::string& name) : thread_(1) {
+        boost::asio::post(thread_, [name] { pthread_setname_np(pthread_self(), name.substr(0, 15).c_str()); });
+    }
 
     /// Runs `call` on the thread, then returns its result or rethrows its exception on the caller's executor.
     /// If the caller is cancelled, it resumes immediately while `call` continues, so `call` must own all of its data.

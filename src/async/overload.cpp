@@ -35,11 +35,10 @@ constexpr std::uint64_t progress_bytes_min = 1024;
 
 }  // namespace
 
-class OverloadManager::State {
+class OverloadManager::State : public std::enable_shared_from_this<State> {
  public:
     State(const Executor& executor, Budget& budget) : executor_(executor), budget_(budget), timer_(executor) {}
 
-    std::weak_ptr<State> self;
     boost::intrusive::list<Consumer, boost::intrusive::constant_time_size<false>> consumers;  ///< Oldest first.
     FairQueue<asio::any_completion_handler<void()>> turns;
     std::int64_t starts = 0;  ///< The number of consumers that were created in this slice.
@@ -84,7 +83,7 @@ class OverloadManager::State {
     void shed_later() {
         if (std::exchange(is_timer_armed_, true)) return;
         timer_.expires_after(shedding_interval);
-        timer_.async_wait([weak = self](const error_code&) {
+        timer_.async_wait([weak = weak_from_this()](const error_code&) {
             const auto state = weak.lock();
             if (!state) return;
             state->is_timer_armed_ = false;
@@ -95,7 +94,7 @@ class OverloadManager::State {
  private:
     template <class Function>
     void post(Function function) {
-        asio::post(executor_, [weak = self, function] {
+        asio::post(executor_, [weak = weak_from_this(), function] {
             if (const auto state = weak.lock()) function(*state);
         });
     }
@@ -230,11 +229,7 @@ class OverloadManager::State {
 
 OverloadManager::OverloadManager(const Executor& executor, Budget& budget)
     : budget_(budget),
-      state_([&] {
-          auto state = std::make_shared<State>(executor, budget);
-          state->self = state;
-          return state;
-      }()),
+      state_(std::make_shared<State>(executor, budget)),
       watcher_(budget, [state = state_.get()] { state->shed_soon(); }) {}
 
 OverloadManager::~OverloadManager() = default;

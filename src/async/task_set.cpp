@@ -13,14 +13,12 @@ TaskSet::TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_e
       on_exception_(std::move(on_exception)),
       empty_signal_(executor_, Timer::time_point::max()) {}
 
-TaskSet::~TaskSet() = default;
-
 /// Runs `task` inside a wrapper that works around a problem in Boost 1.81. Without the wrapper, co_spawn throws an
 /// exception into the event loop if the task is cancelled before it starts, or is cancelled and then finishes without
 /// suspending.
 Task<void> TaskSet::run_task(Entry& entry, Task<void> task) {
     entry.started = true;
-    if (entry.stop_requested) co_return;
+    if (cancelled_) co_return;
     std::exception_ptr error;
     try {
         co_await std::move(task);
@@ -34,7 +32,6 @@ Task<void> TaskSet::run_task(Entry& entry, Task<void> task) {
 void TaskSet::spawn(Task<void> task) {
     finished_.clear();
     const auto entry = running_.emplace(running_.end());
-    entry->stop_requested = cancelled_;
     auto on_complete = [this, entry](std::exception_ptr error) {
         // The coroutine still references the entry's cancellation signal while this handler runs. Move the entry to
         // `finished_` instead of destroying it now.
@@ -50,11 +47,7 @@ void TaskSet::cancel_all() {
     cancelled_ = true;
     for (auto entry = running_.begin(); entry != running_.end();) {
         const auto next = std::next(entry);
-        if (entry->started) {
-            entry->stop.emit(asio::cancellation_type::terminal);
-        } else {
-            entry->stop_requested = true;
-        }
+        if (entry->started) entry->stop.emit(asio::cancellation_type::terminal);
         entry = next;
     }
 }

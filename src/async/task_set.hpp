@@ -16,7 +16,6 @@ class TaskSet {
  public:
     /// `on_exception` is called after a task has ended with an uncaught exception. It must not call spawn().
     TaskSet(Executor executor, std::function<void(std::exception_ptr)> on_exception);
-    ~TaskSet();
     TaskSet(const TaskSet&) = delete;
     TaskSet& operator=(const TaskSet&) = delete;
 
@@ -36,9 +35,8 @@ class TaskSet {
     struct Entry {
         boost::asio::cancellation_signal stop;
         bool started = false;
-        bool stop_requested = false;  ///< The task was cancelled before it started.
     };
-    static Task<void> run_task(Entry& entry, Task<void> task);
+    Task<void> run_task(Entry& entry, Task<void> task);
 
     Executor executor_;
     std::function<void(std::exception_ptr)> on_exception_;

@@ -20,26 +20,11 @@ constexpr milliseconds accept_retry_delay{100};
 /// With one connection per iteration of a busy event loop, a client would wait for seconds behind a full backlog.
 constexpr std::size_t accepts_per_iteration = 32;
 
-/// The SO_REUSEPORT socket option, which Asio does not provide.
-struct ReusePort {
-    int on = 1;
-    template <class Protocol>
-    int level(const Protocol&) const {
-        return SOL_SOCKET;
-    }
-    template <class Protocol>
-    int name(const Protocol&) const {
-        return SO_REUSEPORT;
-    }
-    template <class Protocol>
-    const int* data(const Protocol&) const {
-        return &on;
-    }
-    template <class Protocol>
-    std::size_t size(const Protocol&) const {
-        return sizeof(on);
-    }
-};
+/// Returns the result of a system call, or throws boost::system::system_error if the call failed.
+int check_system_call(int result) {
+    if (result < 0) throw boost::system::system_error(errno, boost::system::system_category());
+    return result;
+}
 
 /// Returns the endpoint to bind. The wildcard maps to a dual-stack socket, or to IPv4 if IPv6 is unavailable.
 tcp::endpoint bind_endpoint(const base::BindAddress& address) {
@@ -56,7 +41,9 @@ void open_and_bind(TcpAcceptor& acceptor, const base::BindAddress& address, Port
     const auto endpoint = bind_endpoint(address);
     acceptor.open(endpoint.protocol());
     acceptor.set_option(asio::socket_base::reuse_address(true));
-    if (port == Port::shared) acceptor.set_option(ReusePort());
+    const int reuse_port = 1;  // Asio does not provide this option.
+    if (port == Port::shared)
+        check_system_call(::setsockopt(acceptor.native_handle(), SOL_SOCKET, SO_REUSEPORT, &reuse_port, sizeof(int)));
     if (endpoint.protocol() == tcp::v6()) acceptor.set_option(asio::ip::v6_only(!address.host.empty()));
     acceptor.bind(endpoint);
 }
@@ -70,12 +57,6 @@ bool is_transient(const error_code& error) {
 bool is_permanent(const error_code& error) {
     return error == asio::error::invalid_argument || error == asio::error::bad_descriptor ||
            error == asio::error::not_socket;
-}
-
-/// Returns the result of a system call, or throws boost::system::system_error if the call failed.
-int check_system_call(int result) {
-    if (result < 0) throw boost::system::system_error(errno, boost::system::system_category());
-    return result;
 }
 
 /// Returns true for a socket file that refuses connections, which remains if a process is killed.
@@ -140,11 +121,6 @@ Listener::Listener(Executor executor, const UnixSocket& socket) : acceptor_(exec
     acceptor_.assign(asio::local::stream_protocol(), duplicate);
 }
 
-Task<void> Listener::pause(milliseconds duration) {
-    pause_timer_.expires_after(duration);
-    co_await pause_timer_.async_wait(as_result);
-}
-
 Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept) {
     on_accept_ = std::move(on_accept);
     while (acceptor_.is_open()) {
@@ -153,7 +129,8 @@ Task<void> Listener::run(std::function<void(std::unique_ptr<Stream>)> on_accept)
             on_accept_(make_socket_stream(std::move(socket)));
             accept_pending(accepts_per_iteration - 1);
         } else if (is_transient(error)) {
-            co_await pause(accept_retry_delay);
+            pause_timer_.expires_after(accept_retry_delay);
+            co_await pause_timer_.async_wait(as_result);
         } else if (error == asio::error::operation_aborted) {
             co_return;
         } else if (is_permanent(error) && acceptor_.is_open()) {

@@ -66,7 +66,6 @@ class Listener {
     void close();
 
  private:
-    Task<void> pause(milliseconds duration);
     /// Accepts up to `count` connections without waiting.
     void accept_pending(std::size_t count);
 

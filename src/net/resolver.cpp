@@ -10,7 +10,6 @@
 #include <cerrno>
 #include <cstring>
 #include <exception>
-#include <list>
 #include <mutex>
 #include <optional>
 #include <thread>
@@ -27,10 +26,8 @@ namespace {
 using asio::ip::tcp;
 using clock = base::SteadyClock;
 using ResolveResult = Result<Resolver::Addresses, error_code>;
-using Waiter = async::OneShot<error_code>;
 
 constexpr std::chrono::minutes max_stale_age{10};  // How long a stale result is used while lookups fail.
-constexpr std::chrono::seconds unreachable_ttl{10};
 
 /// Converts an IPv4-mapped IPv6 address to IPv4, so that both forms compare equal.
 asio::ip::address unmap_v4(const asio::ip::address& address) {
@@ -95,132 +92,85 @@ Resolver::Addresses resolve_blocking(const std::string& host, error_code& error)
     return addresses;
 }
 
-/// Prevents a slow lookup from posting its result to an event loop that has been destroyed.
-struct Liveness {
-    std::mutex mutex;
-    bool alive = true;
-};
-
-/// Runs each system lookup on a detached thread, so that a hung lookup delays neither other lookups nor process exit.
-/// Resolver starts at most one lookup per name at a time.
-class SystemLookup {
- public:
-    explicit SystemLookup(Executor executor) : executor_(std::move(executor)) {}
-    ~SystemLookup() {
-        const std::lock_guard lock(liveness_->mutex);
-        liveness_->alive = false;
-    }
-    SystemLookup(const SystemLookup&) = delete;
-    SystemLookup& operator=(const SystemLookup&) = delete;
-
-    void operator()(const std::string& host, Resolver::Callback callback) const {
-        auto query = [host, callback, executor = executor_, liveness = liveness_]() mutable {
-            error_code error;
-            auto addresses = resolve_blocking(host, error);
-            auto notify = [callback = std::move(callback), error, addresses = std::move(addresses)]() mutable {
-                callback(error, std::move(addresses));
-            };
-            const std::lock_guard lock(liveness->mutex);
-            if (liveness->alive) asio::post(executor, std::move(notify));
-        };
-        std::thread(std::move(query)).detach();
-    }
-
- private:
-    Executor executor_;
-    std::shared_ptr<Liveness> liveness_ = std::make_shared<Liveness>();
-};
-
-Resolver::Lookup make_system_lookup(const Executor& executor) {
-    return [lookup = std::make_shared<SystemLookup>(executor)](const std::string& host, Resolver::Callback callback) {
-        (*lookup)(host, std::move(callback));
-    };
-}
-
-/// Registers a waiter and removes it when the coroutine returns or is cancelled.
-class WaiterGuard {
- public:
-    WaiterGuard(std::list<Waiter*>& list, Waiter& waiter) : list_(list), waiter_(&waiter) { list_.push_back(waiter_); }
-    ~WaiterGuard() { list_.remove(waiter_); }
-    WaiterGuard(const WaiterGuard&) = delete;
-    WaiterGuard& operator=(const WaiterGuard&) = delete;
-
- private:
-    std::list<Waiter*>& list_;
-    Waiter* waiter_;
+struct PendingLookup {
+    async::Event finished;
+    error_code error;
 };
 
 }  // namespace
 
 struct Resolver::Name {
-    struct Unreachable {
-        asio::ip::address address;
-        clock::time_point until;
-    };
-
-    /// Returns the addresses, with those marked unreachable at the end.
-    Addresses by_preference(clock::time_point now) {
-        Addresses ordered = addresses;
-        std::erase_if(unreachable, [&](const Unreachable& entry) { return entry.until <= now; });
-        std::stable_partition(ordered.begin(), ordered.end(), [&](const asio::ip::address& address) {
-            return std::none_of(unreachable.begin(), unreachable.end(),
-                                [&](const Unreachable& entry) { return entry.address == address; });
-        });
-        return ordered;
-    }
-
     bool usable(clock::time_point now) const { return !addresses.empty() && now < resolved_at + max_stale_age; }
 
     Addresses addresses;
     clock::time_point resolved_at;
-    bool pending = false;  ///< A lookup is in progress.
-    std::vector<Unreachable> unreachable;
-    std::list<Waiter*> waiters;
+    std::shared_ptr<PendingLookup> pending;  ///< Null unless a lookup is in progress.
 };
 
 /// The cache and its settings. Entries are never removed from `names`, so references to them stay valid.
 struct Resolver::State {
     State(const Executor& io_executor, milliseconds cache_ttl, Lookup custom_lookup)
-        : executor(io_executor),
-          ttl(cache_ttl),
-          lookup(custom_lookup ? std::move(custom_lookup) : make_system_lookup(io_executor)) {}
+        : executor(io_executor), ttl(cache_ttl), lookup(std::move(custom_lookup)) {}
+
+    /// Runs the lookup on a detached thread, so that a hung lookup delays neither other lookups nor process exit.
+    static void start_system_lookup(const std::shared_ptr<State>& self, const std::string& host, Callback callback) {
+        auto query = [self, host, callback = std::move(callback)]() mutable {
+            error_code error;
+            auto addresses = resolve_blocking(host, error);
+            auto notify = [callback = std::move(callback), error, addresses = std::move(addresses)]() mutable {
+                callback(error, std::move(addresses));
+            };
+            const std::lock_guard lock(self->mutex);
+            if (self->is_alive) asio::post(self->executor, std::move(notify));
+        };
+        std::thread(std::move(query)).detach();
+    }
 
     /// Starts a lookup. Returns false if that fails, for example at the limit of threads.
     static bool query(const std::shared_ptr<State>& self, const std::string& host, Name& name) {
-        name.pending = true;
+        const auto callback = [self, &name](error_code error, const Addresses& addresses) {
+            on_resolved(name, error, addresses);
+        };
+        name.pending = std::make_shared<PendingLookup>();
         try {
-            self->lookup(host, [self, &name](error_code error, const Addresses& addresses) {
-                on_resolved(name, error, addresses);
-            });
-            return true;
+            if (self->lookup) {
+                self->lookup(host, callback);
+            } else {
+                start_system_lookup(self, host, callback);
+            }
         } catch (const std::exception&) {
-            name.pending = false;
-            return false;
+            name.pending.reset();
         }
+        return name.pending != nullptr;
     }
 
     static void on_resolved(Name& name, error_code error, const Addresses& addresses) {
-        name.pending = false;
         if (!error && addresses.empty()) error = asio::error::host_not_found;
         if (!error) {
             name.addresses = unique(addresses);
             name.resolved_at = clock::now();
         }
-        for (Waiter* waiter : name.waiters) waiter->set(error);
+        const auto pending = std::exchange(name.pending, nullptr);
+        pending->error = error;
+        pending->finished.set();
     }
 
     Executor executor;
     milliseconds ttl;
     Lookup lookup;
     std::unordered_map<std::string, Name> names;
+    std::mutex mutex;      ///< Guards `is_alive`.
+    bool is_alive = true;  ///< Prevents a slow lookup from posting its result to an event loop that has been destroyed.
 };
 
 Resolver::Resolver(Executor executor, milliseconds ttl, Lookup lookup)
     : state_(std::make_shared<State>(executor, ttl, std::move(lookup))) {}
 
 Resolver::~Resolver() {
-    // Pending lookups keep the state alive. Destroying the lookup function discards their results.
+    // Pending lookups keep the state alive, but their results are discarded.
     state_->lookup = nullptr;
+    const std::lock_guard lock(state_->mutex);
+    state_->is_alive = false;
 }
 
 bool is_ip_literal(const std::string& host) { return parse_literal(host).has_value(); }
@@ -232,25 +182,17 @@ Task<ResolveResult> Resolver::resolve(std::string host, milliseconds max_wait) {
     Name& name = state->names[host];
     const auto now = clock::now();
     const bool usable = name.usable(now);
-    if (usable && now < name.resolved_at + state->ttl) co_return ResolveResult(name.by_preference(now));
+    if (usable && now < name.resolved_at + state->ttl) co_return ResolveResult(name.addresses);
     if (!name.pending && !State::query(state, host, name)) {
-        if (usable) co_return ResolveResult(name.by_preference(now));
+        if (usable) co_return ResolveResult(name.addresses);
         co_return ResolveResult(error_code(asio::error::try_again));
     }
-    Waiter waiter(state->executor);
-    const WaiterGuard guard(name.waiters, waiter);
-    const milliseconds timeout = usable ? max_wait / 2 : max_wait;
-    const auto result = co_await waiter.get_within(timeout);
-    if (usable || (result && !*result)) co_return ResolveResult(name.by_preference(now));
-    co_return ResolveResult(result ? *result : error_code(asio::error::timed_out));
-}
-
-void Resolver::mark_unreachable(const std::string& host, const asio::ip::address& address) {
-    const auto entry_it = state_->names.find(host);
-    if (entry_it == state_->names.end()) return;
-    auto& unreachable = entry_it->second.unreachable;
-    std::erase_if(unreachable, [&](const Name::Unreachable& entry) { return entry.address == address; });
-    unreachable.push_back({address, clock::now() + unreachable_ttl});
+    const auto pending = name.pending;
+    Timer timer(state->executor, usable ? max_wait / 2 : max_wait);
+    co_await pending->finished.wait(timer);
+    const error_code error = pending->finished.is_set() ? pending->error : asio::error::timed_out;
+    if (error && !usable) co_return ResolveResult(error);
+    co_return ResolveResult(name.addresses);
 }
 
 }  // namespace oncegate::net

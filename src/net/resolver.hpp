@@ -35,13 +35,10 @@ class Resolver {
     Resolver(const Resolver&) = delete;
     Resolver& operator=(const Resolver&) = delete;
 
-    /// Returns at least one address. Addresses that are marked unreachable come last. After `max_wait` the call fails
-    /// with timed_out, but the lookup continues and its result is cached. If a lookup fails or takes more than half of
-    /// `max_wait`, a stale result that is less than ten minutes old is returned instead.
+    /// Returns at least one address. After `max_wait` the call fails with timed_out, but the lookup continues and its
+    /// result is cached. If a lookup fails or takes more than half of `max_wait`, a stale result that is less than ten
+    /// minutes old is returned instead.
     Task<Result<Addresses, error_code>> resolve(std::string host, milliseconds max_wait);
-
-    /// Moves `address` to the end of the results for ten seconds. Call this after a failed connection attempt.
-    void mark_unreachable(const std::string& host, const asio::ip::address& address);
 
  private:
     struct Name;

@@ -43,39 +43,17 @@ std::optional<asio::ip::address> remote_address(const Socket& socket) {
     return address;
 }
 
-/// Tracks the unsent part of a gather write.
-class WriteCursor {
- public:
-    explicit WriteCursor(std::span<const asio::const_buffer> buffers) : buffers_(buffers) {}
-
-    /// Fills `iov` with the unsent buffers and returns the number of entries used.
-    std::size_t fill_iovecs(std::array<iovec, 16>& iov) const {
-        std::size_t count = 0;
-        std::size_t skip = offset_;
-        for (std::size_t i = index_; i < buffers_.size() && count < iov.size(); ++i) {
-            const auto rest = buffers_[i] + skip;
-            skip = 0;
-            if (rest.size() == 0) continue;
-            // iovec has a non-const pointer because it is also used for reads.
-            iov[count++] = {const_cast<void*>(rest.data()), rest.size()};
-        }
-        return count;
+/// Fills `iov` with the data of `buffers` after the first `offset` bytes. Returns the number of entries used.
+std::size_t fill_iovecs(std::span<const asio::const_buffer> buffers, std::size_t offset, std::array<iovec, 16>& iov) {
+    std::size_t count = 0;
+    for (const auto& buffer : buffers) {
+        const auto rest = buffer + offset;
+        offset -= buffer.size() - rest.size();
+        // iovec has a non-const pointer because it is also used for reads.
+        if (rest.size() > 0 && count < iov.size()) iov[count++] = {const_cast<void*>(rest.data()), rest.size()};
     }
-
-    void advance(std::size_t bytes) {
-        while (index_ < buffers_.size() && bytes >= buffers_[index_].size() - offset_) {
-            bytes -= buffers_[index_].size() - offset_;
-            offset_ = 0;
-            ++index_;
-        }
-        offset_ += bytes;
-    }
-
- private:
-    std::span<const asio::const_buffer> buffers_;
-    std::size_t index_ = 0;
-    std::size_t offset_ = 0;
-};
+    return count;
+}
 
 class SocketStream final : public Stream {
  public:
@@ -111,28 +89,26 @@ class SocketStream final : public Stream {
 
     Task<IoResult> write(std::span<const asio::const_buffer> buffers) override {
         IoResult result;
-        WriteCursor remaining(buffers);
         std::array<iovec, 16> iov;
-        while (const std::size_t count = remaining.fill_iovecs(iov)) {
+        while (const std::size_t count = fill_iovecs(buffers, result.bytes, iov)) {
             if (deadline_.expired()) {
                 result.error = asio::error::timed_out;
                 break;
             }
             const IoResult sent = send(iov.data(), count);
-            remaining.advance(sent.bytes);
             result.bytes += sent.bytes;
             if (!sent.error) {
                 deadline_.extend();  // The timeout limits inactivity, not the total duration of the write.
                 continue;
             }
             result.error = would_block(sent.error) ? error_code() : sent.error;
-            if (!result.error) result.error = co_await wait_for_send_space();
+            if (!result.error) result.error = co_await wait_writable();
             if (result.error) break;
         }
         co_return result;
     }
 
-    Task<error_code> wait_for_send_space() {
+    Task<error_code> wait_writable() override {
         if (deadline_.expired()) co_return asio::error::timed_out;
         ++blocked_writers_;
         unsent_ = unsent_bytes();
@@ -201,7 +177,6 @@ class SocketStream final : public Stream {
         more_expected_ = !error;  // The next read can skip the event loop.
         co_return translate_error(error, expirations);
     }
-    Task<error_code> wait_writable() override { return wait_for_send_space(); }
 
  private:
     /// Returns true if the kernel's send queue has shrunk while a write is blocked. The deadline is extended in that

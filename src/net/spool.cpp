@@ -42,34 +42,15 @@ error_code write_at(int file, std::uint64_t offset, std::string_view bytes) {
 
 }  // namespace
 
-Result<MappedBytes> MappedBytes::map(int file, std::size_t size) {
-    void* address = ::mmap(nullptr, size, PROT_READ, MAP_PRIVATE, file, 0);
-    if (address == MAP_FAILED) return last_error();
-    MappedBytes mapped;
-    mapped.data_ = static_cast<const char*>(address);
-    mapped.size_ = size;
-    return mapped;
-}
-
-MappedBytes::MappedBytes(MappedBytes&& other) noexcept
-    : data_(std::exchange(other.data_, nullptr)), size_(std::exchange(other.size_, 0)) {}
-
-MappedBytes& MappedBytes::operator=(MappedBytes&& other) noexcept {
-    std::swap(data_, other.data_);
-    std::swap(size_, other.size_);
-    return *this;
-}
-
-MappedBytes::~MappedBytes() {
-    if (data_ != nullptr) ::munmap(const_cast<char*>(data_), size_);
-}
+void Unmap::operator()(char* bytes) const { ::munmap(bytes, size); }
 
 Result<std::string_view> Spool::view(MappedBytes& mapped) const {
     if (in_memory()) return memory();
-    auto mapping = MappedBytes::map(file_, static_cast<std::size_t>(size_));
-    if (mapping.has_error()) return mapping.error();
-    mapped = std::move(*mapping);
-    return mapped.bytes();
+    const auto size = static_cast<std::size_t>(size_);
+    void* address = ::mmap(nullptr, size, PROT_READ, MAP_PRIVATE, file_, 0);
+    if (address == MAP_FAILED) return last_error();
+    mapped = MappedBytes(static_cast<char*>(address), Unmap{size});
+    return std::string_view(mapped.get(), size);
 }
 
 Spool::~Spool() {

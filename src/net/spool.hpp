@@ -5,6 +5,7 @@
 #include <boost/system/error_code.hpp>
 #include <cstddef>
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <string_view>
 
@@ -13,21 +14,13 @@
 
 namespace oncegate::net {
 
-/// A read-only memory mapping of a spool file.
-class MappedBytes {
- public:
-    MappedBytes() = default;
-    /// Maps the first `size` bytes of `file`. Returns the mmap() error on failure.
-    static Result<MappedBytes> map(int file, std::size_t size);
-    MappedBytes(MappedBytes&& other) noexcept;
-    MappedBytes& operator=(MappedBytes&& other) noexcept;
-    ~MappedBytes();
-    std::string_view bytes() const { return {data_, size_}; }
-
- private:
-    const char* data_ = nullptr;
-    std::size_t size_ = 0;
+struct Unmap {
+    std::size_t size = 0;
+    void operator()(char* bytes) const;
 };
+
+/// A read-only memory mapping of a spool file.
+using MappedBytes = std::unique_ptr<char, Unmap>;
 
 class Spool {
  public:

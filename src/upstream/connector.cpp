@@ -26,61 +26,27 @@ ConnectError to_connect_error(const error_code& error) {
     return {error == asio::error::timed_out ? ConnectError::Kind::timed_out : ConnectError::Kind::refused, error};
 }
 
-/// A socket with a connect timeout. Its state is shared with the timer handler, which can outlive this object.
-class TimedSocket {
- public:
-    explicit TimedSocket(const Executor& executor) : state_(std::make_shared<State>(executor)) {}
-    ~TimedSocket() { disarm(); }
-    TimedSocket(const TimedSocket&) = delete;
-    TimedSocket& operator=(const TimedSocket&) = delete;
+/// Connects a new socket to `peer`. Fails with timed_out at `deadline`.
+Task<Result<net::Socket>> connect_socket(Executor executor, stream_protocol::endpoint peer,
+                                         Timer::time_point deadline) {
+    const auto socket = std::make_shared<net::Socket>(executor);
+    Timer timer(executor, deadline);
+    // The handler can run after this coroutine has ended.
+    timer.async_wait([weak = std::weak_ptr(socket)](error_code) {
+        error_code ignored;
+        if (const auto connecting = weak.lock()) connecting->cancel(ignored);
+    });
+    auto [error] = co_await socket->async_connect(peer, as_result);
+    if (error == asio::error::operation_aborted && base::SteadyClock::now() >= deadline) error = asio::error::timed_out;
+    if (error) co_return error;
+    co_return std::move(*socket);
+}
 
-    Task<error_code> connect(stream_protocol::endpoint peer, std::chrono::steady_clock::time_point deadline) {
-        error_code open_error;
-        state_->socket.close(open_error);  // A socket cannot be reused after a failed connect.
-        state_->socket.open(peer.protocol(), open_error);
-        if (open_error) co_return open_error;
-        arm(deadline);
-        auto [error] = co_await state_->socket.async_connect(peer, as_result);
-        if (error && state_->expired) error = asio::error::timed_out;
-        disarm();
-        co_return error;
-    }
-
-    bool has_peer() const {
-        error_code error;
-        state_->socket.remote_endpoint(error);
-        return !error;
-    }
-
-    net::Socket release() { return std::move(state_->socket); }
-
- private:
-    struct State {
-        explicit State(const Executor& executor) : socket(executor), timer(executor) {}
-        net::Socket socket;
-        Timer timer;
-        std::uint64_t generation = 0;  ///< Identifies the current timer wait. Older waits are ignored.
-        bool expired = false;
-    };
-
-    void arm(std::chrono::steady_clock::time_point deadline) {
-        state_->expired = false;
-        state_->timer.expires_at(deadline);
-        state_->timer.async_wait([state = state_, wait_id = ++state_->generation](error_code cancelled) {
-            if (cancelled || state->generation != wait_id) return;
-            error_code ignored;
-            state->expired = true;
-            state->socket.cancel(ignored);
-        });
-    }
-
-    void disarm() {
-        ++state_->generation;
-        state_->timer.cancel();
-    }
-
-    std::shared_ptr<State> state_;
-};
+bool has_peer(const net::Socket& socket) {
+    error_code error;
+    socket.remote_endpoint(error);
+    return !error;
+}
 
 const char* describe_connect_error(ConnectError::Kind kind) {
     switch (kind) {
@@ -126,17 +92,16 @@ Task<Connector::ConnectResult> Connector::open_tcp(const std::string& host, std:
         co_return ConnectError{is_timeout ? ConnectError::Kind::timed_out : ConnectError::Kind::unresolved,
                                addresses.error()};
     }
-    TimedSocket socket(executor_);
     error_code error = asio::error::timed_out;
     for (std::size_t index = 0; index < addresses->size(); ++index) {
         const auto now = clock::now();
         if (index != 0 && now >= deadline) break;
         const auto remaining = static_cast<clock::rep>(addresses->size() - index);
         const auto attempt_timeout = std::max<clock::duration>((deadline - now) / remaining, min_attempt_timeout);
-        const auto& address = (*addresses)[index];
-        error = co_await socket.connect(tcp::endpoint(address, port), std::min(deadline, now + attempt_timeout));
-        if (!error) co_return net::make_socket_stream(socket.release());
-        if (!to_connect_error(error).is_local()) resolver_.mark_unreachable(host, address);
+        const tcp::endpoint peer((*addresses)[index], port);
+        auto socket = co_await connect_socket(executor_, peer, std::min(deadline, now + attempt_timeout));
+        if (socket) co_return net::make_socket_stream(std::move(*socket));
+        error = socket.error();
     }
     co_return to_connect_error(error);
 }
@@ -149,12 +114,11 @@ Task<Connector::ConnectResult> Connector::open_unix(const std::string& path, std
     }
     const auto deadline = clock::now() + timeout;
     const asio::local::stream_protocol::endpoint peer(path);
-    TimedSocket socket(executor_);
     Timer retry_timer(executor_);
     for (;;) {
-        const error_code error = co_await socket.connect(peer, deadline);
-        if (error) co_return to_connect_error(error);
-        if (socket.has_peer()) co_return net::make_socket_stream(socket.release());
+        auto socket = co_await connect_socket(executor_, peer, deadline);
+        if (!socket) co_return to_connect_error(socket.error());
+        if (has_peer(*socket)) co_return net::make_socket_stream(std::move(*socket));
         if (clock::now() + backlog_retry_delay >= deadline) {
             co_return ConnectError{ConnectError::Kind::timed_out, asio::error::timed_out};
         }

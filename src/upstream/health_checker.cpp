@@ -8,6 +8,7 @@
 #include <set>
 #include <utility>
 
+#include "async/child_task.hpp"
 #include "async/with_timeout.hpp"
 #include "base/clock.hpp"
 #include "base/text/ascii.hpp"
@@ -167,17 +168,11 @@ Task<void> check_health(HealthCheckOptions options, async::Services::OnFailure o
     Checker checker(executor, options, checks);
     checker.start();
     // The checks reference local variables, so they must finish before this coroutine does.
-    std::exception_ptr cancelled;
-    try {
-        co_await checks.wait_empty();
-    } catch (...) {
-        cancelled = std::current_exception();
-    }
-    co_await asio::this_coro::throw_if_cancelled(false);
-    co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation());
-    checks.cancel_all();
-    co_await checks.wait_empty();
-    if (cancelled) std::rethrow_exception(cancelled);
+    const auto stop_checks = [&checks] {
+        checks.cancel_all();
+        return checks.wait_empty();
+    };
+    co_await async::on_exception(checks.wait_empty(), stop_checks);
 }
 
 }  // namespace oncegate::upstream

@@ -124,7 +124,6 @@ struct Pool::State {
     /// Returns the peer that is `offset` positions after the round-robin cursor.
     std::size_t round_robin_index(std::size_t offset) const { return (next_peer + offset) % peers.size(); }
     std::optional<std::size_t> preferred(clock::time_point now) const;
-    std::vector<std::size_t> by_preference() const;
     void update_peers();
 
     Executor executor;
@@ -148,12 +147,6 @@ std::optional<std::size_t> Pool::State::preferred(clock::time_point now) const {
         if (options.health->usable(*peers[index]->shared, now)) return index;
     }
     return std::nullopt;
-}
-
-std::vector<std::size_t> Pool::State::by_preference() const {
-    std::vector<std::size_t> order(peers.size());
-    for (std::size_t offset = 0; offset < order.size(); ++offset) order[offset] = round_robin_index(offset);
-    return order;
 }
 
 /// Adopts the current peers, and closes the idle connections of those that were removed, marked down or ejected.
@@ -314,7 +307,7 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
     state.update_peers();
 
     AcquireError error;
-    const auto order = state.by_preference();
+    const std::size_t first = state.next_peer;
     const auto peers = state.peers;  // The list can change during an attempt.
     // A name can have many addresses that all time out, so the limit depends only on the number of servers.
     const auto give_up = clock::now() + state.options.connect * (state.options.servers.size() + 2);
@@ -322,7 +315,8 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
     // The first pass tries only healthy peers. If there are none, the second pass tries all peers, because the request
     // would otherwise be certain to fail.
     for (int pass = 0; pass < 2 && tried == 0; ++pass) {
-        for (const std::size_t index : order) {
+        for (std::size_t offset = 0; offset < peers.size(); ++offset) {
+            const std::size_t index = (first + offset) % peers.size();
             if (tried >= state.options.servers.size() && clock::now() >= give_up) break;
             if (pass == 0 && !state.options.health->admit(*peers[index]->shared, clock::now())) continue;
             if (tried++ == 0) state.next_peer = index + 1;

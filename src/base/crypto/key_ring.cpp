@@ -1,16 +1,14 @@
 #include "base/crypto/key_ring.hpp"
 
 #include <openssl/crypto.h>
-#include <openssl/evp.h>
-#include <openssl/hmac.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <fstream>
-#include <stdexcept>
 #include <system_error>
 
 #include <fmt/format.h>
+#include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 
@@ -37,13 +35,7 @@ std::string_view trim_line(std::string_view line) {
 }
 
 EncryptionKey::Check key_check_value(const std::array<std::uint8_t, EncryptionKey::size>& bytes) {
-    std::array<unsigned char, EVP_MAX_MD_SIZE> mac{};
-    unsigned int size = 0;
-    if (HMAC(EVP_sha256(), bytes.data(), static_cast<int>(bytes.size()),
-             reinterpret_cast<const unsigned char*>(check_label.data()), check_label.size(), mac.data(),
-             &size) == nullptr) {
-        throw std::runtime_error("OpenSSL could not compute an HMAC");
-    }
+    const auto mac = hmac("SHA256", {reinterpret_cast<const char*>(bytes.data()), bytes.size()}, {&check_label, 1});
     EncryptionKey::Check check{};
     std::copy_n(mac.begin(), check.size(), check.begin());
     return check;

@@ -7,6 +7,8 @@
 
 #include <array>
 
+#include "base/crypto/hash.hpp"
+
 namespace oncegate::base {
 
 namespace {
@@ -37,16 +39,6 @@ struct SignatureDeleter {
 };
 
 const unsigned char* byte_data(std::string_view bytes) { return reinterpret_cast<const unsigned char*>(bytes.data()); }
-
-bool verify_hmac(const JwtAlgorithm& algorithm, const TokenKey& key, std::string_view message,
-                 std::string_view signature) {
-    std::array<unsigned char, EVP_MAX_MD_SIZE> expected{};
-    std::size_t size = 0;
-    const auto* result =
-        EVP_Q_mac(nullptr, "HMAC", nullptr, algorithm.digest, nullptr, key.secret.data(), key.secret.size(),
-                  byte_data(message), message.size(), expected.data(), expected.size(), &size);
-    return result != nullptr && size == signature.size() && CRYPTO_memcmp(expected.data(), signature.data(), size) == 0;
-}
 
 /// Converts an ECDSA signature from the JWS format (R followed by S; RFC 7518, section 3.4) to DER, which OpenSSL
 /// requires. Returns an empty string on failure.
@@ -103,7 +95,8 @@ bool is_compatible(const TokenKey& key, const JwtAlgorithm& algorithm) {
 
 bool verify_signature(const JwtAlgorithm& algorithm, const TokenKey& key, std::string_view message,
                       std::string_view signature) {
-    if (key.type == Type::secret) return verify_hmac(algorithm, key, message, signature);
+    if (key.type == Type::secret)
+        return equal_in_constant_time(hmac(algorithm.digest, key.secret, {&message, 1}), signature);
     std::string der;
     if (algorithm.scalar_bytes > 0) {
         der = der_signature(algorithm, signature);

@@ -66,14 +66,6 @@ std::string OrderedFields<Head>::format() const {
     }
 }
 
-boost::optional<std::pair<boost::asio::const_buffer, bool>> StreamedBody::writer::get(beast::error_code& error) {
-    error = {};
-    const auto data = std::exchange(part_.data, {});
-    if (!data.empty()) return {{{data.data(), data.size()}, !part_.last}};
-    if (!part_.last) error = beast::http::error::need_buffer;
-    return boost::none;
-}
-
 template <bool is_request>
 Serializer<is_request>::Serializer(const Head& head, Framing framing) {
     message_.head = &head;
@@ -84,7 +76,10 @@ Serializer<is_request>::Serializer(const Head& head, Framing framing) {
 template <bool is_request>
 typename Serializer<is_request>::Buffers Serializer<is_request>::encode(BodyPart part, const http::Fields& trailers) {
     const bool with_trailers = part.last && message_.chunked() && !trailers.empty();
-    message_.body() = {part.data, part.last && !with_trailers};
+    // Beast only reads the data. It would end a chunked body at an empty buffer that is not null.
+    message_.body().data = part.data.empty() ? nullptr : const_cast<char*>(part.data.data());
+    message_.body().size = part.data.size();
+    message_.body().more = !part.last || with_trailers;
     const auto borrowed = part.data.size() > max_copied_bytes ? part.data : std::string_view();
 
     // consume() invalidates Beast's buffers, so the output is copied. Only large body data is referenced in place.

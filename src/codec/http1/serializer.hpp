@@ -2,6 +2,7 @@
 // Serializes HTTP/1.1 with Beast. Framing fields are generated here and never copied from the input.
 
 #include <array>
+#include <boost/beast/http/buffer_body.hpp>
 #include <boost/beast/http/serializer.hpp>
 #include <string>
 #include <type_traits>
@@ -54,22 +55,6 @@ struct OrderedFields {
     void set_keep_alive_impl(unsigned, bool);
 };
 
-/// A Beast Body type whose data is supplied one part at a time.
-struct StreamedBody {
-    using value_type = BodyPart;
-
-    class writer {
-     public:
-        using const_buffers_type = boost::asio::const_buffer;
-        writer(auto& /*header*/, BodyPart& part) : part_(part) {}
-        static void init(beast::error_code& error) { error = {}; }
-        boost::optional<std::pair<const_buffers_type, bool>> get(beast::error_code& error);
-
-     private:
-        BodyPart& part_;
-    };
-};
-
 /// Serializes one message. It does no I/O.
 template <bool is_request>
 class Serializer {
@@ -87,8 +72,8 @@ class Serializer {
     Buffers encode(BodyPart part, const http::Fields& trailers);
 
  private:
-    beast::http::message<is_request, StreamedBody, OrderedFields<Head>> message_;
-    beast::http::serializer<is_request, StreamedBody, OrderedFields<Head>> serializer_{message_};
+    beast::http::message<is_request, beast::http::buffer_body, OrderedFields<Head>> message_;
+    beast::http::serializer<is_request, beast::http::buffer_body, OrderedFields<Head>> serializer_{message_};
     std::string output_;
 };
 

@@ -57,16 +57,6 @@ std::optional<base::Digest> multipart_digest(std::string_view boundary, std::str
     }
 }
 
-std::vector<std::string> urlencoded_values(std::string_view text, std::string_view name) {
-    std::vector<std::string> values;
-    while (!text.empty() && values.size() < form_values_max) {
-        auto value = base::take_until(text, '&');
-        if (urlencoded_equals(base::take_until(value, '='), name))
-            values.push_back(decode_urlencoded(value, form_value_bytes_max));
-    }
-    return values;
-}
-
 /// Returns the values of the form field `name` in a multipart body. Parsing continues after a match, because the result
 /// must be nullopt if any part of the body is malformed.
 std::optional<std::vector<std::string>> multipart_values(std::string_view boundary, std::string_view body,
@@ -96,13 +86,19 @@ std::optional<std::vector<std::string>> form_values(std::string_view content_typ
                                                     std::string_view name) {
     const auto type = parse_parameters(content_type);
     if (!type) return std::nullopt;
-    if (type->value == urlencoded_type) return urlencoded_values(body, name);
+    if (type->value == urlencoded_type) return query_values(body, name);
     const auto* boundary = type->value == multipart_type ? type->find("boundary") : nullptr;
     return boundary == nullptr ? std::nullopt : multipart_values(boundary->value, body, name);
 }
 
 std::vector<std::string> query_values(std::string_view query, std::string_view name) {
-    return urlencoded_values(query, name);
+    std::vector<std::string> values;
+    while (!query.empty() && values.size() < form_values_max) {
+        auto value = base::take_until(query, '&');
+        if (urlencoded_equals(base::take_until(value, '='), name))
+            values.push_back(decode_urlencoded(value, form_value_bytes_max));
+    }
+    return values;
 }
 
 bool UrlencodedReader::next(UrlencodedPair& pair) {

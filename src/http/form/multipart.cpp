@@ -157,25 +157,21 @@ MultipartReader::MultipartReader(std::string_view boundary, std::string_view bod
 
 /// Consumes the rest of a delimiter line. Only white space (transport padding) may follow the delimiter, because
 /// servers disagree on whether a line with other trailing text is a delimiter or data.
-MultipartReader::Line MultipartReader::take_delimiter_rest() {
+MultipartReader::PartStatus MultipartReader::take_delimiter_rest() {
     const bool is_closing = rest_.starts_with("--");
     if (is_closing) rest_.remove_prefix(2);
-    while (rest_.starts_with(' ') || rest_.starts_with('\t')) rest_.remove_prefix(1);
+    base::skip_ows(rest_);
     const bool at_line_end = rest_.starts_with(line_end);
-    if (is_closing) return rest_.empty() || at_line_end ? Line::close : Line::malformed;
-    if (!at_line_end) return Line::malformed;
+    if (is_closing) return rest_.empty() || at_line_end ? PartStatus::end : PartStatus::malformed;
+    if (!at_line_end) return PartStatus::malformed;
     rest_.remove_prefix(line_end.size());
-    return Line::another_part;
+    return PartStatus::part;
 }
 
 MultipartReader::PartStatus MultipartReader::next(MultipartPart& part) {
     if (!valid_) return PartStatus::malformed;
     valid_ = false;
-    switch (take_delimiter_rest()) {
-        case Line::close: return PartStatus::end;
-        case Line::malformed: return PartStatus::malformed;
-        case Line::another_part: break;
-    }
+    if (const auto status = take_delimiter_rest(); status != PartStatus::part) return status;
     if (++parts_ > parts_max || !take_headers(part)) return PartStatus::malformed;
     // Reject a boundary that directly follows a part's headers. Some parsers treat it as a delimiter and others as
     // data, so the proxy and the upstream could see different form fields.

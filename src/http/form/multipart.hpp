@@ -37,8 +37,7 @@ class MultipartReader {
     PartStatus next(MultipartPart& part);
 
  private:
-    enum class Line : std::uint8_t { another_part, close, malformed };
-    Line take_delimiter_rest();
+    PartStatus take_delimiter_rest();
     bool take_headers(MultipartPart& part);
     bool take_header(std::string_view line, MultipartPart& part) const;
 

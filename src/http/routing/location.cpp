@@ -5,6 +5,7 @@
 #include <boost/url/parse.hpp>
 #include <boost/url/url_view.hpp>
 #include "base/text/ascii.hpp"
+#include "http/routing/variants.hpp"
 #include "http/target.hpp"
 
 namespace oncegate::http {
@@ -28,32 +29,13 @@ bool is_local(std::string_view authority, std::string_view scheme, const std::ve
 
 std::string_view strip_query(std::string_view target) { return target.substr(0, target.find('?')); }
 
-/// Resolves "." and ".." (RFC 3986, section 5.2.4). Percent escapes are not decoded, so %2F is not a separator.
-std::string remove_dot_segments(std::string_view path) {
-    std::vector<std::string_view> segments;
-    bool is_dot_segment = true;  // If the last segment is "." or ".." then the result ends with a slash.
-    path.remove_prefix(1);
-    for (bool more = true; more;) {
-        const auto end = path.find('/');
-        more = end != std::string_view::npos;
-        const auto segment = path.substr(0, end);
-        is_dot_segment = segment == "." || segment == "..";
-        if (segment == ".." && !segments.empty()) segments.pop_back();
-        if (!is_dot_segment) segments.push_back(segment);
-        if (more) path.remove_prefix(end + 1);
-    }
-    std::string out;
-    for (const auto segment : segments) out.append("/").append(segment);
-    return is_dot_segment || out.empty() ? out.append("/") : out;
-}
-
 enum class Authority : std::uint8_t { none, present };
 
 /// Resolves `path`, which may be relative, against the path `base` (RFC 3986, sections 5.2.2 and 5.2.3).
 std::string resolve_path(std::string_view path, Authority authority, std::string_view base) {
     if (path.empty()) return authority == Authority::present ? "/" : std::string(base);
-    if (path.front() == '/') return remove_dot_segments(path);
-    return remove_dot_segments(std::string(base.substr(0, base.rfind('/') + 1)).append(path));
+    if (path.front() == '/') return resolve_dot_segments(path);
+    return resolve_dot_segments(std::string(base.substr(0, base.rfind('/') + 1)).append(path));
 }
 
 }  // namespace

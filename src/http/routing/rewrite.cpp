@@ -13,13 +13,6 @@ namespace oncegate::http {
 
 namespace {
 
-/// Reserves capacity in `copy` for `source` and the additional fields, to avoid reallocation.
-void reserve_for(Fields& copy, const Fields& source, std::size_t added_lines, std::size_t added_bytes) {
-    std::size_t bytes = added_bytes;
-    for (const auto field : source) bytes += field.name.size() + field.value.size();
-    copy.reserve(source.size() + added_lines, bytes);
-}
-
 /// If `received` is a 101 or 426 response, copies the protocols that the proxy can tunnel from its Upgrade header to
 /// `fields` and adds `Connection: upgrade` (RFC 9110, sections 7.8 and 15.5.22).
 void add_upgrade(Fields& fields, const ResponseHead& received) {
@@ -40,7 +33,7 @@ ResponseHead for_client(const ResponseHead& received, std::string_view http_date
     head.version = received.version;
     head.status = received.status;
     head.reason = received.reason;
-    reserve_for(head.fields, received.fields, added_lines, added_bytes);
+    head.fields.reserve(received.fields.size() + added_lines, received.fields.text_bytes() + added_bytes);
     bool needs_date = !http_date.empty();
     for (const auto field : received.fields) {
         const auto known = known_field(field.name);
@@ -94,28 +87,13 @@ std::string decrement_max_forwards(std::string_view value) {
     return std::to_string(hops == 0 ? 0 : hops - 1);
 }
 
-/// Records where a comma-separated header such as X-Forwarded-For occurs in a request. After the other headers are
-/// copied, the proxy merges those occurrences into one line and appends its own element.
-struct ListField {
-    std::size_t first = 0;  ///< index of the field's first line
-    std::size_t lines = 0;
-
-    void add_line(std::size_t index) {
-        if (lines++ == 0) first = index;
+/// Sets `text` to the values of the list field `name`, each followed by ", " so that the caller can append an element.
+void join_values(std::string& text, const Fields& fields, std::string_view name) {
+    text.clear();
+    for (const auto field : fields) {
+        if (base::iequals(field.name, name) && !field.value.empty()) text.append(field.value).append(", ");
     }
-
-    /// Sets `text` to the received values, each followed by ", " so that the caller can append an element.
-    void join_into(std::string& text, const Fields& fields, FieldId id) const {
-        text.clear();
-        std::size_t seen = 0;
-        for (std::size_t i = first; seen < lines; ++i) {
-            const auto field = fields[i];
-            if (known_field(field.name).id != id) continue;
-            ++seen;
-            if (!field.value.empty()) text.append(field.value).append(", ");
-        }
-    }
-};
+}
 
 /// Returns true for an underscore variant of a field that the proxy sets, such as `X_Forwarded_For`. CGI-style servers
 /// map both names to the same variable, which would let a client spoof the field.
@@ -138,14 +116,13 @@ class UpstreamFields {
           out_(out) {}
 
     void copy() {
-        reserve();
+        out_.reserve(received_.fields.size() + added_lines, received_.fields.text_bytes() + added_bytes);
         const ConnectionOptions options(received_.fields);
-        for (std::size_t i = 0; i < received_.fields.size(); ++i) {
-            const auto field = received_.fields[i];
+        for (const auto field : received_.fields) {
             const auto known = known_field(field.name);
             if (known.id == FieldId::other && is_proxy_field_alias(field.name)) continue;
             const bool dropped = known.is(FieldTrait::hop_by_hop | FieldTrait::framing | FieldTrait::proxy_only);
-            if (!dropped && !options.nominates(field.name)) copy(known.id, i, field);
+            if (!dropped && !options.nominates(field.name)) copy(known.id, field);
         }
     }
 
@@ -156,7 +133,7 @@ class UpstreamFields {
         text.reserve(added_bytes / 2);
         text.append(version_number(received_.version)).append(" ").append(pseudonym);
         out_.add("Via", text);
-        forwarded_for_.join_into(text, received_.fields, FieldId::x_forwarded_for);
+        join_values(text, received_.fields, "X-Forwarded-For");
         text += peer_.address.empty() ? std::string_view("unknown") : peer_.address;
         out_.add("X-Forwarded-For", text);
         add_scheme_and_host(text);
@@ -168,7 +145,7 @@ class UpstreamFields {
     /// prefer, so none of the values may contradict what a trusted peer has reported in another.
     void add_scheme_and_host(std::string& text) {
         const auto scheme = client_scheme(peer_, received_.fields, {});
-        const auto elements = forwarded_.lines > 0 ? parse_forwarded(received_.fields) : std::nullopt;
+        const auto elements = received_.fields.contains("Forwarded") ? parse_forwarded(received_.fields) : std::nullopt;
         const bool has_host = preserve_host_.value_or(false);
         // The host in Forwarded is not copied. A peer that sets only X-Forwarded-* passes that header on unchecked.
         const bool defers_to_forwarded =
@@ -178,27 +155,21 @@ class UpstreamFields {
         if (!preserve_proto_.value_or(false)) out_.add("X-Forwarded-Proto", scheme);
         if (!has_host && !host.empty()) out_.add("X-Forwarded-Host", host);
         // Rack and Spring would prefer a new Forwarded header to the address, port and prefix that the peer has sent.
-        const bool has_reports = forwarded_for_.lines > 0 || preserve_proto_.has_value() || preserve_host_.has_value();
+        const bool has_reports =
+            received_.fields.contains("X-Forwarded-For") || preserve_proto_.has_value() || preserve_host_.has_value();
         if (peer_.trust != Peer::Trust::none && has_reports && !elements) return;
         // A malformed Forwarded header is dropped, because an unclosed quote would corrupt the new element.
         text.clear();
-        if (elements) forwarded_.join_into(text, received_.fields, FieldId::forwarded);
+        if (elements) join_values(text, received_.fields, "Forwarded");
         append_forwarded(text, peer_.address, host, scheme);
         out_.add("Forwarded", text);
     }
 
-    void reserve() {
-        std::size_t bytes = added_bytes;
-        for (const auto field : received_.fields) bytes += field.name.size() + field.value.size();
-        out_.reserve(received_.fields.size() + added_lines, bytes);
-    }
-
-    void copy(FieldId id, std::size_t index, const FieldView& field) {
+    void copy(FieldId id, const FieldView& field) {
         if (id == FieldId::host) return copy_host(field);
         if (id == FieldId::expect) return;  // The proxy handles 100-continue itself.
         if (!rule_.forwarding_headers && id != FieldId::max_forwards) return out_.add(field.name, field.value);
-        if (id == FieldId::x_forwarded_for) return forwarded_for_.add_line(index);
-        if (id == FieldId::forwarded) return forwarded_.add_line(index);
+        if (id == FieldId::x_forwarded_for || id == FieldId::forwarded) return;  // add_proxy_fields() merges them.
         if (id == FieldId::max_forwards && (received_.method == "OPTIONS" || received_.method == "TRACE")) {
             return out_.add(field.name, decrement_max_forwards(field.value));
         }
@@ -234,8 +205,6 @@ class UpstreamFields {
     /// Whether the received X-Forwarded-Proto header is forwarded. Unset until its first occurrence has been checked.
     std::optional<bool> preserve_proto_;
     std::optional<bool> preserve_host_;
-    ListField forwarded_for_;
-    ListField forwarded_;
 };
 
 /// Returns the length of the first comma-separated element of a Via header. Commas inside parenthesised comments, which

@@ -105,15 +105,6 @@ std::string remove_rfc3986_authority(std::string_view path) {
     return std::string(path.substr(std::min(path.find('/', 2), path.size())));
 }
 
-/// RFC 3986, section 5.2.4. `..` also removes an empty segment.
-std::string resolve_dot_segments(std::string_view path) {
-    return rebuild_path(path, [](std::string& out, std::string_view segment, bool is_last) {
-        const bool is_dots = segment == "." || segment == "..";
-        if (segment == ".." && !out.empty()) out.erase(out.rfind('/'));
-        if (!is_dots || is_last) out.append("/").append(is_dots ? std::string_view() : segment);
-    });
-}
-
 /// nginx, Rails and Fastify with `ignoreDuplicateSlashes`.
 std::string merge_slashes(std::string_view path) {
     return rebuild_path(path, [](std::string& out, std::string_view segment, bool is_last) {
@@ -203,6 +194,14 @@ bool is_method_override(std::string_view name) {
 }
 
 }  // namespace
+
+std::string resolve_dot_segments(std::string_view path) {
+    return rebuild_path(path, [](std::string& out, std::string_view segment, bool is_last) {
+        const bool is_dots = segment == "." || segment == "..";
+        if (segment == ".." && !out.empty()) out.erase(out.rfind('/'));
+        if (!is_dots || is_last) out.append("/").append(is_dots ? std::string_view() : segment);
+    });
+}
 
 bool is_format_suffix(std::string_view suffix) {
     constexpr std::array<std::string_view, 7> formats{".json", ".xml", ".html", ".js", ".csv", ".txt", ".yaml"};

@@ -17,6 +17,10 @@ using PathSegments = std::vector<std::string>;
 /// Returns true for a common format suffix such as `.json`, in any case. Record IDs depend on the result.
 bool is_format_suffix(std::string_view suffix);
 
+/// Resolves `.` and `..` in a path that starts with a slash (RFC 3986, section 5.2.4). `..` also removes an empty
+/// segment. Percent escapes are not decoded, so %2F is not a separator.
+std::string resolve_dot_segments(std::string_view path);
+
 enum class DotSegments : bool { keep, resolve };
 
 /// Splits a path at slashes and backslashes into percent-decoded segments, preserving their case. Removes empty

@@ -1,5 +1,6 @@
 #include "net/tls/certificates.hpp"
 
+#include <arpa/inet.h>
 #include <fmt/format.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -68,36 +69,23 @@ std::string printable(const ASN1_STRING* text) {
 }
 
 std::string address_text(const ASN1_OCTET_STRING* octets) {
-    const auto* bytes = ASN1_STRING_get0_data(octets);
     const int size = ASN1_STRING_length(octets);
-    if (size == 4) {
-        asio::ip::address_v4::bytes_type ipv4;
-        std::copy_n(bytes, 4, ipv4.begin());
-        return asio::ip::make_address_v4(ipv4).to_string();
-    }
-    if (size != 16) return {};
-    asio::ip::address_v6::bytes_type ipv6;
-    std::copy_n(bytes, 16, ipv6.begin());
-    return asio::ip::make_address_v6(ipv6).to_string();
+    if (size != 4 && size != 16) return {};
+    std::array<char, INET6_ADDRSTRLEN> text{};
+    return inet_ntop(size == 4 ? AF_INET : AF_INET6, ASN1_STRING_get0_data(octets), text.data(), text.size());
 }
 
 std::string name_text(const GENERAL_NAME& name) {
-    std::string prefix;
-    std::string text;
-    if (name.type == GEN_DNS) {
-        prefix = "dns:";
-        text = printable(name.d.dNSName);
-    } else if (name.type == GEN_URI) {
-        prefix = "uri:";
-        text = printable(name.d.uniformResourceIdentifier);
-    } else if (name.type == GEN_EMAIL) {
-        prefix = "email:";
-        text = printable(name.d.rfc822Name);
-    } else if (name.type == GEN_IPADD) {
-        prefix = "ip:";
-        text = address_text(name.d.iPAddress);
+    const auto prefixed = [](const char* prefix, const std::string& text) {
+        return text.empty() ? text : prefix + text;
+    };
+    switch (name.type) {
+        case GEN_DNS: return prefixed("dns:", printable(name.d.dNSName));
+        case GEN_URI: return prefixed("uri:", printable(name.d.uniformResourceIdentifier));
+        case GEN_EMAIL: return prefixed("email:", printable(name.d.rfc822Name));
+        case GEN_IPADD: return prefixed("ip:", address_text(name.d.iPAddress));
+        default: return {};
     }
-    return text.empty() ? text : prefix.append(text);
 }
 
 std::vector<std::string> alternative_names(X509* certificate) {
@@ -124,13 +112,6 @@ std::string common_name(X509* certificate) {
     const X509_NAME* subject = X509_get_subject_name(certificate);
     const int index = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
     return index < 0 ? std::string() : printable(X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index)));
-}
-
-std::string lower_case(std::string text) {
-    for (char& c : text) {
-        if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
-    }
-    return text;
 }
 
 }  // namespace
@@ -207,11 +188,11 @@ std::vector<std::string> host_names(X509* certificate) {
     constexpr std::string_view dns = "dns:";
     std::vector<std::string> hosts;
     for (const auto& name : alternative_names(certificate)) {
-        if (name.compare(0, dns.size(), dns) == 0) hosts.push_back(lower_case(name.substr(dns.size())));
+        if (name.starts_with(dns)) hosts.push_back(base::to_lower(name.substr(dns.size())));
     }
     if (hosts.empty()) {
-        std::string name = common_name(certificate);
-        if (!name.empty()) hosts.push_back(lower_case(std::move(name)));
+        const std::string name = common_name(certificate);
+        if (!name.empty()) hosts.push_back(base::to_lower(name));
     }
     return hosts;
 }

@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "net/resolver.hpp"
 #include "net/tls/certificates.hpp"
 #include "net/tls/openssl.hpp"
 #include "net/tls/stream.hpp"
@@ -79,12 +80,6 @@ namespace {
 std::string_view alpn_offer(base::Protocol protocol) {
     if (protocol == base::Protocol::automatic) return "\x02h2\x08http/1.1";
     return protocol == base::Protocol::http2 ? "\x02h2" : "\x08http/1.1";
-}
-
-bool is_ip_literal(const std::string& name) {
-    error_code error;
-    asio::ip::make_address(name, error);
-    return !error;
 }
 
 /// Sets the name that certificate verification checks. A host name is also sent in the SNI extension.

@@ -6,6 +6,7 @@
 #include <map>
 #include <string_view>
 
+#include "base/text/ascii.hpp"
 #include "net/tls/certificates.hpp"
 #include "net/tls/stream.hpp"
 
@@ -23,7 +24,7 @@ struct TlsServer::Contexts {
     std::map<std::string, SSL_CTX*, std::less<>> wildcards;  ///< "*.example.com" is stored as ".example.com".
 
     Result<void, Error> add(const TlsServerOptions& options, const TlsServerOptions::Certificate& files);
-    SSL_CTX* find_context(std::string name) const;
+    SSL_CTX* find_context(const std::string& name) const;
     static int on_server_name(SSL* ssl, int* alert, void* self);
 
  private:
@@ -125,10 +126,7 @@ Result<void, Error> TlsServer::Contexts::add(const TlsServerOptions& options,
     return use_credentials(entry.context.get(), *credentials, files.certificate);
 }
 
-SSL_CTX* TlsServer::Contexts::find_context(std::string name) const {
-    for (char& c : name) {
-        if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
-    }
+SSL_CTX* TlsServer::Contexts::find_context(const std::string& name) const {
     const auto match = exact.find(name);
     if (match != exact.end()) return match->second;
     const auto dot = name.find('.');
@@ -140,7 +138,7 @@ SSL_CTX* TlsServer::Contexts::find_context(std::string name) const {
 int TlsServer::Contexts::on_server_name(SSL* ssl, int*, void* self) {
     const char* name = SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
     if (name == nullptr) return SSL_TLSEXT_ERR_NOACK;
-    SSL_CTX* context = static_cast<const Contexts*>(self)->find_context(name);
+    SSL_CTX* context = static_cast<const Contexts*>(self)->find_context(base::to_lower(name));
     if (context == nullptr) return SSL_TLSEXT_ERR_NOACK;
     SSL_set_SSL_CTX(ssl, context);
     return SSL_TLSEXT_ERR_OK;

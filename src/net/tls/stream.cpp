@@ -7,6 +7,7 @@
 
 #include <openssl/err.h>
 
+#include <array>
 #include <boost/asio/post.hpp>
 #include <new>
 
@@ -52,16 +53,10 @@ int write_bio(BIO* bio, const char* data, int size) {
 /// BIO_CTRL_EOF is deliberately unsupported. OpenSSL would treat the end of input as fatal and prevent further writes.
 long control_bio(BIO*, int command, long, void*) { return command == BIO_CTRL_FLUSH ? 1 : 0; }
 
-int create_bio(BIO* bio) {
-    BIO_set_init(bio, 1);
-    return 1;
-}
-
 const BIO_METHOD* transport_method() {
     static const Openssl<BIO_METHOD> method = [] {
         Openssl<BIO_METHOD> result(BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "stream"));
         if (!result) throw std::bad_alloc();
-        BIO_meth_set_create(result.get(), create_bio);
         BIO_meth_set_read(result.get(), read_bio);
         BIO_meth_set_write(result.get(), write_bio);
         BIO_meth_set_ctrl(result.get(), control_bio);
@@ -77,22 +72,30 @@ bool is_certificate_alert(unsigned long error) {
            alert == SSL_AD_CERTIFICATE_REQUIRED;
 }
 
+/// Returns the plaintext of the record that starts at `offset`, which must be within `buffers`. Small buffers are
+/// combined in `scratch` so that a head and its body fit in one packet. Large buffers are encrypted without a copy.
+asio::const_buffer next_record(std::span<const asio::const_buffer> buffers, std::size_t offset,
+                               asio::mutable_buffer scratch) {
+    for (; offset >= buffers.front().size(); buffers = buffers.subspan(1)) offset -= buffers.front().size();
+    const auto first = buffers.front() + offset;
+    if (first.size() >= scratch.size() || buffers.size() == 1) return asio::buffer(first, scratch.size());
+    auto size = asio::buffer_copy(scratch, first);
+    size += asio::buffer_copy(scratch + size, buffers.subspan(1));
+    return {scratch.data(), size};
+}
+
 /// The maximum number of consecutive reads before the stream yields to other coroutines.
 constexpr int tls_operations_per_yield = 16;
 
 }  // namespace
 
-Openssl<BIO> TlsTransport::make_bio() {
-    Openssl<BIO> bio(BIO_new(transport_method()));
-    if (!bio) throw std::bad_alloc();
-    BIO_set_data(bio.get(), this);
-    return bio;
-}
-
 TlsStream::TlsStream(Openssl<SSL> ssl, std::unique_ptr<Stream> transport, std::shared_ptr<const void> owner)
     : owner_(std::move(owner)), ssl_(std::move(ssl)) {
     transport_.stream = std::move(transport);
-    BIO* bio = transport_.make_bio().release();
+    BIO* bio = BIO_new(transport_method());
+    if (bio == nullptr) throw std::bad_alloc();
+    BIO_set_data(bio, &transport_);
+    BIO_set_init(bio, 1);
     SSL_set_bio(ssl_.get(), bio, bio);
 }
 
@@ -190,7 +193,8 @@ Task<IoResult> TlsStream::read_some(asio::mutable_buffer buffer) {
         reads_since_yield_ = 0;
         result.error = co_await wait(Want::readable);
     } else if (++reads_since_yield_ > tls_operations_per_yield) {
-        co_await yield();
+        reads_since_yield_ = 0;
+        co_await asio::post(executor(), use_task);
     }
     while (!result.error) {
         const SslResult status = receive(buffer, result.bytes);
@@ -203,14 +207,10 @@ Task<IoResult> TlsStream::read_some(asio::mutable_buffer buffer) {
     co_return result;
 }
 
-Task<void> TlsStream::yield() {
-    reads_since_yield_ = 0;
-    co_await asio::post(executor(), use_task);
-}
-
-TlsStream::SslResult TlsStream::send(TlsRecordPacker& records) {
+/// Sends one record and advances `offset` past it.
+TlsStream::SslResult TlsStream::send(std::span<const asio::const_buffer> buffers, std::size_t& offset) {
     std::array<char, tls_record_bytes> scratch;
-    const asio::const_buffer plaintext = records.next(scratch);
+    const asio::const_buffer plaintext = next_record(buffers, offset, asio::buffer(scratch));
     const auto sent_before = transport_.bytes_sent;
     std::size_t sent = 0;
     const SslResult status =
@@ -219,7 +219,7 @@ TlsStream::SslResult TlsStream::send(TlsRecordPacker& records) {
     if (sent != 0) {
         written_ += sent;
         partial_record_bytes_ = 0;
-        records.advance(sent);
+        offset += sent;
     } else if (transport_.bytes_sent != sent_before) {
         partial_record_bytes_ = plaintext.size();
     }
@@ -228,14 +228,14 @@ TlsStream::SslResult TlsStream::send(TlsRecordPacker& records) {
 
 Task<IoResult> TlsStream::write(std::span<const asio::const_buffer> buffers) {
     IoResult result;
-    TlsRecordPacker records(buffers);
+    const auto size = asio::buffer_size(buffers);
     const auto written_before = bytes_written();
     // Fail if an earlier write left a TLS record unsent. OpenSSL would otherwise send that old record and count its
     // bytes as part of this write.
-    if (record_pending_ && !records.empty()) result.error = asio::error::broken_pipe;
+    if (record_pending_ && size > 0) result.error = asio::error::broken_pipe;
     if (expired_) result.error = asio::error::timed_out;
-    while (!records.empty() && !result.error) {
-        const SslResult status = send(records);
+    for (std::size_t offset = 0; offset < size && !result.error;) {
+        const SslResult status = send(buffers, offset);
         result.error = status.error;
         if (status.want != Want::none) {
             result.error = co_await wait(status.want);
@@ -257,12 +257,8 @@ IoResult TlsStream::try_read(asio::mutable_buffer buffer) {
 
 IoResult TlsStream::try_write(asio::const_buffer buffer) {
     IoResult result;
-    const std::array<asio::const_buffer, 1> buffers{buffer};
-    TlsRecordPacker records(buffers);
-    if (records.empty()) return result;
-    const auto before = written_;
-    const SslResult status = send(records);
-    result.bytes = written_ - before;
+    if (buffer.size() == 0) return result;
+    const SslResult status = send({&buffer, 1}, result.bytes);
     result.error = status.error;
     if (status.want != Want::none) result.error = asio::error::would_block;
     return result;

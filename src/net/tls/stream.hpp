@@ -5,12 +5,9 @@
 // asio::ssl::stream is not used because it adds two fixed 17 KiB buffers to each connection and does not report partly
 // sent records, which the proxy must know about before it treats a request as unsent.
 
-#include <algorithm>
-#include <array>
 #include <boost/asio/buffer.hpp>
 #include <cstddef>
 #include <cstdint>
-#include <cstring>
 #include <memory>
 #include <optional>
 #include <span>
@@ -29,54 +26,9 @@ struct TlsTransport {
     error_code error;              ///< The last I/O error other than would_block.
     std::uint64_t bytes_sent = 0;  ///< Includes the handshake and record framing.
     bool drained = false;          ///< The last read did not fill its buffer, so the next one would probably block.
-
-    /// Creates a BIO that uses this transport. Throws std::bad_alloc.
-    Openssl<BIO> make_bio();
 };
 
 constexpr std::size_t tls_record_bytes = 16U << 10;  ///< The maximum plaintext size (RFC 8446, section 5.1).
-
-/// Splits a gather write into TLS records. Small buffers are combined so that a head and its body fit in one packet.
-/// Large buffers are encrypted without an extra copy.
-class TlsRecordPacker {
- public:
-    explicit TlsRecordPacker(std::span<const boost::asio::const_buffer> buffers) : buffers_(buffers) {
-        skip_finished();
-    }
-
-    bool empty() const { return index_ == buffers_.size(); }
-
-    /// Returns the plaintext of the next record without consuming it. Multiple buffers are combined in `scratch`.
-    boost::asio::const_buffer next(std::array<char, tls_record_bytes>& scratch) const {
-        const auto first = buffers_[index_] + offset_;
-        if (first.size() >= scratch.size() || index_ + 1 == buffers_.size())
-            return boost::asio::buffer(first, scratch.size());
-        std::size_t used = 0;
-        std::size_t skip = offset_;
-        for (std::size_t i = index_; i < buffers_.size() && used < scratch.size(); ++i) {
-            const auto rest = buffers_[i] + skip;
-            skip = 0;
-            const std::size_t size = std::min(rest.size(), scratch.size() - used);
-            if (size != 0) std::memcpy(scratch.data() + used, rest.data(), size);
-            used += size;
-        }
-        return {scratch.data(), used};
-    }
-
-    void advance(std::size_t bytes) {
-        offset_ += bytes;
-        skip_finished();
-    }
-
- private:
-    void skip_finished() {
-        while (index_ < buffers_.size() && offset_ >= buffers_[index_].size()) offset_ -= buffers_[index_++].size();
-    }
-
-    std::span<const boost::asio::const_buffer> buffers_;
-    std::size_t index_ = 0;
-    std::size_t offset_ = 0;
-};
 
 /// An encrypted stream. It differs from a socket stream as follows:
 /// - A read returns eof only after the peer's close_notify. A close without that alert returns tls_truncated().
@@ -134,9 +86,8 @@ class TlsStream final : public Stream {
     template <class Call>
     SslResult call_ssl(Call call);
     SslResult receive(asio::mutable_buffer buffer, std::size_t& bytes);
-    SslResult send(TlsRecordPacker& records);
+    SslResult send(std::span<const asio::const_buffer> buffers, std::size_t& offset);
     Task<error_code> wait(Want want);
-    Task<void> yield();
     Want send_close_notify();
     Task<void> finish_shutdown();
     void discard_input();
