@@ -4,7 +4,6 @@
 
 #include <atomic>
 #include <chrono>
-#include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <mutex>
@@ -127,6 +126,12 @@ struct DatabaseOptions {
     std::string schema = "oncegate";  ///< PostgreSQL only
     milliseconds timeout{2000};       ///< the time limit for one batch
 };
+
+/// Returns the path in a URL such as sqlite:oncegate.db, sqlite:/var/lib/oncegate.db or sqlite:///var/lib/oncegate.db.
+/// Throws std::invalid_argument if the URL names no file.
+std::string sqlite_path(std::string_view url);
+
+bool is_postgres(std::string_view url);
 
 /// Returns whether two store URLs are equivalent apart from their passwords.
 bool same_database(const std::string& left, const std::string& right);

@@ -43,7 +43,6 @@ struct DequeueDue {
     Partition partition{};
     using Output = std::vector<DueRequest>;
     static constexpr std::string_view name = "dequeue_due";
-    static constexpr bool is_batched = false;
 };
 
 /// Finds a value for DequeueDue::until_ms that limits how many stored requests a dequeue scans. Skips `offset` requests
@@ -54,7 +53,6 @@ struct FindScanBound {
     std::size_t offset = 1000;
     using Output = std::optional<std::int64_t>;
     static constexpr std::string_view name = "find_scan_bound";
-    static constexpr bool is_batched = false;
 };
 
 /// Schedules the next delivery of a stored request after the delay `after`. If `after` is nullopt, the request becomes
@@ -80,7 +78,6 @@ struct Reschedule {
     std::uint32_t missing_route_count = 0;
     using Output = WriteResult;
     static constexpr std::string_view name = "reschedule";
-    static constexpr bool is_batched = false;
 };
 
 /// Deletes a stored request whose record was finished elsewhere or no longer exists. Also succeeds if there is no such
@@ -90,7 +87,6 @@ struct DropRequest {
     std::int64_t created_ms = 0;
     using Output = WriteResult;
     static constexpr std::string_view name = "drop_request";
-    static constexpr bool is_batched = false;
 };
 
 /// The status of a stored request, as shown to operators.
@@ -110,7 +106,6 @@ struct FindRequest {
     RecordId id{};
     using Output = std::optional<DeliveryStatus>;
     static constexpr std::string_view name = "find_request";
-    static constexpr bool is_batched = false;
 };
 
 /// Lists dead letters in ID order, starting with the first ID greater than `after`.
@@ -120,7 +115,6 @@ struct ListDeadLetters {
     Partition partition{};
     using Output = std::vector<DeliveryStatus>;
     static constexpr std::string_view name = "list_dead_letters";
-    static constexpr bool is_batched = false;
 };
 
 /// Finds the first stored request that has the same entity and sort key as a message and was created before it. Returns
@@ -132,7 +126,6 @@ struct FindEarlierRequest {
     Partition partition{};
     using Output = std::optional<DeliveryStatus>;
     static constexpr std::string_view name = "find_earlier_request";
-    static constexpr bool is_batched = false;
 };
 
 /// Acquires the delivery lock of an entity, the object (such as one customer) whose messages the `order` setting keeps
@@ -153,7 +146,6 @@ struct LockEntity {
     };
     using Output = Status;
     static constexpr std::string_view name = "lock_entity";
-    static constexpr bool is_batched = false;
 };
 
 /// Raises the stored sort key of an entity, so that LockEntity rejects older messages for the duration of `retention`.
@@ -167,7 +159,6 @@ struct AdvanceSequence {
     std::string replaces{};
     using Output = std::string;
     static constexpr std::string_view name = "advance_sequence";
-    static constexpr bool is_batched = false;
 };
 
 /// The progress of an attempt, as reported by the upstream.
@@ -183,7 +174,6 @@ struct PutCheckpoint {
     Checkpoint checkpoint;
     using Output = WriteResult;
     static constexpr std::string_view name = "put_checkpoint";
-    static constexpr bool is_batched = false;
 };
 
 struct GetCheckpoint {
@@ -191,7 +181,6 @@ struct GetCheckpoint {
     std::int64_t created_ms = 0;
     using Output = std::optional<Checkpoint>;
     static constexpr std::string_view name = "get_checkpoint";
-    static constexpr bool is_batched = false;
 };
 
 /// Lists one page of records with their effective states and without response bodies, roughly newest first. The listing
@@ -220,6 +209,13 @@ struct ListRecords {
     bool matches_state(core::State state) const {
         return states.empty() || std::find(states.begin(), states.end(), state) != states.end();
     }
+    /// Returns `id_prefix` followed by `filler` bytes.
+    RecordId padded_prefix(std::uint8_t filler) const {
+        RecordId id;
+        id.fill(filler);
+        std::copy_n(id_prefix.begin(), std::min(id_prefix.size(), id.size()), id.begin());
+        return id;
+    }
 
     struct Page {
         std::vector<Record> records;
@@ -228,7 +224,6 @@ struct ListRecords {
     Partition partition{};
     using Output = Page;
     static constexpr std::string_view name = "list_records";
-    static constexpr bool is_batched = false;
 };
 
 /// Limits on what one Reap deletes: the number of body chunks, and the total bytes of bodies that are not split into
@@ -256,7 +251,6 @@ struct Reap {
     Partition partition{};
     using Output = Reaped;
     static constexpr std::string_view name = "reap";
-    static constexpr bool is_batched = false;
 };
 
 /// The number of records in each effective state. A record whose stored request awaits delivery counts as in flight.
@@ -287,7 +281,6 @@ struct CountRecords {
     Partition partition{};
     using Output = std::optional<RecordCounts>;
     static constexpr std::string_view name = "count_records";
-    static constexpr bool is_batched = false;
 };
 
 /// The settings from which the routes with one ID derive their record IDs.
@@ -301,7 +294,6 @@ struct StoredRoute {
 struct ListRoutes {
     using Output = std::vector<StoredRoute>;
     static constexpr std::string_view name = "list_routes";
-    static constexpr bool is_batched = false;
 };
 
 /// Inserts or replaces rows in one transaction.
@@ -309,7 +301,6 @@ struct PutRoutes {
     std::vector<StoredRoute> rows;  ///< Sort these by ID, so that concurrent commands cannot deadlock.
     using Output = std::monostate;
     static constexpr std::string_view name = "put_routes";
-    static constexpr bool is_batched = false;
 };
 
 /// Succeeds if the database could execute a claim. Connects first if necessary.
@@ -317,7 +308,6 @@ struct Probe {
     Partition partition{};
     using Output = std::monostate;
     static constexpr std::string_view name = "probe";
-    static constexpr bool is_batched = false;
 };
 
 }  // namespace oncegate::store

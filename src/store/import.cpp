@@ -9,7 +9,6 @@
 #include <array>
 #include <boost/json/serialize.hpp>
 #include <boost/json/string_view.hpp>
-#include <charconv>
 #include <filesystem>
 #include <functional>
 #include <map>
@@ -25,12 +24,11 @@
 
 #include "base/clock.hpp"
 #include "base/crypto/hash.hpp"
+#include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 #include "core/record/log_id.hpp"
 #include "store/citus/placement.hpp"
-#include "store/open_database.hpp"
 #include "store/postgres/blocking.hpp"
-#include "store/sqlite/database.hpp"
 #include "store/sqlite/disk_space.hpp"
 #include "store/sqlite/schema.hpp"
 
@@ -99,7 +97,7 @@ bool has_json_nul(std::string_view json) {
 /// Returns the ID that the store with the log secret `secret` shows for a row of `records`.
 std::string imported_log_id(const ImportRow& record, const std::string& secret) {
     const auto id = base::from_hex<RecordId>(record.at("full_id").substr(2)).value_or(RecordId());
-    return fmt::format("{}", core::LogIdCodec(secret).encode_record(id));
+    return core::LogIdCodec(secret).encode_record(id);
 }
 
 /// A write transaction on a store. The destructor rolls it back, and all functions throw on error.
@@ -139,12 +137,7 @@ class ImportTransaction {
         return value;
     }
 
-    std::int64_t number(const std::string& sql) {
-        const auto digits = text(sql);
-        std::int64_t value = 0;
-        std::from_chars(digits.data(), digits.data() + digits.size(), value);
-        return value;
-    }
+    std::int64_t number(const std::string& sql) { return base::parse_integer<std::int64_t>(text(sql)).value_or(0); }
 
     /// Requires exactly the schema of this release, because the columns of a later one would be lost.
     void check_format(FoundSchema found, std::span<const Migration> migrations) {
@@ -187,7 +180,7 @@ class SqliteImportTransaction final : public ImportTransaction {
         value_or_throw(connection_->query_while(value_or_throw(connection_->prepare(sql)), read));
     }
 
-    std::int64_t now_ms() override { return host_clock_ms(); }
+    std::int64_t now_ms() override { return base::unix_time_ms(); }
     std::string identity() override { return file_.path(); }
 
  private:

@@ -1,10 +1,9 @@
 // Selects the database driver for a store URL.
 
-#include "store/open_database.hpp"
-
 #include <stdexcept>
 #include <string_view>
 
+#include "base/clock.hpp"
 #include "store/backend.hpp"
 #include "store/postgres/client/conninfo.hpp"
 #include "store/postgres/database.hpp"
@@ -38,14 +37,9 @@ bool same_database(const std::string& left, const std::string& right) {
 
 std::unique_ptr<Database> open_database(const DatabaseOptions& options) {
     const std::string_view url = options.url;
-    if (url.starts_with(sqlite_scheme)) return open_sqlite_database(sqlite_path(url), options.timeout, host_clock_ms);
-    if (is_postgres(url)) {
-        PostgresOptions postgres;
-        postgres.url = options.url;
-        postgres.schema = options.schema;
-        postgres.timeout = options.timeout;
-        return open_postgres_database(std::move(postgres));
-    }
+    if (url.starts_with(sqlite_scheme))
+        return open_sqlite_database(sqlite_path(url), options.timeout, base::unix_time_ms);
+    if (is_postgres(url)) return open_postgres_database(options);
     if (url == "none") throw std::invalid_argument("there is no database because store.url is none");
     throw std::invalid_argument("the store URL must start with sqlite: or postgresql://");
 }

@@ -6,7 +6,6 @@
 // its creation time.
 
 #include <chrono>
-#include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -14,7 +13,6 @@
 #include <string_view>
 #include <utility>
 #include <variant>
-#include <vector>
 
 #include "async/budget.hpp"
 #include "base/result.hpp"
@@ -157,7 +155,6 @@ struct Claim {
     async::ClientId client{};
     using Output = ClaimOutcome;
     static constexpr std::string_view name = "claim";
-    static constexpr bool is_batched = true;
 };
 
 enum class WriteResult : std::uint8_t {
@@ -179,7 +176,6 @@ struct Complete {
     By by = By::proxy;
     using Output = WriteResult;
     static constexpr std::string_view name = "complete";
-    static constexpr bool is_batched = true;
 };
 
 /// Deletes the record so that the key can be claimed again. Also succeeds if there is no record.
@@ -187,7 +183,6 @@ struct Release {
     FencingToken token;
     using Output = WriteResult;
     static constexpr std::string_view name = "release";
-    static constexpr bool is_batched = true;
 };
 
 /// Marks the outcome as unknown without waiting for the lease to expire.
@@ -200,7 +195,6 @@ struct MarkUnknown {
     std::optional<EndedAttempt> restore_attempt = std::nullopt;
     using Output = WriteResult;
     static constexpr std::string_view name = "mark_unknown";
-    static constexpr bool is_batched = true;
 };
 
 /// Extends the lease to the store's current time plus `lease`.
@@ -209,7 +203,6 @@ struct Renew {
     milliseconds lease{60'000};
     using Output = WriteResult;
     static constexpr std::string_view name = "renew";
-    static constexpr bool is_batched = true;
 };
 
 /// Stores one chunk of a large response body while the body streams. If the attempt never completes, its chunks are
@@ -220,7 +213,6 @@ struct PutChunk {
     std::string bytes;
     using Output = WriteResult;
     static constexpr std::string_view name = "put_chunk";
-    static constexpr bool is_batched = true;
 };
 
 /// Reads a record with its effective state. Returns nullopt if there is no row, or if the record and any tombstone have
@@ -234,7 +226,6 @@ struct Lookup {
     async::ClientId client{};  ///< as in Claim
     using Output = std::optional<Record>;
     static constexpr std::string_view name = "lookup";
-    static constexpr bool is_batched = true;
 };
 
 /// Reads one body chunk of a completed record. Returns nullopt if the record no longer exists or does not match both
@@ -247,7 +238,6 @@ struct GetChunk {
     async::ClientId client{};     ///< as in Claim
     using Output = std::optional<std::string>;
     static constexpr std::string_view name = "get_chunk";
-    static constexpr bool is_batched = true;
 };
 
 /// Deletes a record with its stored request and checkpoint on behalf of an operator. The result is stale if the record
@@ -267,7 +257,6 @@ struct Delete {
     bool invalidates = true;
     using Output = WriteResult;
     static constexpr std::string_view name = "delete";
-    static constexpr bool is_batched = true;
 };
 
 /// How long the store retains an invalidation.

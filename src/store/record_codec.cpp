@@ -1,7 +1,6 @@
 #include "store/record_codec.hpp"
 
 #include <algorithm>
-#include <concepts>
 #include <cstdint>
 
 namespace oncegate::store {

@@ -21,12 +21,20 @@
 
 namespace oncegate::store {
 
-/// One unit of work for the store. Each alternative declares the type of its result (`Output`), its metric label
-/// (`name`), and whether it can share a batch with other calls (`is_batched`).
+/// One unit of work for the store. Each alternative declares the type of its result (`Output`) and its metric label
+/// (`name`).
 using Call = std::variant<Claim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete, DequeueDue,
                           FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters, FindEarlierRequest,
                           LockEntity, AdvanceSequence, PutCheckpoint, GetCheckpoint, ListRecords, Reap, CountRecords,
                           ListRoutes, PutRoutes, Probe>;
+
+template <class C, class... Calls>
+inline constexpr bool is_call_among = (std::is_same_v<C, Calls> || ...);
+
+/// Whether a call can share a batch with other calls. This is true of all calls in store/operation.hpp.
+template <class C>
+inline constexpr bool is_batched_call =
+    is_call_among<C, Claim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete>;
 
 /// Holds the error of a call or its `Output`.
 using CallResult =

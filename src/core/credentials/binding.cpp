@@ -1,7 +1,5 @@
 #include "core/credentials/binding.hpp"
 
-#include <openssl/crypto.h>
-
 #include <algorithm>
 #include <array>
 #include <set>
@@ -94,10 +92,6 @@ std::string value_digest(std::string_view key, std::string_view name, std::span<
     return {digest.begin(), digest.begin() + value_digest_bytes};
 }
 
-bool digests_equal(std::string_view a, std::string_view b) {
-    return CRYPTO_memcmp(a.data(), b.data(), value_digest_bytes) == 0;
-}
-
 struct CredentialBinding {
     CredentialSet set = CredentialSet::all;
     std::string_view owner;
@@ -179,7 +173,7 @@ class CredentialComparison {
     bool has_original_value(const CredentialName& name, std::span<const std::string> values) const {
         const auto found = bound_.digests.find(name);
         if (found == bound_.digests.end()) return false;
-        return digests_equal(found->second, value_digest(key_, name.second, values)) ||
+        return base::equal_in_constant_time(found->second, value_digest(key_, name.second, values)) ||
                (name == forwarded_certificate && has_original_value(mesh_identity_entry, mesh_identity(values)));
     }
 
@@ -190,8 +184,7 @@ class CredentialComparison {
 
     bool was_set(const CredentialName& name, std::string_view value) const {
         return std::ranges::any_of(set_cookies_, [&](const http::SetCookie& cookie) {
-            return cookie.name == name.second && cookie.value.size() == value.size() &&
-                   CRYPTO_memcmp(cookie.value.data(), value.data(), value.size()) == 0;
+            return cookie.name == name.second && base::equal_in_constant_time(cookie.value, value);
         });
     }
 
@@ -245,11 +238,11 @@ bool has_same_caller(std::string_view key, const Record& earlier, const Record& 
     const auto is_kept = [&](const auto& item) { return after->digests.contains(item.first); };
     const auto is_known = [&](const auto& item) {
         const auto found = before->digests.find(item.first);
-        if (found != before->digests.end() && digests_equal(found->second, item.second)) return true;
+        if (found != before->digests.end() && base::equal_in_constant_time(found->second, item.second)) return true;
         return std::ranges::any_of(cookies, [&](const http::SetCookie& cookie) {
             const std::array values{std::string(cookie.value)};
             return item.first == CredentialName(CredentialKind::cookie, cookie.name) &&
-                   digests_equal(item.second, value_digest(key, cookie.name, values));
+                   base::equal_in_constant_time(item.second, value_digest(key, cookie.name, values));
         });
     };
     return std::ranges::all_of(before->digests, is_kept) && std::ranges::all_of(after->digests, is_known);

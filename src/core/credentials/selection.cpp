@@ -6,7 +6,6 @@
 #include "base/text/ascii.hpp"
 #include "core/credentials/names.hpp"
 #include "core/key/canonical.hpp"
-#include "core/record/scope.hpp"
 #include "http/cookie.hpp"
 #include "http/form/form.hpp"
 #include "http/routing/client_address.hpp"

@@ -6,7 +6,6 @@
 #include <boost/endian/conversion.hpp>
 #include "base/json/canonical_hash.hpp"
 #include "base/text/ascii.hpp"
-#include "core/key/canonical.hpp"
 #include "http/content_coding.hpp"
 #include "http/routing/variants.hpp"
 #include "http/target.hpp"

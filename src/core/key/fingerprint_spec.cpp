@@ -2,7 +2,6 @@
 // spec, so later versions of the proxy must be able to read this format.
 
 #include <algorithm>
-#include <cstdlib>
 
 #include <boost/url/encode.hpp>
 #include <boost/url/grammar/lut_chars.hpp>
@@ -31,38 +30,23 @@ std::string unescape(std::string_view word) {
     return http::decode_urlencoded(word, word.size(), http::UrlencodedBytes::Plus::is_plus);
 }
 
-std::optional<BodyComparison> parse_comparison(std::string_view word) {
-    for (const auto comparison : {BodyComparison::automatic, BodyComparison::bytes, BodyComparison::json}) {
-        if (word == to_string(comparison)) return comparison;
-    }
-    return std::nullopt;
+template <class Enum>
+std::optional<Enum> parse_enum(std::string_view word) {
+    const auto names = enum_names(Enum{});
+    const auto found = std::ranges::find(names, word);
+    return found == names.end() ? std::nullopt : std::optional(static_cast<Enum>(found - names.begin()));
 }
 
 void append_part(std::string& out, const FingerprintPart& part) {
-    switch (part.kind) {
-        case FingerprintPart::Kind::method: out.append(" method"); return;
-        case FingerprintPart::Kind::host: out.append(" host"); return;
-        case FingerprintPart::Kind::operation: out.append(" operation"); return;
-        case FingerprintPart::Kind::path: out.append(" path"); return;
-        case FingerprintPart::Kind::query: out.append(" query"); return;
-        case FingerprintPart::Kind::header: append_word(out, "header:", base::to_lower(part.name)); return;
-        case FingerprintPart::Kind::body: out.append(" body"); return;
-        case FingerprintPart::Kind::json: append_word(out, "json:", part.name); return;
-    }
-    std::abort();
+    if (part.kind == FingerprintPart::Kind::header) return append_word(out, "header:", base::to_lower(part.name));
+    if (part.kind == FingerprintPart::Kind::json) return append_word(out, "json:", part.name);
+    out.append(" ").append(to_string(part.kind));
 }
 
 std::optional<FingerprintPart> parse_spec_part(std::string_view word) {
-    using Kind = FingerprintPart::Kind;
-    if (word == "method") return FingerprintPart{Kind::method, {}, false};
-    if (word == "host") return FingerprintPart{Kind::host, {}, false};
-    if (word == "operation") return FingerprintPart{Kind::operation, {}, false};
-    if (word == "path") return FingerprintPart{Kind::path, {}, false};
-    if (word == "query") return FingerprintPart{Kind::query, {}, false};
-    if (word == "body") return FingerprintPart{Kind::body, {}, false};
-    if (word.starts_with("header:")) return FingerprintPart{Kind::header, unescape(word.substr(7)), true};
-    if (word.starts_with("json:")) return FingerprintPart{Kind::json, unescape(word.substr(5)), false};
-    return std::nullopt;
+    const auto kind = parse_enum<FingerprintPart::Kind>(base::take_until(word, ':'));
+    if (!kind) return std::nullopt;
+    return FingerprintPart{*kind, unescape(word), *kind == FingerprintPart::Kind::header};
 }
 
 std::vector<std::string_view> split_words(std::string_view text) {
@@ -93,7 +77,7 @@ std::optional<FingerprintRule> parse_fingerprint_spec(std::string_view spec) {
     }
     const auto words = split_words(spec);
     if (words.size() < 2 || words[0] != spec_version) return std::nullopt;
-    const auto body = parse_comparison(words[1]);
+    const auto body = parse_enum<BodyComparison>(words[1]);
     if (!body) return std::nullopt;
     rule.body = *body;
     rule.include.clear();

@@ -3,12 +3,11 @@
 #include "core/key/key.hpp"
 
 #include <algorithm>
-#include <cstdlib>
 #include <optional>
 
 #include <fmt/format.h>
+#include "base/text/ascii.hpp"
 #include "core/key/source.hpp"
-#include "core/key/syntax.hpp"
 #include "http/content_coding.hpp"
 
 namespace oncegate::core {
@@ -24,12 +23,8 @@ void append_key_part(std::string& compound, std::string_view part) {
     compound.append(1, part_marker).append(std::to_string(part.size())).append(":").append(part);
 }
 
-bool is_in_body(const KeyLocation& location) {
-    return location.kind == KeyLocation::Kind::json || location.kind == KeyLocation::Kind::form;
-}
-
 bool is_in_body(const KeyParts& parts) {
-    return std::any_of(parts.begin(), parts.end(), [](const KeyLocation& part) { return is_in_body(part); });
+    return has_kind(parts, KeyLocation::Kind::json) || has_kind(parts, KeyLocation::Kind::form);
 }
 
 /// Lists the parts of a compound key, for example "ce-source and ce-id".
@@ -112,9 +107,7 @@ KeyError undecodable_body_error(http::DecodeError error) {
 
 }  // namespace
 
-bool reads_body(const KeyRule& rule) {
-    return std::any_of(rule.from.begin(), rule.from.end(), [](const KeyParts& parts) { return is_in_body(parts); });
-}
+bool reads_body(const KeyRule& rule) { return std::ranges::any_of(rule.from, is_in_body); }
 
 bool uses_signed_content(const KeyRule& rule) {
     return !rule.from.empty() && rule.from.back() == KeyParts{{KeyLocation::Kind::signed_content, {}}};
@@ -182,13 +175,9 @@ std::string join_key(const std::vector<std::string>& parts) {
 std::vector<std::string_view> key_parts(std::string_view key) {
     if (!key.starts_with(part_marker)) return {key};
     std::vector<std::string_view> parts;
-    while (key.starts_with(part_marker)) {
-        const auto colon = key.find(':');
-        if (colon == std::string_view::npos) break;
-        std::size_t length = 0;
-        for (const char c : key.substr(1, colon - 1)) length = length * 10 + static_cast<std::size_t>(c - '0');
-        parts.push_back(key.substr(colon + 1, length));
-        key.remove_prefix(std::min(colon + 1 + length, key.size()));
+    while (base::consume(key, part_marker)) {
+        const auto length = base::parse_integer<std::size_t>(base::take_until(key, ':')).value_or(0);
+        key.remove_prefix(parts.emplace_back(key.substr(0, length)).size());
     }
     return parts;
 }

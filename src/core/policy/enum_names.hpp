@@ -1,5 +1,6 @@
 #pragma once
-// The names of policy enumerators in the configuration file and on the policy page.
+// The names of policy enumerators in the configuration file and on the policy page. Records store those of
+// FingerprintPart::Kind and BodyComparison, which therefore must not change.
 
 #include <array>
 #include <string_view>

@@ -25,19 +25,12 @@ Escaping escaping_for(std::string_view content_type) {
     return Escaping::plain;
 }
 
-/// Escapes `text` for use in a JSON string, without adding quotes.
-std::string json_escape(std::string_view text) {
+/// Escapes `text` without adding quotes.
+std::string escape_value(Escaping escaping, std::string_view text) {
+    if (escaping == Escaping::plain) return std::string(text);
+    if (escaping == Escaping::markup) return base::html_escape(text);
     const auto quoted = boost::json::serialize(boost::json::string(text));
     return quoted.substr(1, quoted.size() - 2);
-}
-
-std::string escape_value(Escaping escaping, std::string_view text) {
-    switch (escaping) {
-        case Escaping::json: return json_escape(text);
-        case Escaping::markup: return base::html_escape(text);
-        case Escaping::plain: break;
-    }
-    return std::string(text);
 }
 
 bool is_placeholder_char(char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_'; }

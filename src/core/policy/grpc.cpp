@@ -3,6 +3,9 @@
 #include <fmt/format.h>
 
 #include <array>
+#include <boost/url/encode.hpp>
+#include <boost/url/grammar/lut_chars.hpp>
+#include <boost/url/grammar/vchars.hpp>
 #include <cstdlib>
 
 #include "base/text/ascii.hpp"
@@ -78,15 +81,8 @@ GrpcCode grpc_code(const Problem& problem) {
 
 /// Percent-encodes `text` as the protocol requires for grpc-message.
 std::string encode_grpc_message(std::string_view text) {
-    std::string out;
-    for (const char c : text) {
-        if (c >= ' ' && c <= '~' && c != '%') {
-            out.push_back(c);
-        } else {
-            out.append(fmt::format("%{:02X}", static_cast<unsigned char>(c)));
-        }
-    }
-    return out;
+    static constexpr auto unescaped = boost::urls::grammar::lut_chars(boost::urls::grammar::vchars) + ' ' - '%';
+    return boost::urls::encode(text, unescaped);
 }
 
 }  // namespace

@@ -100,25 +100,22 @@ void grpc(Policy& policy) {
 }
 
 struct Preset {
-    std::string name;
+    std::string_view name;
     void (*apply)(Policy&);
 };
 
-const std::vector<Preset>& presets() {
-    static const std::vector<Preset> all{
-        {"ietf", [](Policy&) {}}, {"stripe-v1", stripe_v1},
-        {"stripe-v2", stripe_v2}, {"brandur", brandur},
-        {"toss", toss},           {"aws-client-token", aws_client_token},
-        {"webhook", webhook},     {"cloudevents", cloudevents},
-        {"grpc", grpc},
-    };
-    return all;
-}
+constexpr Preset presets[] = {
+    {"ietf", [](Policy&) {}}, {"stripe-v1", stripe_v1},
+    {"stripe-v2", stripe_v2}, {"brandur", brandur},
+    {"toss", toss},           {"aws-client-token", aws_client_token},
+    {"webhook", webhook},     {"cloudevents", cloudevents},
+    {"grpc", grpc},
+};
 
 }  // namespace
 
 std::optional<Policy> preset(std::string_view name) {
-    for (const auto& candidate : presets()) {
+    for (const auto& candidate : presets) {
         if (candidate.name != name) continue;
         Policy policy;
         policy.preset = candidate.name;
@@ -128,12 +125,9 @@ std::optional<Policy> preset(std::string_view name) {
     return std::nullopt;
 }
 
-const std::vector<std::string>& preset_names() {
-    static const std::vector<std::string> names = [] {
-        std::vector<std::string> all;
-        for (const auto& candidate : presets()) all.push_back(candidate.name);
-        return all;
-    }();
+std::vector<std::string> preset_names() {
+    std::vector<std::string> names;
+    for (const auto& candidate : presets) names.emplace_back(candidate.name);
     return names;
 }
 

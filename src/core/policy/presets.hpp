@@ -15,6 +15,6 @@ namespace oncegate::core {
 std::optional<Policy> preset(std::string_view name);
 
 /// Returns the preset names. The first one is the default.
-const std::vector<std::string>& preset_names();
+std::vector<std::string> preset_names();
 
 }  // namespace oncegate::core

@@ -119,12 +119,9 @@ std::string_view title(ProblemKind kind) { return entry(kind).title; }
 
 std::string_view explanation(ProblemKind kind) { return entry(kind).explanation; }
 
-const std::vector<ProblemKind>& all_problem_kinds() {
-    static const auto kinds = [] {
-        std::vector<ProblemKind> all;
-        for (const auto& row : problem_table) all.push_back(row.kind);
-        return all;
-    }();
+std::vector<ProblemKind> all_problem_kinds() {
+    std::vector<ProblemKind> kinds;
+    for (const auto& row : problem_table) kinds.push_back(row.kind);
     return kinds;
 }
 

@@ -38,7 +38,7 @@ enum class ProblemKind : std::uint8_t {
 /// Returns the fragment of the problem type URI, such as "key-missing". It is also the value of `code`.
 std::string_view fragment(ProblemKind kind);
 /// Returns all problem kinds in declaration order.
-const std::vector<ProblemKind>& all_problem_kinds();
+std::vector<ProblemKind> all_problem_kinds();
 /// Returns the status that is used unless the problem overrides it.
 int default_status(ProblemKind kind);
 /// Returns a short summary that is the same for every occurrence (RFC 9457 §3.1.3).

@@ -2,7 +2,6 @@
 // Decides how to handle a keyed request from its policy and any existing record. The decision uses no I/O and no
 // clock; idempotency::Handler performs the resulting action.
 
-#include <optional>
 #include <variant>
 
 #include "core/policy/policy.hpp"

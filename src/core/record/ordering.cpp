@@ -32,11 +32,15 @@ std::optional<SortValue> read_sort_value(const base::JsonDocument& document, std
     return SortValue{SortValue::Kind::text, std::string(text)};
 }
 
+/// Returns whether `text` equals `form`, in which '0' stands for any digit.
+bool has_form(std::string_view text, std::string_view form) {
+    return std::ranges::equal(text, form,
+                              [](char c, char wanted) { return wanted == '0' ? base::is_digit(c) : c == wanted; });
+}
+
 /// Returns whether newer values of this format sort later byte by byte: a ULID, or text that starts with YYYY-MM-DD.
 bool sorts_bytewise(std::string_view text) {
-    const auto matches = [](char pattern, char c) { return pattern == '0' ? base::is_digit(c) : c == pattern; };
-    constexpr std::string_view date = "0000-00-00";
-    if (std::ranges::equal(date, text.substr(0, date.size()), matches)) return true;
+    if (has_form(text.substr(0, 10), "0000-00-00")) return true;
     return text.size() == 26 && text.starts_with('0') &&
            text.find_first_not_of("0123456789ABCDEFGHJKMNPQRSTVWXYZ") == std::string_view::npos;
 }
@@ -76,57 +80,12 @@ void append_integer(std::string& out, std::string_view digits) {
     if (negative) invert_bytes(out, begin);
 }
 
-/// Reads the fixed-width fields and separators of a timestamp.
-class TimestampReader {
- public:
-    explicit TimestampReader(std::string_view text) : rest_(text) {}
+int two_digits(std::string_view text, std::size_t at) { return (text[at] - '0') * 10 + (text[at + 1] - '0'); }
 
-    int number(std::size_t digits, int max) {
-        int value = 0;
-        for (; digits > 0; --digits) {
-            const char c = next_char();
-            valid_ = valid_ && base::is_digit(c);
-            value = value * 10 + (c - '0');
-        }
-        valid_ = valid_ && value <= max;
-        return valid_ ? value : 0;
-    }
-    void expect(std::string_view allowed) { valid_ = allowed.find(next_char()) != std::string_view::npos && valid_; }
-    bool next_is(char c) const { return rest_.starts_with(c); }
-    std::string_view digits() {
-        const auto found = base::take_while(rest_, base::is_digit);
-        valid_ = valid_ && !found.empty();
-        return found;
-    }
-    bool is_complete() const { return valid_ && rest_.empty(); }
-
- private:
-    char next_char() {
-        if (rest_.empty()) {
-            valid_ = false;
-            return '\0';
-        }
-        const char c = rest_.front();
-        rest_.remove_prefix(1);
-        return c;
-    }
-
-    std::string_view rest_;
-    bool valid_ = true;
-};
-
-/// Reads the UTC offset at the end of a timestamp.
-std::chrono::minutes read_offset(TimestampReader& reader) {
-    if (reader.next_is('Z') || reader.next_is('z')) {
-        reader.expect("Zz");
-        return std::chrono::minutes(0);
-    }
-    const int sign = reader.next_is('-') ? -1 : 1;
-    reader.expect("+-");
-    const int hours = reader.number(2, 23);
-    reader.expect(":");
-    const int minutes = reader.number(2, 59);
-    return std::chrono::minutes(sign * (hours * 60 + minutes));
+/// Parses a time of day or an offset in the form HH:MM.
+std::optional<std::chrono::minutes> parse_hours_and_minutes(std::string_view text) {
+    if (!has_form(text, "00:00") || two_digits(text, 0) > 23 || two_digits(text, 3) > 59) return std::nullopt;
+    return std::chrono::minutes(two_digits(text, 0) * 60 + two_digits(text, 3));
 }
 
 }  // namespace
@@ -170,27 +129,27 @@ std::string number_sort_key(std::string_view number) {
 }
 
 std::optional<Timestamp> parse_timestamp(std::string_view text) {
-    TimestampReader reader(text);
-    const std::chrono::year year(reader.number(4, 9999));
-    reader.expect("-");
-    const std::chrono::month month(static_cast<unsigned>(reader.number(2, 12)));
-    reader.expect("-");
-    const std::chrono::day day(static_cast<unsigned>(reader.number(2, 31)));
-    reader.expect("Tt ");
-    const std::chrono::hours hour(reader.number(2, 23));
-    reader.expect(":");
-    const std::chrono::minutes minute(reader.number(2, 59));
-    reader.expect(":");
-    const std::chrono::seconds second(reader.number(2, 60));  // 60 is a leap second
-    std::string_view fraction;
-    if (reader.next_is('.')) {
-        reader.expect(".");
-        fraction = reader.digits();
+    if (text.size() < 20 || !has_form(text.substr(0, 10), "0000-00-00") || !base::contains("Tt ", text.substr(10, 1)) ||
+        !has_form(text.substr(16, 3), ":00"))
+        return std::nullopt;
+    const std::chrono::year year(two_digits(text, 0) * 100 + two_digits(text, 2));
+    const auto date = year / two_digits(text, 5) / two_digits(text, 8);
+    const auto time = parse_hours_and_minutes(text.substr(11, 5));
+    const std::chrono::seconds second(two_digits(text, 17));
+    if (!date.ok() || !time || second.count() > 60) return std::nullopt;  // 60 is a leap second
+
+    Timestamp timestamp{std::chrono::sys_days(date) + *time + second, {}};
+    text.remove_prefix(19);
+    if (base::consume(text, '.')) {
+        timestamp.fraction = base::take_while(text, base::is_digit);
+        if (timestamp.fraction.empty()) return std::nullopt;
     }
-    const auto offset = read_offset(reader);
-    const std::chrono::year_month_day date(year, month, day);
-    if (!reader.is_complete() || !date.ok()) return std::nullopt;
-    return Timestamp{std::chrono::sys_days(date) + hour + minute + second - offset, fraction};
+    if (text == "Z" || text == "z") return timestamp;
+    if (!text.starts_with('+') && !text.starts_with('-')) return std::nullopt;
+    const auto offset = parse_hours_and_minutes(text.substr(1));
+    if (!offset) return std::nullopt;
+    timestamp.time += text.starts_with('-') ? *offset : -*offset;
+    return timestamp;
 }
 
 std::optional<std::string> timestamp_sort_key(std::string_view text) {

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <algorithm>
 #include <boost/url/encode.hpp>
 #include <boost/url/rfc/unreserved_chars.hpp>
 
@@ -29,10 +28,8 @@ bool is_safe_in_path(std::string_view value) {
 bool has_dot_segment(std::string_view target) {
     target = target.substr(0, target.find('?'));
     while (!target.empty()) {
-        const auto end = std::min(target.find('/'), target.size());
-        const auto segment = target.substr(0, end);
+        const auto segment = base::take_until(target, '/');
         if (segment == "." || segment == "..") return true;
-        target.remove_prefix(std::min(end + 1, target.size()));
     }
     return false;
 }

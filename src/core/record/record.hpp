@@ -9,7 +9,6 @@
 #include <memory>
 #include <optional>
 #include <string>
-#include <string_view>
 
 #include "core/key/fingerprint.hpp"
 #include "http/message.hpp"

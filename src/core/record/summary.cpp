@@ -109,9 +109,8 @@ std::optional<RequestSummary> decode_summary(std::string_view bytes) {
     if (!base::consume(bytes, summary_version) || !bytes.ends_with('\0') || !base::is_utf8(bytes)) return std::nullopt;
     std::vector<std::string> values;
     while (!bytes.empty()) {
-        const auto& value = values.emplace_back(bytes.substr(0, bytes.find('\0')));
+        const auto& value = values.emplace_back(base::take_until(bytes, '\0'));
         if (std::ranges::any_of(value, base::is_control)) return std::nullopt;
-        bytes.remove_prefix(value.size() + 1);
     }
     if (values.size() < summary_members || (values.size() - summary_members) % 2 != 0) return std::nullopt;
     RequestSummary summary{values[0], values[1], values[2], values[3], values[4], {}};

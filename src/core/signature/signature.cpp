@@ -4,7 +4,6 @@
 
 #include <algorithm>
 
-#include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 #include "http/routing/connection_options.hpp"

@@ -91,17 +91,13 @@ void ResponseCache::insert(std::shared_ptr<const Record> record, Instant started
     if (started < shard.not_before) return;
     // After the capacity has fallen, resize() removes the excess, so that no request pays for it.
     const auto target = std::max(capacity, shard.counts.bytes);
-    const auto [position, is_new] = shard.by_id.try_emplace(id, node.begin());
-    if (!is_new) {
-        if (deadline <= position->second->deadline) return;  // The cached entry is at least as recent.
-        shard.counts.bytes -= position->second->bytes;
-        --shard.counts.records;
-        removed.splice(removed.begin(), shard.entries, position->second);
-        position->second = node.begin();
+    if (const auto found = shard.by_id.find(id); found != shard.by_id.end()) {
+        if (deadline <= found->second->deadline) return;  // The cached entry is at least as recent.
+        remove_entry(shard, found->second, removed);
     }
+    shard.by_id.emplace(id, node.begin());
     shard.entries.splice(shard.entries.begin(), node);
     shard.counts.bytes += bytes;
-    ++shard.counts.records;
     while (shard.counts.bytes > target) {
         ++shard.counts.evictions;
         remove_entry(shard, std::prev(shard.entries.end()), removed);
@@ -138,7 +134,7 @@ ResponseCache::Counts ResponseCache::counts() const {
     for (const auto& shard : shards_) {
         const std::lock_guard lock(shard.mutex);
         total.bytes += shard.counts.bytes;
-        total.records += shard.counts.records;
+        total.records += shard.by_id.size();
         total.hits += shard.counts.hits;
         total.misses += shard.counts.misses;
         total.stale += shard.counts.stale;
@@ -150,7 +146,6 @@ ResponseCache::Counts ResponseCache::counts() const {
 /// Moves `entry` from the shard to `out`. The caller must hold the shard's mutex.
 void ResponseCache::remove_entry(Shard& shard, Entries::iterator entry, Entries& out) {
     shard.counts.bytes -= entry->bytes;
-    --shard.counts.records;
     shard.by_id.erase(entry->record->id);
     out.splice(out.begin(), shard.entries, entry);
 }

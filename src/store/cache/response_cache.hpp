@@ -7,7 +7,6 @@
 // the local monotonic clock.
 
 #include <atomic>
-#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <list>
@@ -17,7 +16,6 @@
 #include <vector>
 
 #include "base/clock.hpp"
-#include "store/batch_plan.hpp"
 #include "store/operation.hpp"
 
 namespace oncegate::store {

@@ -152,15 +152,15 @@ StoreResult<void> EncryptedStore::seal(Claim& operation) {
     if (cipher.keys().empty()) return {};
     if (!operation.summary.empty()) {
         const auto summary = cipher.seal(request_part(AssociatedData::Kind::summary, operation.id), operation.summary);
-        if (summary.has_error()) return encryption_error("a request", summary.error().detail);
+        if (summary.has_error()) return encryption_error("a request", summary.error().message);
         operation.summary = std::string(1, encrypted_request_marker).append(*summary);
     }
     if (!operation.request) return {};
     const auto& plain = *operation.request;
     const auto head = cipher.seal(request_part(AssociatedData::Kind::request_head, operation.id), plain.head);
-    if (head.has_error()) return encryption_error("a request", head.error().detail);
+    if (head.has_error()) return encryption_error("a request", head.error().message);
     auto body = cipher.seal(request_part(AssociatedData::Kind::request_body, operation.id), plain.body);
-    if (body.has_error()) return encryption_error("a request", body.error().detail);
+    if (body.has_error()) return encryption_error("a request", body.error().message);
     auto encrypted = std::make_shared<StoredRequest>();
     encrypted->head = std::string(1, encrypted_request_marker).append(*head);
     encrypted->body = std::move(*body);
@@ -179,14 +179,14 @@ StoreResult<void> EncryptedStore::seal(Complete& operation) {
     const auto& plain = *operation.response;
     const auto part = response_part(AssociatedData::Kind::body, operation.token);
     auto head = cipher.seal(head_part(part, plain), encode_head(plain));
-    if (head.has_error()) return encryption_error("a response", head.error().detail);
+    if (head.has_error()) return encryption_error("a response", head.error().message);
     auto encrypted = std::make_shared<StoredResponse>();
     encrypted->sealed_head = std::move(*head);
     encrypted->chunks = plain.chunks;
     encrypted->body_bytes = plain.body_bytes;
     if (!plain.body.empty()) {
         auto body = cipher.seal(part, plain.body);
-        if (body.has_error()) return encryption_error("a response", body.error().detail);
+        if (body.has_error()) return encryption_error("a response", body.error().message);
         encrypted->body = std::move(*body);
     }
     operation.response = std::move(encrypted);
@@ -203,7 +203,7 @@ StoreResult<void> EncryptedStore::seal(PutChunk& operation) {
     auto part = response_part(AssociatedData::Kind::chunk, operation.token);
     part.number = operation.index;
     auto encrypted = cipher.seal(part, operation.bytes);
-    if (encrypted.has_error()) return encryption_error("a response", encrypted.error().detail);
+    if (encrypted.has_error()) return encryption_error("a response", encrypted.error().message);
     operation.bytes = std::string(1, encrypted_chunk).append(*encrypted);
     return {};
 }
@@ -214,7 +214,7 @@ StoreResult<StoredResponse> EncryptedStore::open_head(const Record& record) {
     const auto& encrypted = *record.response;
     const AssociatedData part{AssociatedData::Kind::head, record.id, record.created_ms, record.attempt, 0, 0};
     const auto head = cipher().open(head_part(part, encrypted), encrypted.sealed_head);
-    if (head.has_error()) return decryption_error(record.id, head.error().detail);
+    if (head.has_error()) return decryption_error(record.id, head.error().message);
     auto plain = decode_head(*head);
     if (!plain || !plain->sealed_head.empty())
         return decryption_error(record.id, "the response head has an unsupported format");
@@ -230,7 +230,7 @@ StoreResult<void> EncryptedStore::open(Record& record) {
     if (const auto& encrypted = record.response->body; !encrypted.empty()) {
         const AssociatedData part{AssociatedData::Kind::body, record.id, record.created_ms, record.attempt, 0, 0};
         auto body = cipher().open(part, encrypted);
-        if (body.has_error()) return decryption_error(record.id, body.error().detail);
+        if (body.has_error()) return decryption_error(record.id, body.error().message);
         plain->body = std::move(*body);
     }
     // The length was authenticated with the head, so a removed body cannot be mistaken for an empty one.
@@ -271,7 +271,7 @@ StoreResult<void> EncryptedStore::open(const GetChunk& operation, std::string& c
     const AssociatedData part{AssociatedData::Kind::chunk, operation.id,    operation.created_ms,
                               operation.attempt,           operation.index, 0};
     auto plain = cipher().open(part, std::string_view(chunk).substr(1));
-    if (plain.has_error()) return decryption_error(operation.id, plain.error().detail);
+    if (plain.has_error()) return decryption_error(operation.id, plain.error().message);
     chunk = std::move(*plain);
     return {};
 }
@@ -281,9 +281,9 @@ StoreResult<void> EncryptedStore::open(DueRequest& due) {
     if (request.head.empty() || request.head.front() != encrypted_request_marker) return {};
     const auto sealed_head = std::string_view(request.head).substr(1);
     auto head = cipher().open(request_part(AssociatedData::Kind::request_head, due.id), sealed_head);
-    if (head.has_error()) return decryption_error(due.id, "stored request: " + head.error().detail);
+    if (head.has_error()) return decryption_error(due.id, "stored request: " + head.error().message);
     auto body = cipher().open(request_part(AssociatedData::Kind::request_body, due.id), request.body);
-    if (body.has_error()) return decryption_error(due.id, "stored request: " + body.error().detail);
+    if (body.has_error()) return decryption_error(due.id, "stored request: " + body.error().message);
     request.head = std::move(*head);
     request.body = std::move(*body);
     return {};

@@ -1,14 +1,12 @@
 #include "store/encryption/envelope.hpp"
 
+#include <fmt/format.h>
 #include <openssl/rand.h>
 
 #include <algorithm>
-#include <array>
 #include <climits>
-#include <concepts>
 #include <optional>
 
-#include "base/crypto/xaes.hpp"
 #include "store/record_codec.hpp"
 
 namespace oncegate::store {
@@ -17,27 +15,6 @@ namespace {
 constexpr char envelope_version = 1;
 constexpr std::size_t nonce_bytes = base::Xaes::nonce_bytes;
 constexpr std::size_t tag_bytes = base::Xaes::tag_bytes;
-
-/// Generates random nonces in bulk, because one RAND_bytes call costs more than encrypting a small value. Nonces are
-/// not secret, so buffering them is safe.
-class Nonces {
- public:
-    /// Returns a nonce that is valid until the next call, or an empty view if the random generator fails.
-    std::string_view next() {
-        if (used_ == buffer_.size()) {
-            if (RAND_bytes(reinterpret_cast<unsigned char*>(buffer_.data()), static_cast<int>(buffer_.size())) != 1)
-                return {};
-            used_ = 0;
-        }
-        const std::string_view nonce(buffer_.data() + used_, nonce_bytes);
-        used_ += nonce_bytes;
-        return nonce;
-    }
-
- private:
-    std::array<char, 64 * nonce_bytes> buffer_{};
-    std::size_t used_ = buffer_.size();
-};
 
 /// Serializes the associated data. Fields have fixed positions and sizes, so the encoding is unambiguous. `header` is
 /// the part of the envelope that precedes the nonce.
@@ -90,65 +67,59 @@ bool matches_key_check(const base::EncryptionKey& key, std::string_view check) {
                       [](std::uint8_t a, char b) { return a == static_cast<std::uint8_t>(b); });
 }
 
-using Kind = CipherError::Kind;
-
-CipherError encryption_error(Kind kind, std::string_view prefix, std::string_view key = {},
-                             std::string_view suffix = {}) {
-    return CipherError{kind, std::string(prefix).append(key).append(suffix)};
-}
-
 }  // namespace
 
-struct RecordCipher::Contexts {
-    std::vector<base::Xaes> ciphers;  ///< one per key, in key ring order
-    Nonces nonces;
-};
-
-RecordCipher::RecordCipher(std::shared_ptr<const base::KeyRing> keys)
-    : keys_(std::move(keys)), contexts_(std::make_unique<Contexts>()) {
-    for (const auto& key : keys_->keys()) contexts_->ciphers.emplace_back(key.bytes);
+RecordCipher::RecordCipher(std::shared_ptr<const base::KeyRing> keys) : keys_(std::move(keys)) {
+    for (const auto& key : keys_->keys()) ciphers_.emplace_back(key.bytes);
 }
 
-RecordCipher::~RecordCipher() = default;
-RecordCipher::RecordCipher(RecordCipher&&) noexcept = default;
-RecordCipher& RecordCipher::operator=(RecordCipher&&) noexcept = default;
+/// Returns a nonce that is valid until the next call, or an empty view if the random generator fails. Nonces are
+/// generated in bulk, because one RAND_bytes call costs more than encrypting a small value. They are not secret, so
+/// buffering them is safe.
+std::string_view RecordCipher::next_nonce() {
+    if (used_nonce_bytes_ == nonces_.size()) {
+        if (RAND_bytes(reinterpret_cast<unsigned char*>(nonces_.data()), sizeof nonces_) != 1) return {};
+        used_nonce_bytes_ = 0;
+    }
+    const std::string_view nonce(nonces_.data() + used_nonce_bytes_, nonce_bytes);
+    used_nonce_bytes_ += nonce_bytes;
+    return nonce;
+}
 
-Result<std::string, CipherError> RecordCipher::seal(const AssociatedData& part, std::string_view plain) {
-    if (plain.size() > INT_MAX - tag_bytes) return encryption_error(Kind::failed, "the value is too large");
-    const auto nonce = contexts_->nonces.next();
-    if (nonce.empty()) return encryption_error(Kind::failed, "cannot generate a random nonce");
+Result<std::string, Error> RecordCipher::seal(const AssociatedData& part, std::string_view plain) {
+    if (plain.size() > INT_MAX - tag_bytes) return Error{"the value is too large"};
+    const auto nonce = next_nonce();
+    if (nonce.empty()) return Error{"cannot generate a random nonce"};
     std::string out = envelope_header(keys_->keys().front());
     const auto associated = associated_data(out, part);
     const auto begin = out.size() + nonce.size();
     out.reserve(begin + plain.size() + tag_bytes);
     out.append(nonce);
     out.resize(begin + plain.size() + tag_bytes);
-    const bool encrypted = contexts_->ciphers.front().seal(nonce, associated, plain, out.data() + begin);
-    if (!encrypted) return encryption_error(Kind::failed, "OpenSSL encryption failed");
-    return out;
+    const bool encrypted = ciphers_.front().seal(nonce, associated, plain, out.data() + begin);
+    if (!encrypted) return Error{"OpenSSL encryption failed"};
+    return {boost::system::in_place_value, std::move(out)};
 }
 
-Result<std::string, CipherError> RecordCipher::open(const AssociatedData& part, std::string_view ciphertext) {
+Result<std::string, Error> RecordCipher::open(const AssociatedData& part, std::string_view ciphertext) {
     const auto envelope = parse_envelope(ciphertext);
-    if (!envelope)
-        return encryption_error(Kind::corrupt, "the encrypted data is corrupt or has an unsupported version");
+    if (!envelope) return Error{"the encrypted data is corrupt or has an unsupported version"};
     const auto id = envelope->key_id;
     const auto& keys = keys_->keys();
-    if (keys.empty())
-        return encryption_error(Kind::no_key, "encrypted with key ", id, ", but store.encryption_key_file is not set");
+    if (keys.empty()) return Error{fmt::format("encrypted with key {}, but store.encryption_key_file is not set", id)};
     const auto found = std::find_if(keys.begin(), keys.end(), [&](const auto& key) { return key.id == id; });
     if (found == keys.end())
-        return encryption_error(Kind::no_key, "encrypted with key ", id, ", which is not in store.encryption_key_file");
+        return Error{fmt::format("encrypted with key {}, which is not in store.encryption_key_file", id)};
     if (!matches_key_check(*found, envelope->check))
-        return encryption_error(Kind::wrong_key, "key ", id,
-                                " in store.encryption_key_file differs from the key that encrypted the data");
+        return Error{
+            fmt::format("key {} in store.encryption_key_file differs from the key that encrypted the data", id)};
     std::string plain(envelope->ciphertext.size() - tag_bytes, '\0');
-    auto& cipher = contexts_->ciphers[static_cast<std::size_t>(found - keys.begin())];
+    auto& cipher = ciphers_[static_cast<std::size_t>(found - keys.begin())];
     const auto associated = associated_data(envelope->header, part);
     const bool decrypted = cipher.open(envelope->nonce, associated, envelope->ciphertext, plain.data());
-    if (decrypted) return plain;
-    return encryption_error(Kind::corrupt, "decryption with key ", id,
-                            " failed: the data is corrupt, modified or from another record");
+    if (decrypted) return {boost::system::in_place_value, std::move(plain)};
+    return Error{
+        fmt::format("decryption with key {} failed: the data is corrupt, modified or from another record", id)};
 }
 
 }  // namespace oncegate::store

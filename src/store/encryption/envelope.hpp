@@ -8,6 +8,7 @@
 //
 // Values are not padded, so the ciphertext reveals the length of the plaintext.
 
+#include <array>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -15,6 +16,7 @@
 #include <vector>
 
 #include "base/crypto/key_ring.hpp"
+#include "base/crypto/xaes.hpp"
 #include "base/result.hpp"
 #include "core/record/record.hpp"
 
@@ -31,39 +33,31 @@ struct AssociatedData {
     std::uint64_t body_bytes = 0;  ///< set only for a response head
 };
 
-/// An encryption or decryption error, for the log. It may contain a key ID but never any plaintext.
-struct CipherError {
-    enum class Kind : std::uint8_t {
-        failed,     ///< encryption failed, for example because the value is too large
-        no_key,     ///< the key ring has no key with the required ID
-        wrong_key,  ///< the key with that ID differs from the one used for encryption
-        corrupt,    ///< the value is malformed or failed authentication
-    };
-    Kind kind = Kind::failed;
-    std::string detail;
-};
-
-/// Encrypts and decrypts with one key ring. Not thread-safe, because it reuses OpenSSL contexts between calls.
+/// Encrypts and decrypts with one key ring. Not thread-safe, because it reuses OpenSSL contexts between calls. An error
+/// message may contain a key ID but never any plaintext.
 class RecordCipher {
  public:
     explicit RecordCipher(std::shared_ptr<const base::KeyRing> keys);
-    ~RecordCipher();
-    RecordCipher(RecordCipher&&) noexcept;
-    RecordCipher& operator=(RecordCipher&&) noexcept;
+    /// The class is move-only, because a copy would repeat the buffered nonces.
+    RecordCipher(RecordCipher&&) = default;
+    RecordCipher& operator=(RecordCipher&&) = default;
 
     const base::KeyRing& keys() const { return *keys_; }
 
     /// Encrypts `plain` with the first key of the ring, which must not be empty. The result consists of the format
     /// version, key ID, key check value, nonce, ciphertext and tag.
-    Result<std::string, CipherError> seal(const AssociatedData& part, std::string_view plain);
+    Result<std::string, Error> seal(const AssociatedData& part, std::string_view plain);
 
     /// Decrypts the output of seal(). Fails if the key is missing or wrong, the data is corrupt, or `part` differs.
-    Result<std::string, CipherError> open(const AssociatedData& part, std::string_view ciphertext);
+    Result<std::string, Error> open(const AssociatedData& part, std::string_view ciphertext);
 
  private:
-    struct Contexts;
+    std::string_view next_nonce();
+
     std::shared_ptr<const base::KeyRing> keys_;
-    std::unique_ptr<Contexts> contexts_;
+    std::vector<base::Xaes> ciphers_;  ///< one per key, in key ring order
+    std::array<char, 64 * base::Xaes::nonce_bytes> nonces_{};
+    std::size_t used_nonce_bytes_ = nonces_.size();
 };
 
 }  // namespace oncegate::store

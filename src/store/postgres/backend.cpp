@@ -4,14 +4,12 @@
 #include <optional>
 #include <random>
 #include <utility>
-#include <vector>
 
 #include "base/clock.hpp"
 #include "net/resolver.hpp"
 #include "store/citus/router.hpp"
 #include "store/postgres/batch.hpp"
 #include "store/postgres/client/connection.hpp"
-#include "store/postgres/commands.hpp"
 #include "store/postgres/parameters.hpp"
 
 namespace oncegate::store {

@@ -22,8 +22,8 @@ inline constexpr milliseconds pg_dns_ttl{0};
 
 /// The state that all backends of one database share across threads.
 struct PgSetup {
-    PgSetup(const std::string& url, std::string schema_name, milliseconds limit)
-        : address(url), schema(std::move(schema_name)), timeout(limit) {}
+    explicit PgSetup(const DatabaseOptions& options)
+        : address(options.url), schema(options.schema), timeout(options.timeout) {}
 
     ConnectionInfo address;
     const std::string schema;

@@ -5,14 +5,13 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <charconv>
 #include <chrono>
 #include <functional>
 #include <string>
-#include <string_view>
 #include <utility>
 
 #include "base/clock.hpp"
+#include "base/text/ascii.hpp"
 #include "store/backend.hpp"
 #include "store/migrations.hpp"
 #include "store/postgres/client/binary.hpp"
@@ -44,21 +43,16 @@ class BlockingPg {
     void run(const std::string& sql) { run(sql, timeout_); }
     void run(const std::string& sql, milliseconds limit) { query(sql, nullptr, limit); }
 
-    /// Runs a query with one parameter and returns its integer result, or -1 on error or if there is no row.
-    int query_int(const std::string& sql, const std::string& parameter) {
-        const auto result = query(sql, parameter.c_str(), timeout_);
-        if (!result || PQntuples(result.get()) == 0) return -1;
-        const std::string_view text(PQgetvalue(result.get(), 0, 0));
-        int value = -1;
-        std::from_chars(text.data(), text.data() + text.size(), value);
-        return value;
-    }
-
     /// Runs a query and returns its text result, or an empty string on error or if there is no row.
-    std::string query_text(const std::string& sql) {
-        const auto result = query(sql, nullptr, timeout_);
+    std::string query_text(const std::string& sql, const char* parameter = nullptr) {
+        const auto result = query(sql, parameter, timeout_);
         if (!result || PQntuples(result.get()) == 0) return {};
         return PQgetvalue(result.get(), 0, 0);
+    }
+
+    /// Runs a query and returns its integer result, or -1 on error or if there is no row.
+    int query_int(const std::string& sql, const char* parameter = nullptr) {
+        return base::parse_integer<int>(query_text(sql, parameter)).value_or(-1);
     }
 
     /// Runs statements and returns the rows of the last one in text format, or null on error.
@@ -145,11 +139,10 @@ class BlockingPg {
 
 /// Describes the contents of `schema`. The result is meaningless if the connection has an error afterwards.
 inline FoundSchema read_schema(BlockingPg& database, const std::string& schema) {
-    const int tables = database.query_int(sql_text(Sql::find_tables), schema);
+    const int tables = database.query_int(sql_text(Sql::find_tables), schema.c_str());
     if (tables < 2) return {tables > 0, 0};
-    const auto sql =
-        "SELECT coalesce(max(version), 0) FROM " + pg_identifier(schema) + ".schema_migrations WHERE version > $1::int";
-    return {true, std::max(0, database.query_int(sql, "0"))};
+    const auto sql = "SELECT max(version) FROM " + pg_identifier(schema) + ".schema_migrations";
+    return {true, std::max(0, database.query_int(sql))};
 }
 
 }  // namespace oncegate::store

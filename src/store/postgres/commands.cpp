@@ -2,16 +2,11 @@
 
 #include <algorithm>
 #include <functional>
-#include <map>
 #include <numeric>
 #include <span>
-#include <string>
 #include <type_traits>
-#include <utility>
-#include <vector>
 
 #include "store/citus/placement.hpp"
-#include "store/postgres/parameters.hpp"
 #include "store/postgres/rows.hpp"
 
 namespace oncegate::store {
@@ -173,7 +168,7 @@ class PgCommand {
 
     /// The backend runs probes and batched calls itself.
     template <class C>
-    requires(C::is_batched || std::is_same_v<C, Probe>) static Reply run(const C&) {
+    requires(is_batched_call<C> || std::is_same_v<C, Probe>) static Reply run(const C&) {
         co_return not_applied(StoreError::Kind::rejected, "the call is not a command");
     }
 

@@ -9,7 +9,6 @@
 #include <exception>
 #include <mutex>
 #include <optional>
-#include <string_view>
 #include <utility>
 
 #include "base/clock.hpp"
@@ -105,7 +104,7 @@ StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema
     database.run(migration_lock_sql);
     // Check for the schema first, because CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even when the
     // schema exists.
-    if (database.query_int("SELECT count(*) FROM pg_catalog.pg_namespace WHERE nspname = $1", schema) == 0)
+    if (database.query_int("SELECT count(*) FROM pg_catalog.pg_namespace WHERE nspname = $1", schema.c_str()) == 0)
         database.run("CREATE SCHEMA " + pg_identifier(schema));
     database.run(search_path_sql(schema));
     const auto found = read_schema(database, schema);
@@ -127,9 +126,7 @@ StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema
 
 class PgDatabase final : public Database {
  public:
-    explicit PgDatabase(PostgresOptions options) : options_(std::move(options)) {
-        setup_ = std::make_shared<PgSetup>(options_.url, options_.schema, options_.timeout);
-    }
+    explicit PgDatabase(const DatabaseOptions& options) : setup_(std::make_shared<PgSetup>(options)) {}
 
     void set_url(const std::string& url) override { setup_->address.replace(url); }
 
@@ -152,9 +149,9 @@ class PgDatabase final : public Database {
     bool has_concurrent_writers() const override { return true; }
 
     StoreResult<void> migrate_schema() override {
-        BlockingPg database(connector_.connect(*setup_), options_.timeout);
+        BlockingPg database(connector_.connect(*setup_), setup_->timeout);
         for (int tries = 1;; ++tries) {
-            auto result = run_migrations(database, options_.schema);
+            auto result = run_migrations(database, setup_->schema);
             if (result) return read_placement(database);
             if (!database.is_lock_error()) return result;  // Closing the connection rolls the transaction back.
             if (tries == tries_max)
@@ -164,39 +161,38 @@ class PgDatabase final : public Database {
                         " (another session, such as a migration or backup, holds a lock; try again later)");
             database.clear_error();
             database.run("ROLLBACK");
-            database.run(pause_sql, options_.timeout + std::chrono::seconds(1));
+            database.run(pause_sql, setup_->timeout + std::chrono::seconds(1));
         }
     }
 
     std::string migration_sql() const override {
-        std::string sql = "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + pg_identifier(options_.schema) + ";\n" +
-                          search_path_sql(options_.schema) + lock_timeout_sql + versions_sql + "\n";
+        std::string sql = "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + pg_identifier(setup_->schema) + ";\n" +
+                          search_path_sql(setup_->schema) + lock_timeout_sql + versions_sql + "\n";
         for (const auto& migration : postgres_migrations()) sql.append(migration_script(migration)).append("\n");
         return sql + "COMMIT;\n";
     }
 
     StoreResult<void> check_schema() override {
-        BlockingPg database(connector_.connect(*setup_), options_.timeout);
-        const auto found = read_schema(database, options_.schema);
+        BlockingPg database(connector_.connect(*setup_), setup_->timeout);
+        const auto found = read_schema(database, setup_->schema);
         if (!database.status()) return database.status();
         if (auto result = check_version(found); !result) return result;
         return read_placement(database);
     }
 
     std::string log_secret() override {
-        BlockingPg database(connector_.connect(*setup_), options_.timeout);
-        return database.query_text("SELECT secret FROM " + pg_identifier(options_.schema) + ".log_secret");
+        BlockingPg database(connector_.connect(*setup_), setup_->timeout);
+        return database.query_text("SELECT secret FROM " + pg_identifier(setup_->schema) + ".log_secret");
     }
 
  private:
     StoreResult<void> read_placement(BlockingPg& database) {
         // A string of several statements is one transaction.
-        const auto rows = database.query_rows(search_path_sql(options_.schema) + sql_text(Sql::list_partitions));
+        const auto rows = database.query_rows(search_path_sql(setup_->schema) + sql_text(Sql::list_partitions));
         if (rows) setup_->placement.update(rows);
         return database.status();
     }
 
-    PostgresOptions options_;
     std::shared_ptr<PgSetup> setup_;
     BlockingConnector connector_;
 };
@@ -204,12 +200,12 @@ class PgDatabase final : public Database {
 }  // namespace
 
 StoreResult<PgConn> connect_blocking(const DatabaseOptions& options) {
-    PgSetup setup(options.url, options.schema, options.timeout);
+    PgSetup setup(options);
     return BlockingConnector().connect(setup);
 }
 
-std::unique_ptr<Database> open_postgres_database(PostgresOptions options) {
-    return std::make_unique<PgDatabase>(std::move(options));
+std::unique_ptr<Database> open_postgres_database(const DatabaseOptions& options) {
+    return std::make_unique<PgDatabase>(options);
 }
 
 }  // namespace oncegate::store

@@ -3,8 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
-#include <chrono>
 #include <functional>
 #include <iterator>
 #include <map>
@@ -32,30 +30,15 @@ struct ListPosition {
     friend auto operator<=>(const ListPosition&, const ListPosition&) = default;
 };
 
-/// Returns `prefix` followed by `filler` bytes.
-RecordId pad_id(const std::vector<std::uint8_t>& prefix, std::uint8_t filler) {
-    RecordId id;
-    id.fill(filler);
-    std::copy_n(prefix.begin(), std::min(prefix.size(), id.size()), id.begin());
-    return id;
-}
-
 std::string encode_position(const ListPosition& position) {
     return fmt::format("{}/{}", position.created_ms, base::to_hex(position.id));
 }
 
 /// Returns the position in `cursor`, or the start of the listing if the cursor is empty or malformed.
 ListPosition decode_position(const ListRecords& command, std::string_view cursor) {
-    ListPosition position{command.created_until_ms, {}};
-    const auto slash = cursor.find('/');
-    if (slash == std::string_view::npos || cursor.size() - slash - 1 != 2 * position.id.size()) return position;
-    position.created_ms = base::parse_integer<std::int64_t>(cursor.substr(0, slash)).value_or(position.created_ms);
-    auto& id = position.id;
-    for (std::size_t index = 0; index < id.size(); ++index) {
-        const char* digits = cursor.data() + slash + 1 + 2 * index;
-        std::from_chars(digits, digits + 2, id[index], 16);
-    }
-    return position;
+    const auto created_ms = base::parse_integer<std::int64_t>(base::take_until(cursor, '/'));
+    const auto id = base::from_hex<RecordId>(cursor);
+    return created_ms && id ? ListPosition{*created_ms, *id} : ListPosition{command.created_until_ms, {}};
 }
 
 /// Returns whether a record with the stored state `stored` can match the filter. A record becomes `unknown` or a
@@ -70,8 +53,8 @@ bool may_match(const ListRecords& command, core::State stored) {
 PgTransaction scan_queries(const ListRecords& command, const ListPosition& position, std::size_t rows,
                            std::int64_t floor_ms) {
     if (!command.id_prefix.empty())
-        return make_transaction(make_query(Sql::list_by_id, position.id, pad_id(command.id_prefix, 0),
-                                           pad_id(command.id_prefix, 0xFF), rows));
+        return make_transaction(
+            make_query(Sql::list_by_id, position.id, command.padded_prefix(0), command.padded_prefix(0xFF), rows));
     using core::State;
     PgTransaction scans;
     if (floor_ms == 0) scans.queries.push_back(make_query(Sql::set_timeout, 2 * scan_timeout));

@@ -1,12 +1,12 @@
 // Implements SqliteSession::execute. A write reads the record, applies the rules of store/transitions, and stores the
 // result. The statements are in the folder sql.
 #include <algorithm>
-#include <charconv>
 #include <limits>
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "base/text/ascii.hpp"
 #include "store/record_codec.hpp"
 #include "store/rows.hpp"
 #include "store/sqlite/session.hpp"
@@ -45,29 +45,6 @@ struct EntityLock {
     RecordId holder{};
     bool is_held = false;
 };
-
-/// The start position of a page. The cursor holds the sort key (number or ID) of the last row scanned, so it stays
-/// valid if that row is deleted.
-struct RowCursor {
-    std::int64_t before_number = std::numeric_limits<std::int64_t>::max();
-    RecordId after_id{};
-    RecordId last_id{};
-};
-
-RowCursor parse_row_cursor(const ListRecords& call) {
-    RowCursor position;
-    const std::string_view cursor = call.cursor;
-    if (call.id_prefix.empty()) {
-        std::from_chars(cursor.data(), cursor.data() + cursor.size(), position.before_number);
-        return position;
-    }
-    position.last_id.fill(0xFF);
-    std::copy(call.id_prefix.begin(), call.id_prefix.end(), position.after_id.begin());
-    std::copy(call.id_prefix.begin(), call.id_prefix.end(), position.last_id.begin());
-    for (std::size_t i = 0; i < position.after_id.size() && 2 * i + 2 <= cursor.size(); ++i)
-        std::from_chars(cursor.data() + 2 * i, cursor.data() + 2 * i + 2, position.after_id[i], 16);
-    return position;
-}
 
 template <class T>
 CallResult call_result(StoreResult<T> result) {
@@ -388,16 +365,20 @@ class SqliteCall {
         return lock->value_or(EntityLock());
     }
 
-    /// Passes the rows after the call's cursor to `visit`, as SqliteConnection::query_while does.
+    /// Passes the rows after the call's cursor to `visit`, as SqliteConnection::query_while does. The cursor holds the
+    /// sort key (number or ID) of the last row scanned, so it stays valid if that row is deleted.
     template <class Visit>
     StoreResult<bool> scan_records(const ListRecords& call, Visit visit) {
-        const auto start = parse_row_cursor(call);
-        if (!call.id_prefix.empty())
-            return db_.query_while(SqliteSql::list_by_id, visit, start.after_id, start.last_id);
+        if (!call.id_prefix.empty()) {
+            const auto after = base::from_hex<RecordId>(call.cursor).value_or(call.padded_prefix(0));
+            return db_.query_while(SqliteSql::list_by_id, visit, after, call.padded_prefix(0xFF));
+        }
+        const auto before =
+            base::parse_integer<std::int64_t>(call.cursor).value_or(std::numeric_limits<std::int64_t>::max());
         if (call.matches_state(core::State::completed) || call.matches_state(core::State::not_replayable) ||
             call.matches_state(core::State::tombstone))
-            return db_.query_while(SqliteSql::list_newest, visit, start.before_number);
-        return db_.query_while(SqliteSql::list_newest_open, visit, start.before_number);
+            return db_.query_while(SqliteSql::list_newest, visit, before);
+        return db_.query_while(SqliteSql::list_newest_open, visit, before);
     }
 
     StoreResult<Reaped> reap_records(std::size_t limit, std::int64_t cutoff_ms) {

@@ -50,13 +50,9 @@ StoreError sqlite_error(int code, std::string detail) {
     // The statements are fixed, so a generic error means that a table or column is missing.
     if (code == SQLITE_ERROR || code == SQLITE_NOTADB)
         return not_applied(StoreError::Kind::incompatible, std::move(detail));
-    switch (classify_sqlite_error(code)) {
-        case ErrorClass::operation: return not_applied(StoreError::Kind::rejected, std::move(detail));
-        case ErrorClass::busy: return not_applied(StoreError::Kind::timeout, std::move(detail));
-        case ErrorClass::none:
-        case ErrorClass::unwritable:
-        case ErrorClass::fatal: break;
-    }
+    const auto category = classify_sqlite_error(code);
+    if (category == ErrorClass::operation) return not_applied(StoreError::Kind::rejected, std::move(detail));
+    if (category == ErrorClass::busy) return not_applied(StoreError::Kind::timeout, std::move(detail));
     return not_applied(StoreError::Kind::unreachable, std::move(detail));
 }
 
@@ -77,12 +73,18 @@ std::string_view SqliteStatement::bytes(int column) const {
     return data == nullptr ? std::string_view() : std::string_view(data, static_cast<std::size_t>(size));
 }
 
-StoreResult<SqliteConnection> SqliteConnection::open(const std::string& path, milliseconds busy_timeout) {
+StoreResult<SqliteConnection> SqliteConnection::open_with_flags(const std::string& name, int flags, std::string path) {
     sqlite3* handle = nullptr;
-    const int code = sqlite3_open_v2(path.c_str(), &handle, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, nullptr);
-    SqliteConnection connection(handle, path);
+    const int code = sqlite3_open_v2(name.c_str(), &handle, flags | SQLITE_OPEN_NOMUTEX, nullptr);
+    SqliteConnection connection(handle, std::move(path));
     if (code != SQLITE_OK) return sqlite_error(code, "cannot open " + connection.message());
-    if (const auto result = connection.set_up(busy_timeout); !result) return result.error();
+    return connection;
+}
+
+StoreResult<SqliteConnection> SqliteConnection::open(const std::string& path, milliseconds busy_timeout) {
+    auto connection = open_with_flags(path, SQLITE_OPEN_READWRITE, path);
+    if (!connection) return connection;
+    if (const auto result = connection->set_up(busy_timeout); !result) return result.error();
     return connection;
 }
 
@@ -92,20 +94,8 @@ StoreResult<SqliteConnection> SqliteConnection::open_read_only(const std::string
     std::error_code ignored;
     const auto uri = fmt::format("file:{}?immutable={:d}", boost::urls::encode(path, boost::urls::pchars + '/'),
                                  !std::filesystem::exists(path + "-wal", ignored));
-    sqlite3* handle = nullptr;
-    const int code =
-        sqlite3_open_v2(uri.c_str(), &handle, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI | SQLITE_OPEN_NOMUTEX, nullptr);
-    SqliteConnection connection(handle, path);
-    if (code != SQLITE_OK) return sqlite_error(code, "cannot open " + connection.message());
-    connection.set_busy_timeout(busy_timeout);
-    return connection;
-}
-
-StoreResult<SqliteConnection> SqliteConnection::open_in_memory() {
-    sqlite3* handle = nullptr;
-    const int code = sqlite3_open_v2(":memory:", &handle, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, nullptr);
-    SqliteConnection connection(handle, ":memory:");
-    if (code != SQLITE_OK) return sqlite_error(code, "cannot open " + connection.message());
+    auto connection = open_with_flags(uri, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI, path);
+    if (connection) connection->set_busy_timeout(busy_timeout);
     return connection;
 }
 

@@ -110,8 +110,8 @@ class SqliteConnection {
     /// its WAL, and creates no WAL.
     static StoreResult<SqliteConnection> open_read_only(const std::string& path, milliseconds busy_timeout);
 
-    /// Creates an empty database that only this connection can access.
-    static StoreResult<SqliteConnection> open_in_memory();
+    /// Calls sqlite3_open_v2() and applies no settings. Error messages refer to the database as `path`.
+    static StoreResult<SqliteConnection> open_with_flags(const std::string& name, int flags, std::string path);
 
     /// Prevents the checkpoint that would otherwise write to the database file when the connection closes.
     void disable_checkpoint_on_close() {

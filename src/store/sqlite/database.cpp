@@ -1,10 +1,8 @@
 #include "store/sqlite/database.hpp"
 
 #include <boost/asio/posix/stream_descriptor.hpp>
-#include <chrono>
 #include <utility>
 
-#include "base/clock.hpp"
 #include "store/sqlite/schema.hpp"
 #include "store/sqlite/writer.hpp"
 
@@ -22,20 +20,16 @@ class SqliteBackend final : public Backend {
     Task<std::vector<CallResult>> apply(Batch& batch) override {
         auto job = std::make_shared<WriterJob>();
         job->batch = std::move(batch);
-        co_await submit(job);
-        co_return std::move(job->results);
-    }
-
- private:
-    Task<void> submit(std::shared_ptr<WriterJob> job) {
         job->finished = event_;
         writer_->submit(job);
         while (!job->done.load(std::memory_order_acquire)) {
             co_await event_reader_.async_wait(asio::posix::stream_descriptor::wait_read, as_result);
             event_->reset();
         }
+        co_return std::move(job->results);
     }
 
+ private:
     std::shared_ptr<Writer> writer_;
     std::shared_ptr<EventFd> event_;
     asio::posix::stream_descriptor event_reader_;
@@ -51,8 +45,6 @@ class SqliteDatabase final : public Database {
     std::unique_ptr<Backend> connect(Executor executor) override {
         return std::make_unique<SqliteBackend>(writer_, executor);
     }
-
-    /// Returns 1. The writer thread already groups work, so a second backend would only make batches smaller.
 
     StoreResult<void> migrate_schema() override {
         const auto found = inspect_file(*file_, timeout_);
@@ -95,11 +87,6 @@ class SqliteDatabase final : public Database {
 std::unique_ptr<Database> open_sqlite_database(std::string path, milliseconds timeout,
                                                std::function<std::int64_t()> now) {
     return std::make_unique<SqliteDatabase>(std::move(path), timeout, std::move(now));
-}
-
-std::int64_t host_clock_ms() {
-    const auto since_epoch = base::SystemClock::now().time_since_epoch();
-    return std::chrono::duration_cast<std::chrono::milliseconds>(since_epoch).count();
 }
 
 }  // namespace oncegate::store

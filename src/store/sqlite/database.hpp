@@ -15,7 +15,4 @@ namespace oncegate::store {
 std::unique_ptr<Database> open_sqlite_database(std::string path, milliseconds timeout,
                                                std::function<std::int64_t()> now);
 
-/// Returns the system time in milliseconds since the Unix epoch.
-std::int64_t host_clock_ms();
-
 }  // namespace oncegate::store

@@ -5,7 +5,6 @@
 #include <cstdint>
 #include <memory>
 #include <utility>
-#include <vector>
 
 #include "store/backend.hpp"
 #include "store/sqlite/connection.hpp"
@@ -16,12 +15,6 @@ class SqliteSession {
  public:
     /// Prepares all statements on `connection`. Fails if the schema is missing.
     static StoreResult<std::unique_ptr<SqliteSession>> open(SqliteConnection connection);
-
-    /// Creates an empty database with the current schema, which exists only in the memory of this session.
-    static StoreResult<std::unique_ptr<SqliteSession>> open_in_memory();
-
-    /// Applies the batch in one transaction and returns one result per call, as Backend::apply does.
-    std::vector<CallResult> apply(const Batch& batch, std::int64_t now_ms);
 
     /// Runs one call inside a transaction that the caller has begun, so that several batches can share a commit.
     CallResult execute(const Call& call, std::int64_t now_ms);

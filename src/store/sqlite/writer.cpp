@@ -19,26 +19,12 @@ constexpr std::size_t group_operations_max = 512;
 constexpr std::int64_t ample_disk_bytes = 1 << 30;
 constexpr milliseconds disk_measurement_interval{100};
 
-struct IsReadOnly {
-    bool operator()(const Lookup&) const { return true; }
-    bool operator()(const GetChunk&) const { return true; }
-    bool operator()(const FindRequest&) const { return true; }
-    bool operator()(const ListDeadLetters&) const { return true; }
-    bool operator()(const FindEarlierRequest&) const { return true; }
-    bool operator()(const GetCheckpoint&) const { return true; }
-    bool operator()(const ListRecords&) const { return true; }
-    bool operator()(const CountRecords&) const { return true; }
-    bool operator()(const ListRoutes&) const { return true; }
-    bool operator()(const Probe&) const { return true; }
-    template <class Write>
-    bool operator()(const Write&) const {
-        return false;
-    }
-};
-
 bool is_read_only(const WriterJob& job) {
-    return std::all_of(job.batch.begin(), job.batch.end(),
-                       [](const Call& operation) { return std::visit(IsReadOnly{}, operation); });
+    const auto only_reads = []<class C>(const C&) {
+        return is_call_among<C, Lookup, GetChunk, FindRequest, ListDeadLetters, FindEarlierRequest, GetCheckpoint,
+                             ListRecords, CountRecords, ListRoutes, Probe>;
+    };
+    return std::ranges::all_of(job.batch, [&](const Call& call) { return std::visit(only_reads, call); });
 }
 
 Reap* reap_of(WriterJob& job) { return job.batch.empty() ? nullptr : std::get_if<Reap>(&job.batch.front()); }
@@ -222,7 +208,10 @@ StoreResult<void> Writer::run_transaction(Group& group) {
 StoreResult<void> Writer::run_and_commit(Group& group, bool read_only) {
     auto result = check_schema();
     // Read the clock while holding SQLite's write lock, so that timestamps follow the order of transactions.
-    if (result) result = run_jobs(group, now_());
+    const auto now_ms = now_();
+    for (const auto& job : group) {
+        if (result) result = run_batch(*job, now_ms);
+    }
     if (result && !read_only) result = connection().allocate_pages();
     if (result) {
         result = session_->commit();
@@ -302,13 +291,6 @@ Writer::Served Writer::serve_reads(Group& group, const StoreError& error) {
     if (started) connection().run("ROLLBACK");
     connection().run("PRAGMA query_only = 0");
     return failed == 0 ? Served::all : served == 0 ? Served::none : Served::some;
-}
-
-StoreResult<void> Writer::run_jobs(Group& group, std::int64_t now_ms) {
-    for (const auto& job : group) {
-        if (const auto result = run_batch(*job, now_ms); !result) return result.error();
-    }
-    return {};
 }
 
 StoreResult<void> Writer::run_batch(WriterJob& job, std::int64_t now_ms) {

@@ -14,7 +14,6 @@
 #include <memory>
 #include <mutex>
 #include <optional>
-#include <string>
 #include <system_error>
 #include <thread>
 #include <vector>
@@ -100,7 +99,6 @@ class Writer {
     StoreResult<void> retry_with_more_space(Group& group, StoreResult<void> result);
     void update_disk_space();
     StoreResult<void> begin_writing(Group& group);
-    StoreResult<void> run_jobs(Group& group, std::int64_t now_ms);
     StoreResult<void> run_batch(WriterJob& job, std::int64_t now_ms);
     SqliteConnection& connection() { return session_->connection(); }
     enum class Served : std::uint8_t { all, some, none };

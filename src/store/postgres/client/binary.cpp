@@ -1,6 +1,7 @@
 #include "store/postgres/client/binary.hpp"
 
 #include <algorithm>
+#include <boost/algorithm/string/replace.hpp>
 
 #include "base/text/encoding.hpp"
 #include "store/record_codec.hpp"
@@ -22,23 +23,14 @@ std::int64_t read_pg_integer(std::string_view bytes) {
 
 std::string pg_text(std::string_view text) {
     std::string out(text);
-    if (base::is_utf8(text)) {
-        std::replace(out.begin(), out.end(), '\0', '?');
-        return out;
-    }
-    for (char& character : out)
-        if (character == '\0' || static_cast<std::uint8_t>(character) >= 0x80) character = '?';
+    const bool is_utf8 = base::is_utf8(text);
+    std::ranges::replace_if(
+        out, [&](unsigned char c) { return c == 0 || (c >= 0x80 && !is_utf8); }, '?');
     return out;
 }
 
 std::string pg_identifier(std::string_view name) {
-    std::string quoted = "\"";
-    for (const char character : name) {
-        if (character == '"') quoted.push_back('"');
-        quoted.push_back(character);
-    }
-    quoted.push_back('"');
-    return quoted;
+    return '"' + boost::replace_all_copy(std::string(name), "\"", "\"\"") + '"';
 }
 
 }  // namespace oncegate::store

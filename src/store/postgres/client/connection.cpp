@@ -6,9 +6,7 @@
 #include <algorithm>
 #include <array>
 #include <boost/asio/this_coro.hpp>
-#include <memory>
 #include <string_view>
-#include <utility>
 
 #include "base/clock.hpp"
 #include "net/resolver.hpp"

@@ -5,28 +5,18 @@
 
 #include <algorithm>
 #include <array>
-#include <memory>
+#include <boost/algorithm/string/split.hpp>
 #include <stdexcept>
 #include <string_view>
-#include <utility>
 
 #include "net/resolver.hpp"
 
 namespace oncegate::store {
 namespace {
 
-struct FreeOptions {
-    void operator()(PQconninfoOption* options) const { PQconninfoFree(options); }
-};
-
-std::vector<std::string> split(std::string_view list) {
+std::vector<std::string> split(const std::string& list) {
     std::vector<std::string> parts;
-    while (true) {
-        const auto comma = list.find(',');
-        parts.emplace_back(list.substr(0, comma));
-        if (comma == std::string_view::npos) return parts;
-        list.remove_prefix(comma + 1);
-    }
+    return boost::split(parts, list, [](char c) { return c == ','; });
 }
 
 /// Returns the value for host `index` of `count`. A list with a single value applies to all hosts.
@@ -77,7 +67,8 @@ std::string redact_parse_error(const std::string& message, const std::string& ur
 
 PgKeywords pg_keywords(const std::string& url) {
     char* error = nullptr;
-    const std::unique_ptr<PQconninfoOption, FreeOptions> options(PQconninfoParse(url.c_str(), &error));
+    const std::unique_ptr<PQconninfoOption, decltype(&PQconninfoFree)> options(PQconninfoParse(url.c_str(), &error),
+                                                                               &PQconninfoFree);
     if (!options) {
         const std::string text = error == nullptr ? "out of memory" : error;
         PQfreemem(error);

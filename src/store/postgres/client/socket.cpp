@@ -16,10 +16,10 @@ struct PgSocket::State {
 
     asio::posix::stream_descriptor descriptor;
     Timer wake;
-    bool read_armed = false;
-    bool write_armed = false;
-    bool readable = false;
-    bool writable = false;
+    struct {
+        bool is_armed = false;
+        bool is_ready = false;
+    } read, write;
 };
 
 PgSocket::PgSocket(const Executor& executor) : state_(std::make_shared<State>(executor)) {}
@@ -53,34 +53,24 @@ Task<bool> PgSocket::wait(PgWait event, std::chrono::steady_clock::time_point de
     const auto state = state_;
     const bool read = event != PgWait::write;
     const bool write = event != PgWait::read;
-    if (read && !state->read_armed) {
-        state->read_armed = true;
-        state->readable = false;
-        state->descriptor.async_wait(asio::posix::stream_descriptor::wait_read,
-                                     [state](const boost::system::error_code&) {
-                                         state->read_armed = false;
-                                         state->readable = true;  // On error, libpq reports the cause.
-                                         state->wake.cancel();
-                                     });
-    }
-    if (write && !state->write_armed) {
-        state->write_armed = true;
-        state->writable = false;
-        state->descriptor.async_wait(asio::posix::stream_descriptor::wait_write,
-                                     [state](const boost::system::error_code&) {
-                                         state->write_armed = false;
-                                         state->writable = true;
-                                         state->wake.cancel();
-                                     });
-    }
-    const auto ready = [&] { return (read && state->readable) || (write && state->writable); };
+    const auto arm = [&state](auto& direction, asio::posix::stream_descriptor::wait_type type) {
+        if (direction.is_armed) return;
+        direction = {.is_armed = true, .is_ready = false};
+        state->descriptor.async_wait(type, [state, &direction](const boost::system::error_code&) {
+            direction = {.is_armed = false, .is_ready = true};  // On error, libpq reports the cause.
+            state->wake.cancel();
+        });
+    };
+    if (read) arm(state->read, asio::posix::stream_descriptor::wait_read);
+    if (write) arm(state->write, asio::posix::stream_descriptor::wait_write);
+    const auto ready = [&] { return (read && state->read.is_ready) || (write && state->write.is_ready); };
     while (!ready() && base::SteadyClock::now() < deadline) {
         state->wake.expires_at(deadline);
         co_await state->wake.async_wait(as_result);
     }
     const bool was_ready = ready();
-    state->readable = false;
-    state->writable = false;
+    state->read.is_ready = false;
+    state->write.is_ready = false;
     co_return was_ready;
 }
 
