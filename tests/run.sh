@@ -66,7 +66,7 @@ install_dependencies() {
     fi
     install_build_packages catch2 curl ca-certificates openssl wrk nghttp2-client sqlite3 iproute2 procps shellcheck \
         python3 python3-grpcio python3-psycopg python3-yaml python3-h2 gunicorn python3-uvicorn python3-django \
-        python3-flask python3-django-cors-headers zstd
+        python3-flask python3-django-cors-headers
     if [ "$tier" != default ]; then install_missing clang-19 libclang-rt-19-dev; fi
     if [ "$tier" = full ]; then install_missing libhttp-parser-dev default-jdk-headless libjetty9-java; fi
     install_postgresql

@@ -63,16 +63,4 @@ TEST_CASE_METHOD(BusyQueue, "a cancelled caller waits for its running job") {
     test::run_until(io, [&] { return has_returned; });
 }
 
-TEST_CASE("a memory gate admits the jobs that fit, and any job that runs alone") {
-    async::MemoryGate gate;
-    const auto fits = [&](std::uint64_t bytes) { return gate.run(bytes, 100, 1ms, [] {}); };
-    const auto while_running = [&] {
-        CHECK(fits(40));
-        CHECK_FALSE(fits(41));
-    };
-    CHECK(gate.run(60, 100, 1ms, while_running));
-    CHECK_THROWS(gate.run(60, 100, 1ms, [] { throw std::bad_alloc(); }));
-    CHECK(fits(1000));
-}
-
 }  // namespace work_queue_test

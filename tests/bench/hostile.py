@@ -292,7 +292,6 @@ def configuration(directory, upstream, storage):
     with open(secret, "w", encoding="ascii") as file:
         file.write(os.urandom(16).hex())
     config = {"server": {"threads": THREADS}, "store": {"url": f"sqlite:{directory}/records.db"},
-              "log": {"file": os.devnull},
               "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"]}},
               "routes": [{"name": "pay", "match": {"methods": ["POST"], "path": "/pay/**"}, "upstream": "app",
                           "idempotency": {"key": {"syntax": "any"}, "scope": ["route", "caller?"]}},
@@ -340,7 +339,7 @@ def running_proxy(options, case, connections):
         config = with_sections(configuration(directory, upstream, case.storage), case.settings)
         if options.balancer and not options.untrusted:
             config = with_sections(config, {"server": {"trusted_proxies": [BALANCER_ADDRESS]}})
-        front = proxy = Oncegate(directory, config).start()
+        front = proxy = Oncegate(directory, config, out_path=os.devnull).start()
         stack.callback(proxy.kill)  # A drain would wait for the queued work of the attack.
         if options.balancer:
             front = Balancer(directory, proxy, connections)

@@ -90,9 +90,9 @@ def main():
     proxy = Oncegate(directory, {
         "server": {"threads": 2, "listeners": [listener], "limits": {"connections": 2 * options.connections + SPARE_DESCRIPTORS},
                    "timeouts": {"keep_alive": "1h", "drain": "1s"}},
-        "store": {"url": f"sqlite:{directory}/idle.db"}, "log": {"file": os.devnull},
+        "store": {"url": f"sqlite:{directory}/idle.db"},
         "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"]}},
-        "routes": [{"name": "plain", "match": {"path": "/**"}, "upstream": "app"}]})
+        "routes": [{"name": "plain", "match": {"path": "/**"}, "upstream": "app"}]}, out_path=os.devnull)
     try:
         proxy.start()
         plain = measure(proxy, proxy.port, options.connections, None)

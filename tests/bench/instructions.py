@@ -40,7 +40,7 @@ class CountedProxy(Oncegate):
     """Runs `binary` under callgrind, which writes its profiles to `directory`."""
 
     def __init__(self, directory, config, binary):
-        super().__init__(directory, config)
+        super().__init__(directory, config, out_path=os.devnull)
         self._binary = binary
         self._pipe_option = f"--vgdb-prefix={directory}/vgdb"
         self._profile = os.path.join(directory, "callgrind.out")
@@ -67,7 +67,7 @@ class TracedProxy(Oncegate):
     """Runs `binary` under strace."""
 
     def __init__(self, directory, config, binary):
-        super().__init__(directory, config)
+        super().__init__(directory, config, out_path=os.devnull)
         self._binary = binary
         self._trace, self._offset = os.path.join(directory, "strace.out"), 0
 

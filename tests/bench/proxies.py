@@ -20,8 +20,7 @@ def configuration(upstream, store, threads=1, ttl="1h", handoff="reuse", protoco
     if slow_upstream:
         upstreams["slow"] = {"servers": [f"http://127.0.0.1:{slow_upstream.port}"]}
         keyed_routes["slow"] = "slow"
-    return {"server": {"threads": threads, "listeners": list(listeners)}, "store": store, "log": {"file": os.devnull},
-            "upstreams": upstreams,
+    return {"server": {"threads": threads, "listeners": list(listeners)}, "store": store, "upstreams": upstreams,
             "routes": [*({"name": name, "match": {"methods": ["POST"], "path": f"/{name}"}, "upstream": target,
                           "idempotency": {"scope": ["route"], "ttl": ttl, "lease": lease}}
                          for name, target in keyed_routes.items()),
@@ -39,7 +38,7 @@ class Proxy:
         if tls:
             listeners.append({"bind": f"127.0.0.1:{tls_port}", "tls": {"certificate": tls[0], "private_key": tls[1]}})
         config = configuration(upstream, store, threads, ttl, handoff, protocol, listeners, **settings)
-        self._proxy = Oncegate(directory, config, name).start()
+        self._proxy = Oncegate(directory, config, name, out_path=os.devnull).start()
         self.port, self.stop, self.metric = tls_port or self._proxy.port, self._proxy.stop, self._proxy.metric
 
     @property

@@ -79,7 +79,7 @@ def summarize_response(response):
 def is_final(job, result):
     """Returns whether a retry would get the same result. On an `ask` route, a probe can resolve an unknown outcome."""
     stays_unknown = result.get("problem") == "outcome-unknown" and job.route != "ask"
-    return result.get("status") in (201, 202) or result.get("replayed") or stays_unknown
+    return result.get("status") in (200, 201, 202) or result.get("replayed") or stays_unknown
 
 
 class Clients:

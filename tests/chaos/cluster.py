@@ -26,7 +26,8 @@ HOUR = 3600
 
 
 class Cluster:
-    def __init__(self, plan, history, environment=None):
+    def __init__(self, plan, history, environment=None, old_program=None):
+        """With `old_program`, the first proxy runs that program, and creates the store before the others start."""
         self._cleanup = contextlib.ExitStack()
         self._directory = tempfile.mkdtemp(prefix="oncegate-chaos-")
         self._cleanup.callback(shutil.rmtree, self._directory, ignore_errors=True)
@@ -43,7 +44,10 @@ class Cluster:
             self._databases = self._make_databases(plan)
             self._clocks, self._upstream_links, self._store_links, self.proxies = [], [], [], []
             for number in range(plan.instances):
-                self._add_proxy(number, plan.mode, environment or {})
+                program = old_program if number == 0 else None
+                self._add_proxy(number, plan.mode, environment or {}, program)
+                if program:
+                    self.proxies[0].wait_for_start("ready")
             for proxy in self.proxies:
                 proxy.protocol = plan.client_protocol
                 proxy.wait_for_start("ready")
@@ -86,7 +90,7 @@ class Cluster:
                 self.skipped_faults.append(f"fault 'disk full': cannot mount a temporary file system ({error})")
         return Postgres(NO_FSYNC)
 
-    def _add_proxy(self, number, mode, environment):
+    def _add_proxy(self, number, mode, environment, program):
         clock = OffsetClock(self._directory, f"proxy{number}")
         upstream = Relay(self.upstream.port)
         stores = [Relay(database.port) for database in self._databases]
@@ -94,7 +98,7 @@ class Cluster:
             host, port = external_address()
             stores = [Relay(port, host)]
         proxy = Oncegate(self._directory, self._config(mode, upstream, stores), f"proxy{number}",
-                         {**environment, **clock.environment})
+                         {**environment, **clock.environment}, program=program)
         proxy.port, proxy.admin_port = free_port(), free_port()  # The ports must not change across restarts.
         self._cleanup.callback(self._kill_if_running, proxy)
         self._clocks.append(clock)
@@ -125,8 +129,7 @@ class Cluster:
         in_flight_rules = {"rejecting": {"action": "reject"}, "waiting": {"action": "wait", "wait": "500ms"}}
         inbox = {"delivery": "async", "unknown_outcome": "retry",
                  "completer": {"after": "1s", "attempts": 1000, "backoff": "100ms..1s"}}
-        probe = {"get": "/probe/{key}", "done": 201, "not_done": 404,
-                 "not_done_after": f"{round(plans.NOT_DONE_SECONDS * 1000)}ms"}
+        probe = {"get": "/probe/{key}", "not_done": 404, "not_done_after": f"{round(plans.NOT_DONE_SECONDS * 1000)}ms"}
         overrides = {"inbox": inbox, "ask": {"unknown_outcome": "ask", "ask": probe},
                      "expiring": {"unknown_outcome": "hold", "ttl": f"{round(plans.TTL_SECONDS * 1000)}ms"}}
         outcomes = {*plans.MODES[mode].routes, *(["expiring"] if plans.MODES[mode].shared else [])}

@@ -31,10 +31,10 @@ class KeyHistory:
         self.requests, self.executions, self.changes = [], [], []
 
     def successes(self):
-        """Returns the requests that got a 201 from an execution or a 202 from an inbox, in order of completion."""
+        """Returns the requests that got 200 or 201 from an execution or 202 from an inbox, by completion time."""
         done = {execution["number"] for execution in self.executions if execution["done"]}
         return [request for request in self.requests
-                if is_accepted(request) or request.get("execution") in done and request["status"] == 201]
+                if is_accepted(request) or request.get("execution") in done and request["status"] in (200, 201)]
 
 
 class HistoryIndex:

@@ -36,7 +36,7 @@ def proxy_config(upstream, store, **sections):
     routes = [{"name": "pay", "match": {"methods": ["POST"], "path": "/pay"}, "upstream": "app",
                "idempotency": {"scope": ["route"], "ttl": "1h"}},
               {"name": "plain", "match": {"path": "/**"}, "upstream": "app"}]
-    return {"server": {"threads": 2, "limits": sections.get("limits", {})}, "log": {"file": os.devnull},
+    return {"server": {"threads": 2, "limits": sections.get("limits", {})},
             # A small cache fills early, so its growth is not mistaken for a leak.
             "store": {"url": store, "cache": {"size": "4MiB"}},
             "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"], "pool": sections.get("pool", {})}},
@@ -178,7 +178,8 @@ def main():
             services.append(upstream)
             overload_sections = {"limits": {"in_flight": POOL + WAITING}, "pool": {"max_connections": POOL}}
             sections = overload_sections if options.overload else {}
-            proxy = Oncegate(directory, proxy_config(upstream, database.new_database(), **sections))
+            proxy = Oncegate(directory, proxy_config(upstream, database.new_database(), **sections),
+                             out_path=os.devnull)
             services.append(proxy)
             proxy.start()
             failures = list((overload if options.overload else steady)(proxy, options))

@@ -38,25 +38,26 @@ class PlannedUpstream(RecordingUpstream):
         body = json.dumps({"execution": number, "tenant": tenant, "key": key}).encode()
         if kind == plans.LARGE:
             body += b" " * LARGE_BYTES
-        response = self._make_response(kind, number, body)
+        response = self._make_response(route, kind, number, body)
         try:
             return super()._perform(connection, request, self._steps(kind, seconds, response, len(body)))
         finally:
             if kind != plans.FREE:
                 self.done.add((tenant, key))
                 self.ledger[(tenant, key)] = number, body
-                self._probe_responses[(tenant, key)] = self._make_response(plans.PROMPT, number, body)
+                self._probe_responses[(tenant, key)] = self._make_response(route, plans.PROMPT, number, body)
             self._history.record("execution", **{"from": start}, to=self._history.now(), number=number, route=route,
                                  tenant=tenant, key=key, attempt=int(request.get("Idempotency-Attempt") or 1),
                                  done=kind != plans.FREE, body_digest=digest(body),
                                  sent=float(request.get("X-Request-Id")))
 
     @staticmethod
-    def _make_response(kind, number, body):
+    def _make_response(route, kind, number, body):
         # A replay must preserve repeated headers and the case of their names.
         fields = [("Content-Type", "application/json"), ("X-Execution", number), ("Link", "</a>; rel=next"),
                   ("Set-Cookie", "a=1"), ("link", "</b>; rel=prev"), ("Set-Cookie", f"b={number}"), ("X-Empty", "")]
-        status = {plans.FREE: 503, plans.GATEWAY: 504}.get(kind, 201)
+        # Only status 200 tells a probe that the request was executed, and the probe's response must be the same.
+        status = {plans.FREE: 503, plans.GATEWAY: 504}.get(kind, 200 if route == "ask" else 201)
         if kind == plans.FREE:
             fields.append(("Retry-After", "0"))
         return response_bytes(status, body, fields, "Made")

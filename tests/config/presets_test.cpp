@@ -160,20 +160,15 @@ TEST_CASE("presets leave unrelated settings at their defaults") {
             REQUIRE(policy);
             CHECK(policy->mode == Mode::enforce);
             CHECK(policy->scope.empty());  // The operator must choose a scope explicitly.
-            CHECK(policy->key.min_length == 1);
             CHECK(policy->key.pattern == nullptr);
             CHECK(policy->key.pattern_text.empty());
             CHECK_FALSE(policy->key.reject_personal_data);
             CHECK(policy->fingerprint.body == BodyComparison::automatic);
             CHECK(policy->fingerprint.ignore.empty());
-            CHECK(policy->in_flight.retry_after == 1s);
             CHECK_FALSE(policy->record.upstream_decides);
             CHECK(policy->record.body_limit == 64U * 1024 * 1024);
             CHECK(policy->record.exclude_headers.empty());
             CHECK_FALSE(policy->record.respect_no_store);
-            CHECK(policy->record.accept_encoding ==
-                  (name == "grpc" ? AcceptEncoding::identity : AcceptEncoding::as_is));
-            CHECK(policy->replay.marker == "Idempotent-Replayed");
             CHECK(policy->replay.exclude_headers.empty());
             CHECK(policy->after_ttl == AfterTtl::execute);
             CHECK(policy->tombstone == 0s);

@@ -30,48 +30,48 @@ std::vector<config::RouteIdentity> identities(const Routes& routes, const std::s
 /// Compares the stored form of the route `pay` in `before` with `after`.
 config::IdentityChange change(const std::vector<config::RouteIdentity>& before,
                               const std::vector<config::RouteIdentity>& after) {
-    const auto stored = config::encode_identity(*std::ranges::find(before, "pay", &config::RouteIdentity::id));
-    const auto decoded = config::decode_identity("pay", stored);
-    CHECK(config::encode_identity(decoded) == stored);
-    return config::find_identity_change(decoded, after).value_or(config::IdentityChange());
+    const auto stored = config::encode_identities(before).at("pay");
+    const auto decoded = config::decode_identities("pay", stored);
+    REQUIRE(decoded.size() == 1);
+    return config::find_identity_change(decoded.front(), after);
 }
 
 config::IdentityChange change_of(const Routes& before, const Routes& after) {
     return change(identities(before), identities(after));
 }
 
-bool names(const config::IdentityChange& found, const std::string& setting) {
-    return found.reason.find(setting) != std::string::npos;
+bool refuses(const config::IdentityChange& found, const std::string& setting) {
+    return found.refusal.find(setting) != std::string::npos;
 }
+
+bool only_warns(const config::IdentityChange& found, const std::string& text) {
+    return found.refusal.empty() && found.routes.empty() && found.warning.find(text) != std::string::npos;
+}
+
+bool is_accepted(const config::IdentityChange& found) { return found.refusal.empty() && found.warning.empty(); }
 
 }  // namespace
 
-TEST_CASE("every setting that changes record IDs is named") {
+TEST_CASE("a change of the route ID, the scope or the normalization of keys is refused") {
     const auto [before, after, setting] = GENERATE(table<std::string, std::string, std::string>({
         {keyed(), keyed("scope: [route, method]"), "scope"},
         {keyed("scope: [route, method]"), keyed("scope: [method, route]"), "scope"},
         {keyed("scope: ['cookie:a']"), keyed("scope: ['cookie:A']"), "scope"},
         {keyed(), keyed("scope: [route]", "name: new"), "set id: pay"},
-        {keyed(), keyed("scope: [route], key: { from: 'header:X-Key' }"), "key.from"},
-        {keyed(), keyed("scope: [route], key: { from: { any: ['header:K', 'header:Idempotency-Key'] } }"), "key.from"},
         {keyed(), keyed("scope: [route], key: { ignore_uuid_case: true }"), "key.ignore_uuid_case"},
         {keyed("scope: [route], key: { from: 'header:ce-id', syntax: any }"),
          keyed("scope: [route], key: { from: 'header:ce-id', syntax: string }"), "key.syntax"},
         {keyed("scope: [path]"), keyed("scope: [path]", "name: pay", "path: /pay/**, exact: path"), "match"},
-        {keyed(), keyed("scope: [route]", "name: pay", "path: /pay"), "match"},
-        {keyed(), keyed("scope: [route]", "name: pay", "path: /pay/**, methods: [POST]"), "PATCH"},
-        {keyed(), keyed("scope: [route]", "name: pay", "path: /pay/**, headers: { X-A: b }"), "match"},
-        {keyed(), "name: pay, match: { path: /pay/** }", "idempotency"},
     }));
     INFO(after);
-    CHECK(names(change_of({before, rest}, {after, rest}), setting));
+    CHECK(refuses(change_of({before, rest}, {after, rest}), setting));
 }
 
 TEST_CASE("trusted proxies matter only to a scope with the client's address") {
     const std::string trusted = ", trusted_proxies: [10.0.0.0/8]";
     const Routes by_address{keyed("scope: [client_ip]")};
-    CHECK(names(change(identities(by_address), identities(by_address, trusted)), "server.trusted_proxies"));
-    CHECK(change(identities({keyed()}), identities({keyed()}, trusted)).reason == "");
+    CHECK(refuses(change(identities(by_address), identities(by_address, trusted)), "server.trusted_proxies"));
+    CHECK(is_accepted(change(identities({keyed()}), identities({keyed()}, trusted))));
 }
 
 TEST_CASE("the signature matters only if its content is the key") {
@@ -86,9 +86,9 @@ TEST_CASE("the signature matters only if its content is the key") {
     };
     const core::KeyLocation content{core::KeyLocation::Kind::signed_content, ""};
     const core::KeyLocation header{core::KeyLocation::Kind::header, "K"};
-    CHECK(names(change(make(content, "{body}"), make(content, "v1:{body}")), "signature"));
-    CHECK(names(change(make(content, "{body}"), make(header, "{body}")), "key.from"));
-    CHECK(change(make(header, "{body}"), make(header, "")).reason == "");
+    CHECK(refuses(change(make(content, "{body}"), make(content, "v1:{body}")), "signature"));
+    CHECK(only_warns(change(make(content, "{body}"), make(header, "{body}")), "key.from"));
+    CHECK(is_accepted(change(make(header, "{body}"), make(header, ""))));
 }
 
 TEST_CASE("changes that keep the records usable are accepted") {
@@ -100,7 +100,7 @@ TEST_CASE("changes that keep the records usable are accepted") {
         {{keyed()}, {keyed("scope: [route], key: { from: { any: ['header:idempotency-key', 'header:K'] } }")}},
         {{keyed()}, {keyed("scope: [route]", "name: pay", "path: /**")}},
         {{keyed()}, {keyed("scope: [method], mode: off")}},
-        {{keyed()}, {keyed("scope: [method], mode: shadow")}},
+        {{keyed()}, {keyed("scope: [method], mode: observe")}},
         {{keyed()}, {keyed("scope: [route]", "name: other", "path: /other"), rest}},
         {{keyed("scope: [route]", "name: pay", "host: a.example")},
          {keyed("scope: [route]", "name: other", "host: b.example")}},
@@ -109,73 +109,90 @@ TEST_CASE("changes that keep the records usable are accepted") {
          {keyed("scope: [route]", "name: refunds", "path: /pay/refunds"), keyed()}},
     }));
     INFO(after.front());
-    CHECK(change_of(before, after).reason == "");
+    CHECK(is_accepted(change_of(before, after)));
 }
 
 TEST_CASE("a route that takes requests from a stored route is the one that is affected") {
     const auto part = keyed("scope: [route]", "name: part", "path: '/pay/{id}/refunds'");
     CHECK(change_of({keyed()}, {part, keyed(), rest}).routes == std::set<std::size_t>{0});
-    CHECK(change_of({keyed()}, {"name: open, match: { path: /pay/x }", keyed()}).routes == std::set<std::size_t>{0});
     CHECK(change_of({keyed()}, {keyed("scope: [route]", "name: all", "path: /**")}).routes == std::set<std::size_t>{0});
 }
 
-TEST_CASE("a rename does not hide the loss of a policy, but a removal is accepted") {
-    const Routes before{keyed("scope: [path]"), rest};
-    CHECK(names(change_of(before, {keyed("scope: [path]", "name: new", "path: /pay"), rest}), "route 'rest'"));
-    CHECK(names(change_of(before, {"name: new, match: { path: /pay/** }", rest}), "no idempotency policy"));
-    CHECK(names(change_of(before, {"name: new, match: { path: /pay, methods: [POST] }"}), "no idempotency policy"));
-    CHECK(change_of(before, {rest}).reason == "");
-    CHECK(change_of({keyed("scope: [path]", "name: pay", "methods: [POST]"), rest}, {rest}).reason == "");
+TEST_CASE("a change that takes requests or a key source from a route only causes a warning") {
+    const auto from = [](const std::string& source) { return keyed("scope: [route], key: { from: " + source + " }"); };
+    const auto matching = [](const std::string& match) { return keyed("scope: [route]", "name: pay", match); };
+    const auto [before, after, text] = GENERATE_COPY(table<std::string, std::string, std::string>({
+        {keyed(), from("'header:X-Key'"), "key.from"},
+        {keyed(), from("{ any: ['header:K', 'header:Idempotency-Key'] }"), "key.from"},
+        {from("{ any: ['header:Idempotency-Key', 'header:K'] }"), keyed(), "key.from"},
+        {matching("path: /pay/**, methods: [POST, PUT]"), matching("path: /pay/**, methods: [POST]"), "PUT /pay"},
+        {keyed(), matching("path: /pay"), "no idempotency policy"},
+        {keyed(), matching("path: /pay/**, headers: { X-A: b }"), "no idempotency policy"},
+        {keyed(), "name: pay, match: { path: /pay/** }", "no idempotency policy"},
+    }));
+    CAPTURE(before, after);
+    CHECK(only_warns(change_of({before, rest}, {after, rest}), text));
+    CHECK(only_warns(change_of({before}, {after}), text));
+}
+
+TEST_CASE("requests that move to another route are refused, unless the route has only lost a method or its policy") {
+    const auto all = keyed("scope: [route]", "name: all", "path: /**, methods: [POST, PUT]");
+    const auto matching = [](const std::string& match) { return keyed("scope: [route]", "name: pay", match); };
+    CHECK(refuses(change_of({keyed()}, {matching("path: /pay/a"), all}), "id (all, not pay"));
+    CHECK(only_warns(
+        change_of({matching("path: /pay, methods: [POST, PUT]")}, {matching("path: /pay, methods: [POST]"), all}),
+        "id (all, not pay"));
+    CHECK(only_warns(change_of({keyed()}, {"name: open, match: { path: /pay/x }", keyed()}), "/pay/x"));
+}
+
+TEST_CASE("a warning does not hide a refusal") {
+    CHECK(refuses(change_of({keyed()}, {keyed("scope: [route, method]", "name: pay", "path: /pay/a")}), "scope"));
+    CHECK(refuses(change_of({keyed()}, {keyed("scope: [route, method], key: { from: 'header:K' }")}), "scope"));
 }
 
 TEST_CASE("the old ID is suggested only if it keeps the keys") {
-    CHECK(!names(change_of({keyed()}, {keyed("scope: [route, method]", "name: new")}), "set id"));
-}
-
-TEST_CASE("the description of a split depends neither on the mode nor on unrelated routes") {
-    const auto describe = [](const std::string& first, const std::string& policy) {
-        const Routes after{first, keyed(policy, "name: a", "path: /pay/a"),
-                           keyed("scope: [route]", "name: b", "path: /pay/b"), keyed()};
-        return change_of({keyed()}, after).description;
-    };
-    const std::string other = "name: other, match: { path: /other }";
-    const auto description = describe(other, "scope: [route]");
-    CHECK(description == describe(other, "scope: [route], mode: off"));
-    CHECK(description == describe("name: docs, match: { path: /pay/docs/**, methods: [GET] }", "scope: [route]"));
+    CHECK(!refuses(change_of({keyed()}, {keyed("scope: [route, method]", "name: new")}), "set id"));
 }
 
 TEST_CASE("a header condition can move requests to other records") {
     const std::string canary = "path: /pay/**, headers: { X-Canary: 'on' }";
-    CHECK(names(change_of({keyed()}, {keyed("scope: [route]", "name: canary", canary), keyed()}), "id"));
-    CHECK(change_of({keyed()}, {keyed("scope: [route]", "name: canary, id: pay", canary), keyed()}).reason == "");
+    CHECK(refuses(change_of({keyed()}, {keyed("scope: [route]", "name: canary", canary), keyed()}), "id"));
+    CHECK(is_accepted(change_of({keyed()}, {keyed("scope: [route]", "name: canary, id: pay", canary), keyed()})));
     const Routes conditional{keyed("scope: [route]", "name: pay", canary), rest};
-    CHECK(change_of(conditional, conditional).reason == "");
+    CHECK(is_accepted(change_of(conditional, conditional)));
 }
 
-TEST_CASE("the description of a change depends only on what separates retries from their records") {
-    const auto describe = [](const Routes& after) { return change_of({keyed()}, after).description; };
+TEST_CASE("the acknowledgment of a change depends only on what separates retries from their records") {
+    const auto code = [](const Routes& after) { return change_of({keyed()}, after).acknowledgment; };
     const auto changed = keyed("scope: [route, method]");
-    const auto description = describe({changed});
-    CHECK(description == describe({keyed("scope: [route]", "name: other", "path: /other"), changed, rest}));
-    CHECK(description == describe({keyed("scope: [route, method]", "name: a, id: pay", "path: /pay/a"), changed}));
-    CHECK(description != describe({keyed("scope: [route, host]")}));
-    CHECK(description != describe({keyed("scope: [route, method], key: { from: 'header:K' }")}));
-    CHECK(description != describe({keyed("scope: [route]", "name: a", "path: /pay/a"), changed}));
-    CHECK(describe({keyed("scope: [route]", "name: pay", "path: /pay/a/**")}) !=
-          describe({keyed("scope: [route]", "name: pay", "path: /pay/a/b/**")}));
-    const auto narrowed = keyed("scope: [route]", "name: pay", "path: /pay/a/**");
-    CHECK(describe({narrowed}) != describe({"name: open, match: { path: /pay/a/b }", narrowed}));
+    const auto expected = code({changed});
+    CHECK(expected.starts_with("pay@"));
+    CHECK(expected == code({keyed("scope: [route]", "name: other", "path: /other"), changed, rest}));
+    CHECK(expected == code({keyed("scope: [route, method]", "name: a, id: pay", "path: /pay/a"), changed}));
+    CHECK(expected != code({keyed("scope: [route, host]")}));
+    CHECK(expected != code({keyed("scope: [route, method], key: { from: 'header:K' }")}));
+    CHECK(expected != code({keyed("scope: [route]", "name: a", "path: /pay/a"), changed}));
+}
+
+TEST_CASE("the enforcing routes that share an ID are stored together") {
+    const auto rows = config::encode_identities(
+        identities({keyed("scope: [route]", "name: a, id: pay", "path: /a"),
+                    keyed("scope: [route], mode: observe", "name: b", "path: /b"), keyed(), rest}));
+    REQUIRE(rows.size() == 1);
+    const auto decoded = config::decode_identities("pay", rows.at("pay"));
+    CHECK(decoded.size() == 2);
 }
 
 TEST_CASE("the stored settings do not contain the values of header conditions") {
     const auto routes = identities({"name: first, match: { headers: { X-Token: hunter1 } }",
                                     keyed("scope: [route]", "name: pay", "headers: { X-Other: hunter2 }")});
-    CHECK(config::encode_identity(routes[1]).find("hunter") == std::string::npos);
+    CHECK(config::encode_identities(routes).at("pay").find("hunter") == std::string::npos);
 }
 
 TEST_CASE("unreadable stored settings conflict with every route that has a policy") {
-    const auto stored = config::decode_identity("pay", GENERATE("", "{}", "[1]"));
-    CHECK(config::find_identity_change(stored, identities({keyed("scope: [route]", "name: new")})).has_value());
+    const auto stored = config::decode_identities("pay", GENERATE("", "{}", "[1]"));
+    CHECK(refuses(config::find_identity_change(stored.at(0), identities({keyed("scope: [route]", "name: new")})),
+                  "unreadable"));
 }
 
 }  // namespace record_identity_test

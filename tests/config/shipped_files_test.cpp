@@ -65,7 +65,6 @@ TEST_CASE("edge.yaml uses PostgreSQL and several load-balanced upstreams") {
     CHECK(config.upstreams.size() > 1);
     CHECK(config.upstreams[0].servers.size() > 1);
     CHECK(config.upstreams[0].health);
-    CHECK(config.upstreams[1].balance == oncegate::base::Balance::least_requests);
     CHECK(config.server.trusted_proxies.size() == 1);
 }
 
@@ -80,12 +79,10 @@ TEST_CASE("the values in oncegate.yaml are the defaults") {
     CHECK(config.server.timeouts.head == defaults.server.timeouts.head);
     CHECK(config.server.timeouts.body_idle == defaults.server.timeouts.body_idle);
     CHECK(config.server.timeouts.keep_alive == defaults.server.timeouts.keep_alive);
-    CHECK(config.server.timeouts.write_idle == defaults.server.timeouts.write_idle);
     CHECK(config.server.timeouts.drain == defaults.server.timeouts.drain);
     CHECK(config.store.url == defaults.store.url);
     CHECK(config.store.timeout == defaults.store.timeout);
     CHECK(config.upstreams[0].timeouts.response == oncegate::config::Upstream{}.timeouts.response);
-    CHECK(config.upstreams[0].balance == oncegate::config::Upstream{}.balance);
     CHECK(config.upstreams[0].ejection == oncegate::config::Upstream{}.ejection);
     CHECK(config.upstreams[0].tls == oncegate::config::Upstream{}.tls);
     CHECK_FALSE(config.upstreams[0].health);

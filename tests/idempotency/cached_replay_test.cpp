@@ -116,19 +116,6 @@ TEST_CASE("a record that is not replayable gets the same 409 from the cache and 
     CHECK(upstream.executions == 1);
 }
 
-TEST_CASE("shadow mode forwards the request on a cache hit") {
-    CountingUpstream upstream;
-    ProxyUnderTest proxy(upstream.peer.port(), with_cache(10s, [](config::Config& config) {
-                             config.routes[0].policy->mode = core::Mode::shadow;
-                         }));
-    proxy.send(pay("k"));
-    proxy.send(pay("k"));
-    const auto response = send_until_cache_hit(proxy, pay("k"));
-    CHECK_FALSE(has_line(response.head, "Idempotent-Replayed: true"));
-    CHECK(status_code(response.head) == 201);
-    CHECK(proxy.metrics().find("oncegate_shadow_total{route=\"pay\",would_be=\"replayed\"} 0") == std::string::npos);
-}
-
 TEST_CASE("a cached record expires with its TTL") {
     const auto after_ttl = GENERATE(core::AfterTtl::execute, core::AfterTtl::reject);
     CountingUpstream upstream;

@@ -23,6 +23,7 @@ namespace {
 using std::chrono::hours;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
+using namespace std::string_view_literals;
 
 ProxyUnderTest::Adjust policy(const std::function<void(core::Policy&)>& adjust) {
     return [adjust](config::Config& config) { adjust(*config.routes[0].policy); };
@@ -89,6 +90,40 @@ TEST_CASE("a replay is identical to the first response except for the replay hea
     unmarked.erase(unmarked.find(marker), marker.size());
     CHECK(unmarked == first.head);
     CHECK(upstream.connections() == 1);
+}
+
+TEST_CASE("a body that cannot be decoded is compared as bytes, and gets 409 if the record needs its content") {
+    ScriptedPeer upstream([](RawSocket& proxy) { respond(proxy, created); });
+    ProxyUnderTest proxy(upstream.port());
+    const auto send_brotli = [&](std::string_view key, std::string_view body) {
+        auto request = pay(key, body);
+        return proxy.send(request.insert(request.find("Host:"), "Content-Encoding: br\r\n"));
+    };
+    const std::string_view empty_object = "\x8b\x00\x80{}\x03"sv;
+    CHECK(status_code(send_brotli("opaque", empty_object).head) == 201);
+    CHECK(has_line(send_brotli("opaque", empty_object).head, "Idempotent-Replayed: true"));
+    CHECK(status_code(send_brotli("opaque", "\x8b\x00\x80[]\x03"sv).head) == 422);
+
+    CHECK(status_code(proxy.send(pay("plain", "{}")).head) == 201);
+    const auto retry = send_brotli("plain", empty_object);
+    CHECK(status_code(retry.head) == 409);
+    CHECK(retry.body.find("#not-replayable") != std::string::npos);
+    CHECK(upstream.connections() == 2);
+}
+
+TEST_CASE("a request forwarded during a store outage does not block its duplicates") {
+    Gate arrived;
+    Gate resume;
+    ScriptedPeer upstream({gated_response(arrived, resume), [](RawSocket& proxy) { respond(proxy, created); }});
+    ProxyUnderTest proxy(upstream.port(),
+                         policy([](core::Policy& policy) { policy.store_down = core::StoreDown::pass; }));
+    proxy.store().fail_always(store::not_applied(store::StoreError::Kind::unreachable, "injected failure"));
+    auto first = proxy.connect();
+    first.send(pay("k"));
+    arrived.wait();
+    CHECK(proxy.send(pay("k")).body == "paid");
+    resume.open();
+    CHECK(first.read_message().body == "paid");
 }
 
 TEST_CASE("unknown_outcome 'hold' rejects retries until the key expires") {

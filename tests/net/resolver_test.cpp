@@ -119,18 +119,6 @@ TEST_CASE("a resolver can be destroyed during a lookup") {
     io.run();
 }
 
-TEST_CASE("an address that is marked unreachable is returned last") {
-    asio::io_context io;
-    FakeDns dns(io, {"127.0.0.1", "127.0.0.2"});
-    Resolver resolver(io.get_executor(), 1h, dns.lookup());
-    CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.1 127.0.0.2");
-    resolver.mark_unreachable("app", asio::ip::make_address("127.0.0.1"));
-    CHECK(text(run(io, resolver.resolve("app", 10s))) == "127.0.0.2 127.0.0.1");
-    // The addresses are still returned if all of them are marked unreachable.
-    resolver.mark_unreachable("app", asio::ip::make_address("127.0.0.2"));
-    CHECK(text(run(io, resolver.resolve("app", 10s))).size() == std::string("127.0.0.1 127.0.0.2").size());
-}
-
 TEST_CASE("duplicate and IPv4-mapped addresses are deduplicated") {
     asio::io_context io;
     FakeDns dns(io, {"127.0.0.1", "::ffff:127.0.0.1", "127.0.0.1"});

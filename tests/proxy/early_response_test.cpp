@@ -20,7 +20,7 @@ namespace {
 constexpr std::size_t large_body_bytes = 12U << 20;
 
 /// The timeout must not expire during a test.
-void long_write_timeout(config::Config& config) { config.server.timeouts.write_idle = std::chrono::minutes(10); }
+void long_write_timeout(config::Config& config) { config.server.timeouts.body_idle = std::chrono::minutes(10); }
 
 }  // namespace
 

@@ -228,7 +228,7 @@ TEST_CASE("a client that stops reading gets a connection reset instead of a norm
         }
     });
     ProxyUnderTest proxy(upstream.port(),
-                         [](config::Config& config) { config.server.timeouts.write_idle = milliseconds(60); });
+                         [](config::Config& config) { config.server.timeouts.body_idle = milliseconds(60); });
     auto client = proxy.connect();
     client.shrink_receive_buffer();
     client.send("GET / HTTP/1.0\r\nHost: a\r\n\r\n");

@@ -5,6 +5,7 @@
 #include "async/event.hpp"
 #include "simulation/world.hpp"
 #include "store/sqlite/session.hpp"
+#include "support/store/sqlite_session.hpp"
 
 namespace oncegate::simulation {
 
@@ -13,7 +14,7 @@ namespace {
 using Results = std::vector<store::CallResult>;
 
 store::SqliteSession& session() {
-    static const auto opened = store::SqliteSession::open_in_memory().value();
+    static const auto opened = test::open_memory_session();
     return *opened;
 }
 
@@ -31,7 +32,7 @@ const core::RecordId* changed_record(const Call& call) {
 }
 
 Results commit(Instance& instance, const store::Batch& batch, bool is_uncertain) {
-    auto results = session().apply(batch, store_time_ms());
+    auto results = test::apply_batch(session(), batch, store_time_ms());
     for (std::size_t index = 0; index < batch.size(); ++index) {
         const auto& call = batch[index];
         if (const auto* error = std::get_if<store::StoreError>(&results[index]))
@@ -144,7 +145,7 @@ template <class Call>
 typename Call::Output read(Call call) {
     store::Batch batch;
     batch.emplace_back(std::move(call));
-    return std::get<typename Call::Output>(session().apply(batch, store_time_ms()).front());
+    return std::get<typename Call::Output>(test::apply_batch(session(), batch, store_time_ms()).front());
 }
 
 }  // namespace

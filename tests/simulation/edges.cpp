@@ -1,6 +1,7 @@
-// Replaces the production code that opens the store, connects to the upstream and writes the logs. The linker prefers
-// these definitions to those in the libraries, so the production code needs no hooks.
+// Replaces the production code that opens the store, connects to the upstream, starts threads and writes the logs. The
+// linker prefers these definitions to those in the libraries, so the production code needs no hooks.
 
+#include "async/work_queue.hpp"
 #include "simulation/world.hpp"
 #include "store/backend.hpp"
 #include "telemetry/async_writer.hpp"
@@ -15,6 +16,27 @@ std::unique_ptr<Database> open_simulated_database(const DatabaseOptions&) {
 }
 
 }  // namespace oncegate::store
+
+namespace oncegate::async {
+
+namespace {
+
+Task<bool> run_job(std::function<void()> job) {
+    job();
+    co_return true;
+}
+
+}  // namespace
+
+/// A second thread would make the trace depend on real time.
+Task<bool> run_on_event_loop(WorkQueue*, std::function<void()>, std::chrono::milliseconds, ClientId, Event*) __asm__(
+    "__wrap__ZN8oncegate5async9WorkQueue3runESt8functionIFvvEENSt6chrono8durationIlSt5ratioILl1ELl1000EEEENS0_"
+    "8ClientIdEPNS0_5EventE");
+Task<bool> run_on_event_loop(WorkQueue*, std::function<void()> job, std::chrono::milliseconds, ClientId, Event*) {
+    return run_job(std::move(job));  // GCC cannot compile a coroutine that has an assembler name.
+}
+
+}  // namespace oncegate::async
 
 namespace oncegate::upstream {
 
@@ -40,8 +62,6 @@ Task<Connector::ConnectResult> Connector::connect(const base::Endpoint&, std::ch
 
 namespace oncegate::telemetry {
 
-Result<LogSink, Error> LogSink::open(const std::string&) { return LogSink(-1); }
-
 LogSink::LogSink(int descriptor) : descriptor_(descriptor), chunk_max_(0) {}
 
 AsyncWriter::AsyncWriter(LogSink) {}
@@ -56,7 +76,5 @@ void AsyncWriter::write(std::string_view line, Priority) {
 }
 
 void AsyncWriter::flush() {}
-
-void AsyncWriter::set_sink(LogSink) {}
 
 }  // namespace oncegate::telemetry

@@ -146,7 +146,8 @@ WRAP("_ZN8oncegate5store14decide_removalERKNS0_12StoredRecordEl", Removal, decid
 WRAP("_ZN8oncegate5store13ResponseCacheC1ERKNS1_6BoundsE", void, construct, ResponseCache* cache,
      const ResponseCache::Bounds& bounds) {
     auto changed = bounds;
-    if (active_fault == "cache-invalidated-late") changed.max_age *= 10;
+    // An entry still expires with its record, so only a deletion by another instance can reveal the bug.
+    if (active_fault == "cache-ignores-max-age") changed.max_age = std::chrono::hours(1);
     real_construct(cache, changed);
 }
 

@@ -34,7 +34,7 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"tombstone-ignored", Kind::fail, "before its ttl and tombstone"},
     {"tombstone-removed", Kind::fail, "before its ttl and tombstone"},
     {"checkpoint-ignored", Kind::token, "executed twice"},
-    {"cache-invalidated-late", Kind::fail, "replayed after"},
+    {"cache-ignores-max-age", Kind::fail, "replayed after"},
     {"held-message-resent", Kind::async, "executed twice"},
     {"due-message-dropped", Kind::async, "message was lost"},
     {"due-request-never-sent", Kind::completer, "liveness"},

@@ -5,6 +5,7 @@ oncegate_test(simulation oncegate_server)
 foreach(file edges.cpp faults.cpp scheduler.cpp)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/${file})
   file(READ ${CMAKE_CURRENT_LIST_DIR}/${file} source)
+  string(REGEX REPLACE "\"\n +\"" "" source "${source}")  # A long symbol consists of several string literals.
   string(REGEX MATCHALL "(\"__wrap_|WRAP\\([ \n]*\")[A-Za-z0-9_]+" symbols "${source}")
   list(TRANSFORM symbols REPLACE "^[^\"]*\"(__wrap_)?" "LINKER:--wrap=")
   target_link_options(simulation_tests PRIVATE ${symbols})

@@ -265,17 +265,18 @@ class ExternalAuthorization(AccessCase):
 
     def test_timeout_covers_entire_authorization_response(self):
         """The service cannot extend the timeout by sending one byte at a time."""
-        proxy = self.start_proxy(timeout="400ms")
+        proxy = self.start_proxy()
         gates = [Gate() for _ in range(40)]
         steps = [step for gate in gates for step in (gate, b"x")]
         self.auth_service.respond_once(b"HTTP/1.1 200 OK\r\nContent-Length: 40\r\n\r\n", *steps)
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
-            for gate in gates:  # Each delay is shorter than the timeout, but their sum is much longer.
+            for gate in gates:  # Each delay is shorter than the timeout of 5 seconds, but their sum is much longer.
                 gate.set()
-                if select.select([connection.sock], [], [], 0.1)[0]:
+                if select.select([connection.sock], [], [], 1)[0]:
                     break
-            self.assert_problem(connection.receive(), "upstream-timeout")
+            self.assert_problem(timed_out := connection.receive(), "upstream-timeout")
+        self.assertIn("The request was not forwarded", timed_out.json()["detail"])
         self.assertEqual(self.app.hits(), 0)
 
     def start_concurrent_pair(self, proxy, key, first_response):
@@ -354,25 +355,13 @@ class ExternalAuthorization(AccessCase):
         self.assertFalse(first.replayed)
         self.assertEqual(self.app.hits(), 1)
 
-    def test_truncated_oversized_or_late_authorization_response_fails_closed(self):
-        def config(timeout):
-            url = f"http://127.0.0.1:{self.auth_service.port}/check"
-            return self.route_config(self.app, {"authorize": {"url": url, "timeout": timeout}})
-
-        proxy = self.proxy(config("10s"))
+    def test_truncated_or_oversized_authorization_response_fails_closed(self):
+        proxy = self.start_proxy()
         self.auth_service.respond_once(b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf", CLOSE)
         self.assert_problem(proxy.post('"k"', BODY), "upstream-unreachable")
         self.auth_service.respond_once(response_bytes(200, b"x" * (64 << 10) + b"x"))
         self.assert_problem(proxy.post('"k"', BODY), "upstream-unreachable")
-        gate = Gate()
-        proxy.reload(config("500ms"))  # Only the next request is meant to time out.
-        self.auth_service.respond_once(gate, response_bytes(200))
-        timed_out = proxy.post('"k"', BODY)
-        gate.set()
-        self.assert_problem(timed_out, "upstream-timeout")
-        self.assertIn("The request was not forwarded", timed_out.json()["detail"])
         self.assertEqual(self.app.hits(), 0)
-        proxy.reload(config("10s"))
         self.assertEqual(proxy.post('"k"', BODY).replayed, False)
 
     def test_authorization_precedes_100_continue(self):

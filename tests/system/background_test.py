@@ -56,7 +56,7 @@ class BrokenListener(SystemCase):
 
 
 class SlowMaintenance(OnPostgres, SystemCase):
-    def test_blocked_expiry_delays_neither_requests_nor_renewals(self):
+    def test_blocked_expiry_delays_neither_requests_nor_probes(self):
         """A trigger blocks the expiry step that renews the lease. The store timeout outlasts the test."""
         _, proxy = self.setup_pair(store={"timeout": "10m"}, server={"threads": 1})
         database = self.store_url().rpartition("/")[2]
@@ -74,9 +74,9 @@ class SlowMaintenance(OnPostgres, SystemCase):
         def calls(name):
             return proxy.metric("oncegate_store_duration_seconds_count", operation=name)
 
-        probes, renewals = calls("probe"), calls("update_routes")
+        probes = calls("probe")
         self.assertEqual(proxy.post('"k"', BODY).status, 201)
-        wait_until(lambda: calls("probe") > probes and calls("update_routes") > renewals, "a probe and a renewal")
+        wait_until(lambda: calls("probe") > probes, "a probe")
         self.assertEqual(proxy.admin("/readyz").status, 200)
 
 

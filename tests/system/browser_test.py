@@ -115,11 +115,6 @@ class Origins(ShopCase):
         self.open_page(self.storefront)
         key, first = self.order_and_retry()
 
-        # The browser has cached its preflight, so the new process does not receive one.
-        self.oncegate.stop()
-        self.oncegate.restart()
-        self.assert_error(self.post(key, "[]"), 422, "key-reused")
-
         self.browser.visit(self.stranger)
         self.assertEqual((self.post(key), self.post(str(uuid.uuid4()))), (None, None))
         self.browser.visit(self.storefront)

@@ -120,9 +120,9 @@ class Check(ConfigFileCase):
         self.assertEqual(result.returncode, 1)
         self.assertRegex(result.stdout + result.stderr, r"oncegate\.yaml:8:\d+: .*APP_HOST")
 
-    def test_probe_and_shadow_settings_are_accepted(self):
+    def test_probe_and_observe_settings_are_accepted(self):
         for old, new in (("lease: 30s", "unknown_outcome: ask\n      ask: { get: '/p/{key}' }"),
-                         ("lease: 30s", "mode: shadow")):
+                         ("lease: 30s", "mode: observe")):
             result = run_command("check", "-c", self.write(VALID_CONFIG.replace(old, new)))
             self.assertEqual(result.returncode, 0, result)
 

@@ -34,7 +34,7 @@ class Console(SystemCase):
             {"name": name, "match": {"methods": ["POST"], "path": f"/{name}"}, "upstream": "app",
              "idempotency": {**policy, **settings}}
             for name, settings in (("hooks", {"delivery": "async", "unknown_outcome": "hold"}),
-                                   ("trial", {"mode": "shadow"}))]
+                                   ("trial", {"mode": "observe"}))]
         self.instance = self.proxy(config)
 
     def overview(self):
@@ -61,7 +61,7 @@ class Console(SystemCase):
         overview = self.overview()
         routes = {route["name"]: route for route in overview["routes"]}
         self.assertEqual(routes["pay <b>all</b>"]["outcomes"], {"forwarded": 1, "replayed": 1})
-        self.assertEqual((routes["trial"]["mode"], routes["trial"]["would_be"]), ("shadow", {"replayed": 1}))
+        self.assertEqual((routes["trial"]["mode"], routes["trial"]["would_be"]), ("observe", {"replayed": 1}))
         self.assertEqual(routes["rest"]["unprotected"], 1)
         self.assertEqual(overview["store"], {"type": "sqlite", "up": True,
                                              "records": {"unknown": 0, "undelivered": 1, "running": 0, "queued": 0}})

@@ -51,7 +51,7 @@ class CorsCase(SystemCase):
 class Preflights(CorsCase):
     def test_allowed_origin(self):
         """The proxy responds to the preflight itself and allows the Idempotency-Key header."""
-        upstream, proxy = self.setup_cors(cors={"allow_headers": ["Authorization"], "max_age": "10m"})
+        upstream, proxy = self.setup_cors(cors={"allow_headers": ["Authorization"]})
         response = proxy.request("OPTIONS", "/pay", preflight_headers(SHOP))
         self.assertEqual((response.status, response.body, response.get("Content-Length")), (204, b"", None))
         self.assertEqual([response.get(name) for name in ALLOW_HEADERS],
@@ -276,14 +276,23 @@ class WithoutCorsSection(CorsCase):
             self.assertEqual(response.get(ALLOW_HEADERS[2]), "content-type")
         self.assertEqual(self.preflight(proxy, headers="idempotency-key,x-requested-with").status, 403)
 
-    def test_errors_are_readable_on_an_instance_that_has_not_seen_the_preflight(self):
-        """The proxy sends one preflight for each origin, without the client's credentials."""
+    def test_application_receives_only_the_requests_of_the_browser(self):
+        """Without the browser's preflight, only the application's own response has CORS headers."""
         upstream, proxy = self.setup_pair(application())
-        secrets = [("Cookie", "session=secret"), ("Authorization", "Bearer secret"), ("X-Api-Key", "secret")]
-        self.assertEqual(self.post(proxy, fields=secrets).status, 201)
-        self.assertEqual(self.methods(upstream), ["OPTIONS", "POST"])
-        self.assertNotRegex(upstream.requests[0].raw.decode(), "secret|" + KEY)
-        errors = {"key-reused": self.post(proxy, body=b"[]", fields=secrets), "key-invalid": self.post(proxy, key=""),
+        browser = [("Sec-Fetch-Mode", "cors"), ("Sec-Fetch-Site", "cross-site")]
+        self.assert_allows(self.post(proxy, fields=browser), SHOP)
+        self.assertTrue(self.post(proxy, fields=browser).replayed)
+        self.assert_allows(self.post(proxy, key="", fields=browser), None)
+        self.assertEqual(self.methods(upstream), ["POST"])
+        self.preflight(proxy)
+        self.assert_allows(self.post(proxy, key="other", fields=browser), SHOP)
+        self.assertEqual(self.methods(upstream), ["POST", "OPTIONS", "POST"])
+
+    def test_errors_are_readable_after_a_preflight(self):
+        upstream, proxy = self.setup_pair(application())
+        self.preflight(proxy)
+        self.assertEqual(self.post(proxy).status, 201)
+        errors = {"key-reused": self.post(proxy, body=b"[]"), "key-invalid": self.post(proxy, key=""),
                   "key-missing": proxy.request("POST", "/pay", [("Origin", SHOP)], b"{}")}
         upstream.respond_once(CLOSE)
         errors["upstream-failed"] = self.post(proxy, key="lost")
@@ -295,6 +304,7 @@ class WithoutCorsSection(CorsCase):
             self.assertIn("Retry-After", split_list(response.get("Access-Control-Expose-Headers")))
         self.assertEqual(self.methods(upstream).count("OPTIONS"), 1)
         for origin in (EVIL, "null"):
+            self.preflight(proxy, origin)
             self.assert_allows(self.post(proxy, origin, key=""), None)
 
     def test_application_that_needs_a_list_of_headers_or_refuses_every_list(self):
@@ -310,10 +320,11 @@ class WithoutCorsSection(CorsCase):
             _, proxy = self.setup_pair(respond)
             allowed = self.preflight(proxy, headers="idempotency-key").get(ALLOW_HEADERS[2])
             self.assertIn("idempotency-key", split_list(allowed or ""))
-            self.assert_allows(self.post(proxy, BACK_OFFICE, key=""), BACK_OFFICE, None)
+            self.assert_allows(self.post(proxy, key=""), SHOP, None)
 
     def test_wildcard_is_never_combined_with_credentials(self):
         _, proxy = self.setup_pair(response_bytes(200, b"", [(ALLOW_HEADERS[0], "*"), (ALLOW_HEADERS[3], "true")]))
+        self.preflight(proxy)
         self.assert_allows(self.post(proxy, key=""), "*", None)
 
     def test_preflight_error_grants_nothing(self):
@@ -324,7 +335,9 @@ class WithoutCorsSection(CorsCase):
 
     def test_replay_follows_the_origin_of_the_retry(self):
         _, proxy = self.setup_pair(application())
-        for number, first_fields in enumerate(([("Origin", SHOP)], [("Origin", EVIL)], [])):
+        for origin in (SHOP, BACK_OFFICE, EVIL):
+            self.preflight(proxy, origin)
+        for number, first_fields in enumerate(([("Origin", SHOP)], [])):
             key = KEY[:-1] + str(number)
             first = proxy.post(key, b"{}", fields=first_fields)
             self.assert_replay_of(first, proxy.post(key, b"{}", fields=first_fields))
@@ -339,6 +352,7 @@ class WithoutCorsSection(CorsCase):
         """The application allows every preflight, and checks the origin only in the actual request."""
         _, proxy = self.setup_pair(application((SHOP, EVIL, BACK_OFFICE), shares_with=(SHOP,)))
         for origin in (EVIL, EVIL, BACK_OFFICE):
+            self.preflight(proxy, origin)
             response = self.post(proxy, origin)
             self.assertEqual(response.status, 201)
             self.assert_allows(response, None)
@@ -358,7 +372,6 @@ class WithoutCorsSection(CorsCase):
             self.assert_allows(self.post(proxy, origin, key), allowed)
 
     def test_overload_error_uses_the_cached_preflight_response(self):
-        """A request that exceeds a limit causes no preflight."""
         upstream, proxy = self.setup_pair(application(), server={"threads": 1, "limits": {"in_flight": 1}})
         self.preflight(proxy)
         proxy.access_log(1)
@@ -370,14 +383,6 @@ class WithoutCorsSection(CorsCase):
                 self.assert_problem(response := self.post(proxy, origin), "overloaded")
                 self.assert_allows(response, allowed)
         self.assertEqual(upstream.hits(), 2)
-
-    def test_request_proceeds_if_the_preflight_stalls(self):
-        """The application's own CORS headers still reach the page."""
-        upstream, proxy = self.setup_pair(application())
-        upstream.respond_once(Gate())
-        response = self.post(proxy)
-        self.assertEqual((response.status, self.methods(upstream)), (201, ["OPTIONS", "POST"]))
-        self.assert_allows(response, SHOP)
 
     def test_last_preflight_response_applies_while_the_application_is_down(self):
         """It applies only to the same origin and URL."""
@@ -394,15 +399,12 @@ class WithoutCorsSection(CorsCase):
             self.assertEqual(unknown.status, 502)
             self.assert_allows(unknown, None)
 
-    def test_other_requests_cause_no_preflight(self):
-        """These are requests from the same origin, without an origin, from a form, and without a key."""
-        upstream, proxy = self.setup_pair(application(), policy={"key": {"required": False}})
+    def test_responses_to_the_same_origin_or_without_a_key_are_unchanged(self):
+        _, proxy = self.setup_pair(application(), policy={"key": {"required": False}})
+        self.preflight(proxy)
         responses = [self.post(proxy, "http://api.example.com", "a"), proxy.post("b"),
                      self.post(proxy, key="c", fields=[("Sec-Fetch-Site", "same-origin")]),
-                     self.post(proxy, key="d", fields=[("Sec-Fetch-Mode", "navigate")]),
                      proxy.request("POST", "/pay", [("Origin", SHOP)], b"{}")]
-        self.assertEqual(self.methods(upstream), ["POST"] * 5)
-        del responses[3]
         self.assertEqual({response.get("Access-Control-Expose-Headers") for response in responses}, {"X-Order"})
 
     def test_preflight_needs_no_route_of_its_own_unless_the_route_authorizes(self):

@@ -26,7 +26,7 @@ class Binding(SystemCase):
     def test_request_in_flight_and_completed_on_both_the_cache_and_the_store(self):
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, PRIVATE, policy={
-            "fingerprint": "off", "in_flight": {"action": "wait", "wait": "20s"}, "status_endpoint": True})
+            "fingerprint": "off", "in_flight": {"action": "wait", "wait": "20s"}})
         with proxy.connect() as connection:
             connection.send(request_bytes("POST", "/pay", keyed("k", ALICE), b"{}"))
             upstream.wait_for(1)
@@ -38,20 +38,17 @@ class Binding(SystemCase):
         proxy.restart()
         self.assert_rejects_others(proxy)
         self.assert_replay_of(first, proxy.post("k", fields=[("Cookie", "_ga=2; session=alice; AWSALB=x")]))
-        status = "/.well-known/idempotency/status?route=pay"
-        self.assert_problem(proxy.request("GET", status, keyed("k", BOB)), "credentials-mismatch")
-        self.assertEqual(proxy.request("GET", status, keyed("k", ALICE)).json(), {"status": "finished"})
         self.assertEqual(upstream.hits(), 1)
-        self.assert_metric(proxy, 4, "oncegate_requests_total", outcome="credentials_mismatch")
+        self.assert_metric(proxy, 3, "oncegate_requests_total", outcome="credentials_mismatch")
 
     def test_takeover_probe_refresh_and_async_delivery(self):
         for policy, step, status in (
                 ({"unknown_outcome": "retry"}, CLOSE, 201),
-                ({"unknown_outcome": "ask", "ask": {"get": "/by-key/{key}", "done": 201}}, CLOSE, 201),
+                ({"unknown_outcome": "ask", "ask": {"get": "/by-key/{key}"}}, CLOSE, 200),
                 ({"replay": {"mode": "refresh"}}, PRIVATE, 201),
                 ({"delivery": "async"}, PRIVATE, 202)):
             with self.subTest(policy):
-                upstream, proxy = self.setup_pair(PRIVATE, policy=policy)
+                upstream, proxy = self.setup_pair(response_bytes(200) if "ask" in policy else PRIVATE, policy=policy)
                 upstream.respond_once(step)
                 proxy.post("k", fields=ALICE)
                 upstream.wait_for(1)
@@ -65,7 +62,7 @@ def random_key():
     return str(uuid.uuid4())
 
 
-BY_CALLER = {"scope": ["route", "caller?"], "status_endpoint": True}
+BY_CALLER = {"scope": ["route", "caller?"]}
 
 
 class KeyClasses(SystemCase):
@@ -119,12 +116,13 @@ class KeyClasses(SystemCase):
         first = proxy.post(key, json.dumps({"trace": key}).encode(), fields=bearer("a"))
         self.assert_replay_of(first, proxy.post(key, b"{}", fields=bearer("a")))
 
-    def test_cookies_of_the_recorded_response_match(self):
+    def test_cookies_that_the_response_set_match_but_deleted_ones_are_required(self):
         _, proxy = self.setup_pair(response_bytes(201, b"paid", [
             ("Set-Cookie", "session=rolled"), ("Set-Cookie", "messages=paid"), ("Set-Cookie", "cart=; Max-Age=0")]))
         first = proxy.post("k", fields=[("Cookie", "session=a; cart=7")])
-        self.assert_replay_of(first, proxy.post("k", fields=[("Cookie", "session=rolled; messages=paid")]))
-        self.assert_problem(proxy.post("k", fields=[("Cookie", "messages=paid")]), "credentials-mismatch")
+        self.assert_replay_of(first, proxy.post("k", fields=[("Cookie", "session=rolled; messages=paid; cart=7")]))
+        for cookies in ("messages=paid; cart=7", "session=rolled; messages=paid", "session=rolled; cart="):
+            self.assert_problem(proxy.post("k", fields=[("Cookie", cookies)]), "credentials-mismatch")
 
     def test_cookies_of_the_final_response_match_the_recorded_redirect(self):
         upstream, proxy = self.setup_pair(response_bytes(201, b"paid", [("Set-Cookie", "session=rolled")]))
@@ -140,14 +138,6 @@ class KeyClasses(SystemCase):
             self.assert_replay_of(first, post(key, "/pay/a/", "session=rolled; step=1"))
             self.assert_problem(post(key, "/pay/a", "session=b; step=1"), "credentials-mismatch")
         self.assertEqual(upstream.hits(), 4)
-
-    def test_status_request_may_omit_unrecognized_headers(self):
-        _, proxy = self.setup_pair(policy=BY_CALLER)
-        credential = ("X-Api-Key", "a")
-        proxy.post("k", fields=[credential, ("X-Requested-With", "XMLHttpRequest"), ("X-Who", "alice")])
-        for fields, status in (([credential], 200), ([credential, ("X-Who", "bob")], 409), ([], 409)):
-            response = proxy.request("GET", "/.well-known/idempotency/status?route=pay", keyed("k", fields))
-            self.assertEqual(response.status, status, fields)
 
     def test_operator_sees_the_name_but_not_the_value(self):
         _, proxy = self.setup_pair()
@@ -197,7 +187,7 @@ class ForwardedCertificates(SystemCase):
 
 @on_both_stores
 class RandomKeysOfCallers(SystemCase):
-    def test_status_lookup_and_erasure_find_the_records_of_one_caller(self):
+    def test_lookup_and_erasure_find_the_records_of_one_caller(self):
         _, proxy = self.setup_pair(policy=BY_CALLER)
         callers = {"Bearer a": bearer("a"), "Bearer b": bearer("b"), "": []}
         keys = {name: [random_key(), random_key(), "order-1"] for name in callers}
@@ -208,17 +198,18 @@ class RandomKeysOfCallers(SystemCase):
             proxy.post(random_key(), fields=bearer("b"))
 
         def found(name):
-            status = "/.well-known/idempotency/status?route=pay"
-            return [proxy.request("GET", status, keyed(key, callers[name])).json()["status"] for key in keys[name]]
+            query = {"route": "pay", "scope": {"caller": name}}
+            return [proxy.admin_request("POST", "/v1/records/lookup", {**query, "key": key}).status
+                    for key in keys[name]]
 
         shown = proxy.keys("show", "--route", "pay", "--scope", "caller=Bearer a", "--key", keys["Bearer a"][0])
         self.assertIn("completed", shown.stdout)
         for name in ("", "Bearer a"):
-            self.assertEqual(found(name), ["finished"] * 3)
+            self.assertEqual(found(name), [200] * 3)
             erased = proxy.admin_request("POST", "/v1/records/erase", {
                 "route": "pay", "scope": {"caller": name}, "reason": "account closed"})
-            self.assertEqual((erased.json()["erased"], found(name)), (3, ["none"] * 3))
-        self.assertEqual(found("Bearer b"), ["finished"] * 3)
+            self.assertEqual((erased.json()["erased"], found(name)), (3, [404] * 3))
+        self.assertEqual(found("Bearer b"), [200] * 3)
 
 
 class Scopes(SystemCase):

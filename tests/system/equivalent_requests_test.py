@@ -78,10 +78,9 @@ class Compression(EquivalenceCase):
         self.start()
         original = gzip.compress(BODY, mtime=1)
         first = self.post(original, JSON, GZIP)
-        brotli = run("node", "-e", "process.stdout.write(zlib.brotliCompressSync(fs.readFileSync(0)))", data=BODY)
         for coding, body in (("gzip", gzip.compress(BODY, 1, mtime=2)), ("X-GZIP", original), ("identity", BODY),
-                             ("gzip", gzip.compress(BODY[:9]) + gzip.compress(BODY[9:])), ("br", brotli),
-                             ("deflate", zlib.compress(BODY)), ("zstd", run("zstd", "-c", data=BODY))):
+                             ("gzip", gzip.compress(BODY[:9]) + gzip.compress(BODY[9:])),
+                             ("deflate", zlib.compress(BODY))):
             with self.subTest(coding):
                 self.assert_replay_of(first, self.post(body, JSON, ("Content-Encoding", coding)))
         for body in (gzip.compress(BODY + b" "), original + gzip.compress(b" "), original + b"x", original[:-1], BODY):
@@ -89,13 +88,37 @@ class Compression(EquivalenceCase):
         self.assert_problem(self.post(original, JSON), "key-reused")
         self.assertEqual([request.body for request in self.app.requests], [original])
 
-    def test_spooled_multipart_body(self):
+    def test_brotli_is_compared_as_bytes(self):
         self.start()
-        content = os.urandom(2 << 20)
-        first, second = (
-            self.post(gzip.compress(b"--%d\r\n\r\n%s\r\n--%d--" % (boundary, content, boundary), 1), GZIP,
-                      ("Content-Type", f"multipart/mixed; boundary={boundary}")) for boundary in (1, 2))
-        self.assert_replay_of(first, second)
+        script = "process.stdout.write(zlib.brotliCompressSync(fs.readFileSync(0)))"
+        body, other = (run("node", "-e", script, data=data) for data in (BODY, BODY + b" "))
+        brotli = ("Content-Encoding", "br")
+        self.assert_replay_of(self.post(body, JSON, brotli), self.post(body, JSON, brotli))
+        self.assert_problem(self.post(other, JSON, brotli), "key-reused")
+        self.post(BODY, JSON, key="plain")
+        self.assert_problem(self.post(body, JSON, brotli, key="plain"), "not-replayable")
+        self.assertEqual([request.body for request in self.app.requests], [body, BODY])
+
+    def test_opaque_retry_finds_the_record_of_a_key_that_is_also_in_the_body(self):
+        self.start(scope=["route", "caller?"])
+        key = "8e03978e-40d5-43e8-bc93-6894a57f9324"
+        body = b'{"id":"%s"}' % key.encode()
+        caller = ("Authorization", "Bearer " + "a" * 30)
+        self.post(body, JSON, caller, key=key)
+        compressed = run("node", "-e", "process.stdout.write(zlib.brotliCompressSync(fs.readFileSync(0)))", data=body + b" " * 999)
+        self.assert_problem(self.post(compressed, JSON, caller, ("Content-Encoding", "br"), key=key), "not-replayable")
+        self.assertEqual(self.app.hits(), 1)
+
+    def test_content_is_compared_up_to_1_mib(self):
+        self.start()
+        for size, status in (((1 << 20) - 100, 201), (1 << 20, 422)):
+            content = os.urandom(size)
+            responses = [
+                self.post(gzip.compress(b"--%d\r\n\r\n%s\r\n--%d--" % (boundary, content, boundary), 1), GZIP,
+                          ("Content-Type", f"multipart/mixed; boundary={boundary}"), key=str(size))
+                for boundary in (1, 2)]
+            self.assertEqual([response.status for response in responses], [201, status])
+        self.assertEqual(self.app.hits(), 2)
 
     def test_json_comparison(self):
         self.start(fingerprint={"body": "json", "ignore": ["/t"]})

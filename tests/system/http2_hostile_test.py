@@ -185,7 +185,7 @@ class Floods(HostileCase):
 
 class StalledClients(HostileCase):
     def test_streams_with_a_zero_window_are_reset(self):
-        self.start(self.upstream(response_bytes(200, bytes(2 * MIB))), timeouts={"write_idle": "1s"})
+        self.start(self.upstream(response_bytes(200, bytes(2 * MIB))), timeouts={"body_idle": "1s"})
         streams = range(1, 65, 2)
         clients = {"stream window": self.connect((INITIAL_WINDOW_SIZE, 0)),
                    "connection window": self.connect((INITIAL_WINDOW_SIZE, MAX_INT31))}
@@ -198,7 +198,7 @@ class StalledClients(HostileCase):
         self.assert_unharmed()
 
     def test_client_that_opens_its_windows_but_does_not_read_is_disconnected(self):
-        self.start(self.upstream(response_bytes(200, bytes(8 * MIB))), timeouts={"write_idle": "1s"})
+        self.start(self.upstream(response_bytes(200, bytes(8 * MIB))), timeouts={"body_idle": "1s"})
         client = self.connect((INITIAL_WINDOW_SIZE, MAX_INT31))
         client.send(window_update(0, MAX_INT31 - 65535), *(headers(n, request_fields()) for n in range(1, 17, 2)))
         self.app.wait_for(8)
@@ -450,7 +450,7 @@ class HostileUpstreams(HostileCase):
         self.assertEqual(self.oncegate.post("afterwards").status, 201)
 
     def test_flood_is_an_unknown_outcome(self):
-        self.start_upstream(timeouts={"write_idle": "1s"})
+        self.start_upstream(timeouts={"body_idle": "1s"})
         hint = [(":status", "103"), ("link", "v" * 1000)]
 
         def hints(connection, stream):
@@ -464,7 +464,7 @@ class HostileUpstreams(HostileCase):
                 self.assert_script_fails(script.__name__, script)
 
     def test_zero_window_times_out(self):
-        self.start_upstream((INITIAL_WINDOW_SIZE, 0), response_timeout="1s", timeouts={"write_idle": "500ms"})
+        self.start_upstream((INITIAL_WINDOW_SIZE, 0), response_timeout="1s", timeouts={"body_idle": "500ms"})
         self.assertIn(self.oncegate.post("k", bytes(200_000)).problem(), ("upstream-failed", "upstream-timeout"))
         self.assert_problem(self.oncegate.post("k", bytes(200_000)), "outcome-unknown")
         with self.oncegate.connect() as connection:

@@ -306,7 +306,7 @@ class Pools(Http2Case):
         """The servers do not accept HTTP/1.1, so a server becomes healthy again only after an HTTP/2 check."""
         first, second = self.node_server(), self.node_server()
         urls = [f"http://127.0.0.1:{server.port}" for server in (first, second)]
-        health = {"path": "/health", "interval": "200ms", "unhealthy_after": 1, "healthy_after": 1}
+        health = {"path": "/health", "interval": "200ms"}
         proxy = self.proxy_for(first, servers=urls, health=health)
 
         def ports_in_use():

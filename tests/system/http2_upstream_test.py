@@ -77,8 +77,8 @@ class RefusedAfterExecution(UpstreamCase):
         self.assert_problem(response, "upstream-failed")
         self.assertEqual(app.hits("k"), 1)
 
-    def test_request_in_shadow_mode_is_not_resent(self):
-        app, proxy = self.start({"mode": "shadow"})
+    def test_request_in_observe_mode_is_not_resent(self):
+        app, proxy = self.start({"mode": "observe"})
         self.assert_problem(self.close_after_first_request(app, proxy.post), "upstream-failed")
         self.assertEqual(app.hits("k"), 1)
 

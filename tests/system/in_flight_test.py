@@ -37,11 +37,10 @@ class InFlightCase(SystemCase):
 @on_both_stores
 class Reject(InFlightCase):
     def test_duplicate_returns_409_with_retry_after(self):
-        """The route's `retry_after` is rounded up to whole seconds."""
-        upstream, proxy, first, gate = self.setup_in_flight({"in_flight": {"retry_after": "2500ms"}})
+        upstream, proxy, first, gate = self.setup_in_flight()
         rejected = proxy.post('"k"', BODY)
         self.assert_problem(rejected, "in-flight")
-        self.assertEqual(rejected.get("Retry-After"), "3")
+        self.assertEqual(rejected.get("Retry-After"), "1")
         gate.set()
         self.assert_replay_of(first.receive(), proxy.post('"k"', BODY))
         self.assertEqual(upstream.hits(), 1)

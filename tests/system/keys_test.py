@@ -76,8 +76,8 @@ class Keys(SystemCase):
         self.assertEqual(upstream.hits(), 2)
 
     def test_length_and_pattern(self):
-        """The route's length limits and case-sensitive pattern are enforced."""
-        upstream, proxy = self.setup_pair(policy={"key": {"min_length": 4, "max_length": 8, "pattern": "[a-z]+"}})
+        """The route's length limit and case-sensitive pattern are enforced."""
+        upstream, proxy = self.setup_pair(policy={"key": {"max_length": 8, "pattern": "[a-z]{4,}"}})
         for value in ('"abc"', '"abcdefghi"', '"abcd1"', '"ABCD"'):
             self.assert_problem(proxy.post(value), "key-invalid")
         self.assertEqual(upstream.hits(), 0)

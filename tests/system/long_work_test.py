@@ -99,8 +99,8 @@ class WithoutThread(SystemCase):
         original = resource.prlimit(pid, resource.RLIMIT_AS)
         resource.prlimit(pid, resource.RLIMIT_AS, (size + 200 * 2**20, original[1]))
 
-        small, large = encode(document(10, id="a")), encode(document(900_000, id="b"))
-        self.assertEqual(self.gate.post("a", small, fields=fields(small)).status, 201)
+        small, large = document(10, id="a"), encode(document(900_000, id="b"))
+        self.assertEqual(self.gate.post("a", small, fields=signed(small)).status, 201)
         refused = self.gate.post("b", large, fields=fields(large))
         self.assert_problem(refused, "overloaded", 503)
         self.assertIsNotNone(refused.get("Retry-After"))

@@ -11,7 +11,7 @@ import unittest
 from harness.cases import OnPostgres, SystemCase
 from harness.http import response_bytes
 from harness.offset_clock import OffsetClock
-from harness.postgres import bin_directory
+from harness.postgres import bin_directory, psql
 from harness.processes import spawn
 from harness.proxy import binary, run_command
 from harness.upstream import CLOSE, Gate
@@ -45,7 +45,20 @@ class Migration:
         schema = ["--from-schema", self.source["schema"]] if "schema" in self.source else []
         return ["migrate", "-c", str(path), "--from", self.source["url"], *schema]
 
+    def stores(self):
+        """Returns the URL and the schema of each PostgreSQL store."""
+        return [(store["url"], store.get("schema", "oncegate")) for store in (self.source, self.store_config())
+                if not store["url"].startswith("sqlite:")]
+
+    def expire_leases(self):
+        """Replaces the wait of 15 seconds after the instances have stopped. Running instances keep their lease."""
+        for url, schema in self.stores():
+            if not any(proxy.running() for proxy in self._proxies) and psql(url, f"SELECT to_regnamespace('{schema}')"):
+                psql(url, f"SET search_path = {schema}",
+                     "SELECT in_each_partition('UPDATE maintenance_leader SET until_ms = 0')")
+
     def copy(self, exit_code=0, env=None):
+        self.expire_leases()
         result = run_command(*self.arguments(), env=env, seconds=120)
         self.assertEqual(result.returncode, exit_code, result)
         return result.stdout + result.stderr

@@ -103,15 +103,6 @@ class AccessLog(SystemCase):
             proxy.request("GET", target)
         self.assertEqual(len(proxy.access_log(4)), 4)
 
-    def test_log_file_replaces_standard_output(self):
-        path = f"{self.directory}/access.log"
-        _, proxy = self.setup_pair(log={"file": path})
-        proxy.post('"k"')
-        proxy.stop()
-        with open(path, encoding="utf-8") as file:
-            self.assertEqual([json.loads(line)["outcome"] for line in file], ["forwarded"])
-        self.assertEqual(proxy.stdout_text(), "")
-
     def test_access_log_can_be_turned_off(self):
         """`log.access: false` affects neither the metrics nor the error log."""
         _, proxy = self.setup_pair(log={"access": False})
@@ -145,26 +136,6 @@ class BlockedLogOutput(SystemCase):
 
 
 class RequestLogging(SystemCase):
-    def test_slow_request_is_logged_with_trace_id(self):
-        """The `log.slow` message lists the store and upstream calls."""
-        gate = Gate()
-        upstream, proxy = self.setup_pair(gate, response_bytes(201), log={"slow": "1ms"})
-        trace = "4bf92f3577b34da6a3ce929d0e0e4736"
-        with proxy.connect() as connection:
-            connection.send(request_bytes(
-                "POST", "/pay", keyed(f'"{SECRET}"', [("traceparent", f"00-{trace}-00f067aa0ba902b7-01")]), b"{}"))
-            upstream.wait_for(1)
-            wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="pay") == 1, "request in flight")
-            gate.set()
-            connection.receive()
-        line = wait_until(
-            lambda: next((line for line in proxy.stderr_text().splitlines() if "slow requests" in line), None),
-            "the slow request is logged")
-        for word in (trace, "route pay: POST", "store claim", f"upstream 127.0.0.1:{upstream.port} returned 201",
-                     "store complete"):
-            self.assertIn(word, line)
-        self.assertNotIn(SECRET, proxy.stderr_text())
-
     def test_debug_logging_can_be_enabled_for_one_route(self):
         """After `PUT /v1/log`, the start and end of each request on the route are logged."""
         _, proxy = self.setup_pair()
@@ -242,13 +213,13 @@ class Metrics(SystemCase):
         self.assertEqual(series("oncegate_requests_total", "rest"), set())
         trial = copy.deepcopy(config["routes"][0])
         trial["name"], trial["match"] = "trial", {"path": "/trial"}
-        trial["idempotency"]["mode"] = "shadow"
+        trial["idempotency"]["mode"] = "observe"
         config["routes"].insert(0, trial)
         proxy.reload(config)
         self.assertIn('oncegate_requests_total{outcome="key_reused",route="trial"} 0',
                       series("oncegate_requests_total", "trial"))
-        self.assertIn('oncegate_shadow_total{route="trial",would_be="key_reused"} 0',
-                      series("oncegate_shadow_total", "trial"))
+        self.assertIn('oncegate_would_be_total{route="trial",would_be="key_reused"} 0',
+                      series("oncegate_would_be_total", "trial"))
         proxy.post('"k"')
         self.assert_metric(proxy, 1, "oncegate_requests_total", route="pay", outcome="forwarded")
 

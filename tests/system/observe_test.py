@@ -103,7 +103,7 @@ class Report(ReportCase):
 
     def test_only_the_same_write_with_a_new_key_is_a_repeat(self):
         """The request is forwarded, and the figures are the same in every mode."""
-        for options in ["--observe"], [], ["--set", "routes[0].idempotency.mode=shadow"]:
+        for options in ["--observe"], [], ["--set", "routes[0].idempotency.mode=observe"]:
             self.begin(*options)
             keys = [[("Idempotency-Key", f"key-{number}")] for number in range(7)]
             self.write(fields=ALICE + keys[0], times=2)

@@ -13,7 +13,7 @@ from harness.waiting import wait_until
 BODY = b'{"amount":100}'
 PREFIX = "/payments/by-key/"
 POLICY = {
-    "unknown_outcome": "ask", "ask": {"get": PREFIX + "{key}", "done": 200, "not_done": 404, "not_done_after": "0s"}}
+    "unknown_outcome": "ask", "ask": {"get": PREFIX + "{key}", "not_done": 404, "not_done_after": "0s"}}
 FOUND = response_bytes(200, b'{"id":"pay_7","state":"done"}', [("Content-Type", "application/json"),
                                                                ("X-Payment", "7")])
 
@@ -182,11 +182,10 @@ class ProbeRequests(ProbeCase):
         self.assertEqual((probe.get("Authorization"), probe.get("Cookie")), ("Bearer second", "session=1"))
         self.assertEqual((probe.body, probe.all("Content-Length"), probe.all("Transfer-Encoding")), (b"", [], []))
 
-    def test_done_and_not_done_accept_ranges_and_classes(self):
-        """`ask.done` and `ask.not_done` accept a status range such as 200-202 or a class such as 4xx. The test also
-        covers an `ask.get` URL with {key} in the query string."""
-        policy = {"ask": {"get": "/status?of={key}", "done": "200-202", "not_done": "4xx", "not_done_after": "0s"}}
-        for status, expected in ((202, (202, None)), (410, (201, None)), (204, (409, "outcome-unknown"))):
+    def test_only_200_means_done_and_not_done_accepts_a_class(self):
+        """The test also covers an `ask.get` URL with {key} in the query string."""
+        policy = {"ask": {"get": "/status?of={key}", "not_done": "4xx", "not_done_after": "0s"}}
+        for status, expected in ((200, (200, None)), (410, (201, None)), (204, (409, "outcome-unknown"))):
             with self.subTest(status):
                 upstream, proxy = self.setup_unknown_outcome(policy=policy)
                 upstream.respond_once(response_bytes(status, b"" if status == 204 else b"x"))

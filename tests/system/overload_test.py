@@ -33,7 +33,7 @@ class OverloadCase(SystemCase):
     def start(self, policy=None, route=(), app=(), **server):
         """Starts a proxy whose timeouts cannot end a stalled client during the test."""
         self.app, self.gate, self.held = self.upstream(), Gate(), []
-        timeouts = {"head": "10m", "body_idle": "10m", "keep_alive": "10m", "write_idle": "10m"}
+        timeouts = {"head": "10m", "body_idle": "10m", "keep_alive": "10m"}
         server["limits"] = {"min_body_rate": 0, **server.get("limits", {})}
         config = self.config(self.app, policy, server={"timeouts": timeouts, **server},
                              upstreams={"app": {"timeouts": {"connect": "15s", "response": "10m"}, **dict(app)}})

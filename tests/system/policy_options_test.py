@@ -32,11 +32,13 @@ class Recording(SystemCase):
         self.assert_problem(proxy.post('"k"'), "not-replayable")
         self.assertEqual(upstream.hits(), 1)
 
-    def test_accept_encoding_option(self):
-        """`identity` requests an uncompressed response that any retry can read. `as-is` keeps the header."""
+    def test_accept_encoding_is_forwarded_unless_the_route_sets_it(self):
+        """`identity` requests an uncompressed response that any retry can read."""
         accepts = [("Accept-Encoding", "gzip, br")]
-        upstream, proxy = self.setup_pair(policy={"record": {"accept_encoding": "identity"}})
-        proxy.post('"k"', fields=accepts)
+        upstream = self.upstream()
+        config = self.config(upstream)
+        config["routes"][0]["headers"] = {"request": {"set": {"Accept-Encoding": "identity"}}}
+        self.proxy(config).post('"k"', fields=accepts)
         self.assertEqual(upstream.requests[0].get("Accept-Encoding"), "identity")
         upstream, proxy = self.setup_pair(response_bytes(200, gzip.compress(b"x"), [("Content-Encoding", "gzip")]))
         first = proxy.post('"k"', fields=accepts)
@@ -65,23 +67,14 @@ class Recording(SystemCase):
 
 
 class Replaying(SystemCase):
-    def test_replay_marker_can_be_renamed_or_disabled(self):
-        """`replay.marker` names the header that marks a replay, and an empty value omits the header."""
-        _, proxy = self.setup_pair(policy={"replay": {"marker": "X-Replayed"}})
-        first, replay = proxy.post('"k"'), proxy.post('"k"')
-        self.assertEqual((first.all("X-Replayed"), replay.all("X-Replayed")), ([], ["true"]))
-        self.assertEqual(replay.all("Idempotent-Replayed"), [])
-        _, proxy = self.setup_pair(policy={"replay": {"marker": ""}})
-        first, replay = proxy.post('"k"'), proxy.post('"k"')
-        self.assertEqual(replay.lines, first.lines)
-
-    def test_replay_date_is_original_or_current(self):
-        """`date: now` is for clients that set their clock from the Date header."""
-        for choice, is_original in (("original", True), ("now", False)):
-            _, proxy = self.setup_pair(response_bytes(201, b"", [("Date", OLD_DATE)]),
-                                       policy={"replay": {"date": choice}})
-            proxy.post('"k"')
-            self.assertEqual(proxy.post('"k"').get("Date") == OLD_DATE, is_original, choice)
+    def test_replay_has_the_original_date_except_for_aws_clients(self):
+        """AWS SDKs set their clock from the Date header."""
+        for policy, is_original in (({}, True), ({"preset": "aws-client-token"}, False)):
+            key = {"from": "header:Idempotency-Key"}
+            _, proxy = self.setup_pair(response_bytes(201, b"", [("Date", OLD_DATE)]), policy={**policy, "key": key})
+            proxy.post("k")
+            replay = proxy.post("k")
+            self.assertEqual((replay.replayed, replay.get("Date") == OLD_DATE), (True, is_original), policy)
 
     def test_documentation_url_is_used_in_problem_type_and_link(self):
         """An error response uses the configured `documentation` URL in its problem type and Link header."""

@@ -1,13 +1,9 @@
 """Tests for the HTML and JSON versions of the policy page."""
 
 import html.parser
-import os
-import re
 import unittest
 
 from harness.cases import SystemCase
-from harness.http import request_bytes
-from harness.programs import run
 
 PAGE = "/.well-known/idempotency"
 VOID_ELEMENTS = {"meta", "br", "link"}
@@ -43,7 +39,7 @@ class PageParser(html.parser.HTMLParser):
 
 
 class PolicyPage(SystemCase):
-    POLICY = {"ttl": "90m", "key": {"syntax": "bare", "min_length": 8, "max_length": 64, "pattern": "[a-f0-9-]+"},
+    POLICY = {"ttl": "90m", "key": {"syntax": "bare", "max_length": 64, "pattern": "[a-f0-9-]+"},
               "scope": ["route", "header:Authorization"], "in_flight": {"action": "wait", "wait": "5s"},
               "fingerprint": {"mismatch_status": 409}, "after_ttl": "reject", "tombstone": "24h"}
 
@@ -63,7 +59,7 @@ class PolicyPage(SystemCase):
         self.assertEqual((route["route"], route["mode"], route["path"], route["methods"]),
                          ("pay", "enforce", "/pay/**", ["POST", "PATCH"]))
         self.assertEqual(route["key"], {"from": [["header:Idempotency-Key"]], "required": True,
-                                        "syntax": "bare", "min_length": 8, "max_length": 64, "pattern": "[a-f0-9-]+",
+                                        "syntax": "bare", "min_length": 1, "max_length": 64, "pattern": "[a-f0-9-]+",
                                         "reject_personal_data": False, "ignore_uuid_case": False})
         self.assertEqual(route["scope"], ["route", "header:Authorization"])
         self.assertEqual(route["fingerprint"]["mismatch_status"], 409)
@@ -84,11 +80,11 @@ class PolicyPage(SystemCase):
         self.assertEqual(len(page.ids), len(set(page.ids)))
         self.assertEqual([link for link in page.links if not link.startswith("#") or link[1:] not in page.ids], [])
         self.assertTrue(page.tags.isdisjoint({"script", "img", "iframe", "link", "form"}))
-        text = "".join(page.text)
-        for phrase in ("90m after it is first accepted", "8 to 64 characters", "the header Authorization",
-                       "waits up to 5s", "returns 409 (#key-reused)", "(412, #key-expired)",
-                       "the header Idempotency-Key"):
-            self.assertIn(phrase, text)
+        cells = set(zip(page.text, page.text[1:]))
+        for row in (("ttl", "90m"), ("key.max_length", "64"), ("scope", "route, header:Authorization"),
+                    ("in_flight.wait", "5s"), ("fingerprint.mismatch_status", "409"), ("after_ttl", "reject"),
+                    ("key.from", "header:Idempotency-Key")):
+            self.assertIn(row, cells)
         self.assertNotIn(str(upstream.port), response.body.decode())
 
     def test_problem_type_fragment_exists_on_page(self):
@@ -115,76 +111,15 @@ class PolicyPage(SystemCase):
         page = proxy.request("GET", PAGE, [("Accept", "application/json")]).json()
         self.assertEqual(page["routes"][0]["ttl_ms"], 7200_000)
 
-
-class Example(SystemCase):
-    ROUTES = {
-        "quoted header": ({"path": "/pay/**"}, {"key": {"syntax": "string"}, "scope": ["route", "caller"]}),
-        "all conditions": ({"host": "*.shop.example", "methods": ["PUT"], "path": "/orders/{id}/refunds",
-                            "headers": {"X-Api-Version": "2"}},
-                           {"scope": ["route", "header:X-Tenant", "cookie:sid"]}),
-        "pattern": ({"path": "/pay"}, {"key": {"syntax": "bare", "min_length": 40, "pattern": "[0-9]+"}}),
-        "short key": ({"path": "/pay"}, {"key": {"syntax": "bare", "max_length": 8}}),
-        "json": ({"path": "/pay"},
-                 {"key": {"syntax": "any", "from": {"all": ["json:/meta/a~1b", "json:/meta/id", "header:X-Id"]}}}),
-        "query": ({"path": "/pay"}, {"key": {"syntax": "bare", "from": "query:token"}}),
-        "form": ({"path": "/pay"}, {"key": {"syntax": "bare", "from": "form:token"}}),
-    }
-
-    def config_for(self, upstream, *routes):
-        config = self.config(upstream)
-        config["routes"] = [{"name": f"route{number}", "match": match, "upstream": "app",
-                             "idempotency": {"scope": ["route"], **policy}}
-                            for number, (match, policy) in enumerate(routes)]
-        return config
-
-    @staticmethod
-    def page(proxy, host=None):
-        with proxy.connect() as connection:
-            connection.send(request_bytes("GET", PAGE, host=host or f"127.0.0.1:{proxy.port}"))
-            return connection.receive("GET").body.decode()
-
-    def command(self, proxy, host=None):
-        """Returns the example, which must precede all sections of the page."""
-        introduction = self.page(proxy, host).partition("<nav")[0]
-        return html.unescape(re.search(r"<pre[^>]*><code>(.*?)</code>", introduction, re.S).group(1))
-
-    def test_example_is_executed_once_and_then_replayed(self):
-        upstream = self.upstream()
-        for number, (name, route) in enumerate(self.ROUTES.items(), 1):
-            with self.subTest(name):
-                self.use_new_store()
-                proxy = self.proxy(self.config_for(upstream, route))
-                command = self.command(proxy).replace("X-Api-Version: VALUE", "X-Api-Version: 2")
-                first, second = (run("sh", "-c", command).decode() for _ in range(2))
-                self.assertRegex(first, r"\AHTTP/1.1 2", command)
-                self.assertIn("Idempotent-Replayed: true", second, command)
-                self.assertEqual(upstream.hits(), number)
-                self.assertNotEqual(self.command(proxy), command)
-
-    def test_route_without_a_valid_example_is_skipped(self):
-        unusual = ({"path": "/a"}, {"key": {"pattern": "order_[0-9]{4}"}})
-        proxy = self.proxy(self.config_for(self.upstream(), unusual, ({"path": "/b"}, {})))
-        self.assertIn(f"127.0.0.1:{proxy.port}/b'", self.command(proxy))
-
-    def test_host_header_cannot_inject_a_shell_command(self):
-        proxy = self.proxy(self.config(self.upstream()))
-        host = "a';touch$IFS'injected';'$(id)"
-        script = f'cd {self.directory}; curl() {{ printf "%s\\n" "$@"; }}; {self.command(proxy, host)}'
-        self.assertIn(f"http://{host}/pay/example", run("sh", "-c", script).decode().splitlines())
-        self.assertFalse(os.path.exists(f"{self.directory}/injected"))
-
     def test_values_of_matched_headers_are_not_published(self):
-        upstream = self.upstream()
-        guarded = ({"path": "/a", "headers": {"X-Origin-Verify": "s3cret", "X-Internal-Token": "s3cret"}}, {})
-        proxy = self.proxy(self.config_for(upstream, guarded))
-        response = proxy.request("GET", PAGE, [("Accept", "application/json")])
-        page = self.page(proxy)
-        self.assertNotIn("s3cret", page + response.body.decode())
+        config = self.config(self.upstream())
+        config["routes"][0]["match"]["headers"] = {"X-Origin-Verify": "s3cret", "X-Internal-Token": "s3cret"}
+        proxy = self.proxy(config)
+        for accept in ("text/html", "application/json"):
+            response = proxy.request("GET", PAGE, [("Accept", accept)])
+            self.assertNotIn(b"s3cret", response.body)
+            self.assertIn(b"X-Origin-Verify", response.body)
         self.assertCountEqual(response.json()["routes"][0]["headers"], ["X-Origin-Verify", "X-Internal-Token"])
-        self.assertRegex(page, "/a with specific values in .*X-Origin-Verify")
-        self.assertIn("-H 'X-Origin-Verify: VALUE'", self.command(proxy))
-        proxy.reload(self.config_for(upstream, guarded, ({"path": "/b"}, {})))
-        self.assertIn(f"127.0.0.1:{proxy.port}/b'", self.command(proxy))
 
 
 if __name__ == "__main__":

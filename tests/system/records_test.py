@@ -268,7 +268,7 @@ class OperatorActions(RecordsCase):
 
 
 class Replicas(OnPostgres, RecordsCase):
-    def test_release_invalidates_caches_of_other_replicas(self):
+    def test_released_record_expires_from_the_caches_of_other_replicas(self):
         """Other replicas stop replaying the response within `store.cache.max_age`."""
         upstream = self.upstream()
         max_age = 1.0
@@ -282,7 +282,7 @@ class Replicas(OnPostgres, RecordsCase):
         self.assertEqual(self.change(local, record, "release", state="completed").status, 200)
         released = time.monotonic()
         self.assertFalse(local.post('"other"', BODY).replayed)
-        wait_until(lambda: not remote.post('"k"', BODY).replayed, "the remote cache entry is invalidated")
+        wait_until(lambda: not remote.post('"k"', BODY).replayed, "the remote cache entry has expired")
         self.assertLess(time.monotonic() - released, max_age + 2, "exceeded max_age plus a 2 s margin")
         self.assertEqual(upstream.hits('"k"'), 2)
 

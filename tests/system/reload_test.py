@@ -43,7 +43,7 @@ class Reload(SystemCase):
                 self.use_new_store()
                 config = self.config(next(iter(servers.values())))
                 app = config["upstreams"]["app"]
-                app.update(servers=[f"http://{name}" for name in servers], ejection={"failures": 1, "time": "1h"})
+                app.update(servers=[f"http://{name}" for name in servers], ejection={"failures": 1})
                 proxy = self.proxy(config)
                 with proxy.connect() as connection:
                     connection.send(request_bytes("GET", "/slow"))

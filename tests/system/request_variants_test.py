@@ -140,8 +140,10 @@ class Variants(RoutesCase):
             self.assertEqual(proxy.request("POST", "/order", form, body).status, 201)
             self.assertTrue(self.app.requests[-1].body == body)
         form += [("Content-Encoding", "gzip"), ("Connection", "Content-Encoding, Content-Type")]
-        self.assertEqual(proxy.request("POST", "/order", form, gzip.compress(padding + b"_method=DELETE")).status, 400)
-        self.assertEqual(proxy.request("POST", "/order", form, gzip.compress(padding)).status, 201)
+        # A form that expands to more than 1 MiB is not decoded, so it could hide an override.
+        for body, status in ((b"_method=DELETE", 400), (padding + b"_method=DELETE", 400), (padding, 400),
+                             (b"a=1", 201)):
+            self.assertEqual(proxy.request("POST", "/order", form, gzip.compress(body)).status, status, body[-20:])
         for name, value in form[:2]:
             self.assertEqual(self.app.requests[-1].get(name), value)
 

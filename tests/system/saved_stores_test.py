@@ -18,9 +18,10 @@ from harness.cases import SystemCase
 from harness.client import Response, keyed
 from harness.http import response_bytes
 from harness.offset_clock import OffsetClock
-from harness.postgres import Postgres, bin_directory
+from harness.postgres import Postgres, bin_directory, psql
 from harness.programs import run
 from harness.upstream import CLOSE
+from harness.waiting import wait_until
 
 STORES = pathlib.Path(__file__).resolve().parents[1] / "data/stores"
 SAVED_AT = 1_704_067_200
@@ -42,20 +43,20 @@ def pay(proxy, key, caller="alice", body=b'{"order":"A-1"}'):
 
 
 class SavedStores:
-    """The test for both stores. A subclass provides `backend`, dump() and restore()."""
+    """The test for both stores. A subclass provides `backend`, query(), dump() and restore()."""
 
     def setUp(self):
         super().setUp()
         self.clock = OffsetClock(self.directory, "all")
         self.clock.set_offset(SAVED_AT - int(time.time()))
 
-    def start(self, app, encrypts=True):
+    def start(self, app, encrypts=True, policy=POLICY, until="ready"):
         keys = pathlib.Path(self.directory, "keys")
         keys.write_bytes(b"test:" + base64.b64encode(bytes(range(32))))
         store = {"encryption_key_file": str(keys)} if encrypts else {}
-        config = self.config(app, POLICY, store=store)
+        config = self.config(app, policy, store=store)
         config["routes"].insert(0, QUEUE)
-        return self.proxy(config, environment=self.clock.environment)
+        return self.proxy(config, until=until, environment=self.clock.environment)
 
     def save(self, version):
         self.use_new_store()
@@ -81,7 +82,17 @@ class SavedStores:
                 path = pathlib.Path(self.directory, dump.stem)
                 path.write_bytes(gzip.decompress(dump.read_bytes()))
                 self.restore(path)
+                old_rows = self.query("SELECT * FROM route_settings ORDER BY id")
+                self.check_routes()
                 self.check_store(tuple(map(int, re.findall(r"\d+", dump.name)[:3])))
+                self.assertEqual(self.query("SELECT * FROM route_settings ORDER BY id"), old_rows)
+
+    def check_routes(self):
+        """The stored settings protect the records from a change during the upgrade."""
+        proxy = self.start(self.upstream(response_bytes(503)), policy={**POLICY, "scope": ["route"]}, until="alive")
+        wait_until(lambda: "route 'pay' has unexpired keys" in proxy.stderr_text(), "the new scope is refused")
+        self.assert_problem(pay(proxy, "binary"), "store-unavailable")
+        self.assertIsNone(proxy.stop())
 
     def check_store(self, version):
         app = self.upstream()
@@ -100,6 +111,7 @@ class SavedStores:
         self.assertEqual([(request.target, request.get("X-Tag"), request.body) for request in app.requests],
                          [("/queue", "a", b"message")])
         self.assertEqual((pay(proxy, "binary", caller="bob").status, app.hits()), (201, 2))
+        self.assertIsNone(proxy.stop())
 
 
 class SavedSqlite(SavedStores, SystemCase):
@@ -109,6 +121,10 @@ class SavedSqlite(SavedStores, SystemCase):
         path = pathlib.Path(self.store_url().removeprefix("sqlite:"))
         path.touch(0o600)
         return contextlib.closing(sqlite3.connect(path))
+
+    def query(self, sql):
+        with self.connect() as database:
+            return database.execute(sql).fetchall()
 
     def dump(self):
         with self.connect() as database:
@@ -138,6 +154,9 @@ class SavedPostgres(SavedStores, SystemCase):
 
     def store_url(self):
         return self.url
+
+    def query(self, sql):
+        return psql(self.url, "SET search_path = oncegate", sql)
 
     def dump(self):
         text = run(f"{bin_directory()}/pg_dump", "--no-owner", "--inserts", self.url).decode()

@@ -70,7 +70,7 @@ class Addresses(SystemCase):
     def test_requests_are_balanced_and_a_dead_address_is_ejected(self):
         for self.upstream_protocol in ("http1", "http2"):
             with self.subTest(self.upstream_protocol):
-                proxy = self.start(ejection={"time": "1h"})
+                proxy = self.start()
                 self.wait_for_health(proxy, {"127.0.0.2": 1, "127.0.0.3": 1})
                 self.assertEqual(self.distribution(proxy, 40), [20, 20, 0])
 
@@ -84,7 +84,7 @@ class Addresses(SystemCase):
                 self.assertEqual(proxy.stderr_text().count("(127.0.0.2) is temporarily ejected"), 1)
 
     def test_active_checks_and_requests_follow_a_changed_name(self):
-        proxy = self.start(health={"path": "/health", "interval": "200ms", "unhealthy_after": 2, "healthy_after": 1})
+        proxy = self.start(health={"path": "/health", "interval": "200ms"})
         self.servers[1].respond_with(response_bytes(503))
         self.wait_for_health(proxy, {"127.0.0.2": 1, "127.0.0.3": 0})
         self.assertEqual(self.distribution(proxy, 8), [8, 0, 0])

@@ -19,34 +19,12 @@ BODY = b'{"amount":100}'
 
 
 class Signals(SystemCase):
-    def wait_for_reopen(self, proxy, log):
-        wait_until(lambda: os.path.exists(log), "the log file is created")
-        # The file is created before the proxy switches to it. The thread that reopens it also serves admin requests,
-        # so an admin response confirms that the switch is complete.
-        proxy.admin("/healthz")
-
-    def test_sigusr1_and_sighup_reopen_access_log(self):
-        log = os.path.join(self.directory, "access.log")
-        proxy = self.proxy(self.config(self.upstream(), log={"file": log}))
-
-        def lines(path):
-            with open(path, encoding="utf-8") as file:
-                return file.read().count("\n")
-
-        for number, signal_number in enumerate((signal.SIGUSR1, signal.SIGHUP)):
-            proxy.request("GET", "/before")
-            # The proxy writes the log line after it sends the response.
-            wait_until(lambda: lines(log) == 1, "/before is logged")
-            moved = f"{log}.{number}"
-            os.rename(log, moved)
-            proxy.process.send_signal(signal_number)
-            self.wait_for_reopen(proxy, log)
-            proxy.request("GET", "/after")
-            wait_until(lambda: lines(log) == 1, "/after is logged to the new file")
-            self.assertEqual(lines(moved), 1)
-            os.remove(log)
-            proxy.process.send_signal(signal.SIGUSR1)
-            self.wait_for_reopen(proxy, log)
+    def test_sigusr1_is_ignored(self):
+        """A log rotation script for version 0.3.0 may still send it, and its default action ends the process."""
+        proxy = self.proxy(self.config(self.upstream()))
+        proxy.process.send_signal(signal.SIGUSR1)
+        self.assertEqual(proxy.post("k").status, 201)
+        self.assertIsNone(proxy.stop())
 
     def test_a_crash_leaves_no_core_dump(self):
         """A core dump would expose keys and responses."""

@@ -140,7 +140,7 @@ class Verification(SignatureCase):
     def test_every_path_through_a_route_requires_a_signature(self):
         """The large body is spooled. The forgeries follow the genuine message, so they could be replays."""
         self.start()
-        for number, policy in enumerate((None, {"mode": "off"}, {"mode": "shadow"}, {})):
+        for number, policy in enumerate((None, {"mode": "off"}, {"mode": "observe"}, {})):
             self.gate.reload(self.configure(policy))
             for method, size in (("POST", 1), ("PUT", 1_100_000), ("DELETE", 2)):
                 with self.subTest(policy, method=method):

@@ -26,7 +26,7 @@ NEW_STORE = r"set store\.url to a new"
 NEWER_RELEASE = "upgrade to a newer oncegate release"
 
 # The older schema keeps the current tables, so that the proxy's statements would succeed on it.
-OLDER = "UPDATE schema_migrations SET version = 9"
+OLDER = "DELETE FROM schema_migrations WHERE version > 10; UPDATE schema_migrations SET version = 9"
 NEWER = "UPDATE schema_migrations SET version = version + 2"
 # Many migration tools use this table name, and another application can be at version 10 too.
 OTHER_MIGRATIONS = ("CREATE TABLE schema_migrations (version bigint, name text, applied_at text);"
@@ -97,12 +97,11 @@ class Formats:
         self.assertIn("set --store (ONCEGATE_STORE) to a new", result.stderr)
         self.assertEqual(self.contents(), before)
 
-    def test_shadow_mode_still_forwards(self):
+    def test_observe_mode_still_forwards(self):
         self.create(OLDER)
         before = self.contents()
-        proxy = self.proxy(self.config(self.app, {"mode": "shadow"}), until="alive")
+        proxy = self.proxy(self.config(self.app, {"mode": "observe"}), until="alive")
         self.assertEqual(proxy.post('"a"', BODY).status, 201)
-        self.assert_metric(proxy, 1, "oncegate_shadow_total", would_be="store_unavailable")
         self.assertEqual(self.contents(), before)
 
     def test_a_change_applies_to_the_next_request_until_it_is_undone(self):
@@ -131,9 +130,10 @@ class Formats:
         before, attempts = self.contents(), self.app.hits('"queued"')
         proxy.restart("alive")
         self.assert_refuses(proxy, NEW_STORE)
-        errors = proxy.metric("oncegate_store_errors_total", kind="incompatible")
-        wait_until(lambda: proxy.metric("oncegate_store_errors_total", kind="incompatible") > errors + 2,
-                   "the background tasks have tried to use the store")
+        # The refusing proxy reports no polls, so a proxy with a usable store shows that they were due.
+        control = self.proxy({**config, "store": {"url": f"sqlite:{self.directory}/control.db"}})
+        wait_until(lambda: control.metric("oncegate_store_duration_seconds_count", operation="dequeue_due") >= 2,
+                   "the other proxy has polled its queue twice")
         self.assertEqual((self.app.hits('"queued"'), self.contents()), (attempts, before))
 
 

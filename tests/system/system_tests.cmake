@@ -7,8 +7,8 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         late_response recording handoff handoff_transports upstream_restart
         request_variants routers route_identity redirected_retries server_addresses
         connections forwarding reload signals large_transfers upgrade upstream_servers forwarding_options tls_clients
-        matrix webhooks shadow outcome_probe refresh observe duplicates attempts key_sources personal_data completer
-        credentials signature summary content
+        matrix webhooks outcome_probe refresh observe observe_mode duplicates attempts key_sources personal_data
+        completer credentials signature summary content
         async_delivery fingerprint_body redirects_and_oauth clock methods principal access cors errors policy_page
         jwks scope_limit body_rate threads gateway proxy_command proxy_settings
         large_records encryption records console attempt_api admin_security sqlite_failures tracing postgres_restart
@@ -57,7 +57,6 @@ if(NOT build_prefix)
   oncegate_postgresql_18_test(chaos chaos/run.py --seconds 15 --seed 1)
   oncegate_python_test("system: application_servers" system system/application_servers_test.py FULL)
   oncegate_python_test("system: all routers" system system/routers_test.py --long FULL)
-  oncegate_python_test("system: all route_identity cases" system system/route_identity_test.py --long FULL)
   oncegate_python_test("system: all redirected retries" system system/redirected_retries_test.py --long FULL)
   oncegate_python_test("system: all front proxies" system system/front_proxies_test.py --long FULL)
   oncegate_python_test("system: all storage_budget cases" system system/storage_budget_test.py --long FULL)

@@ -1,13 +1,11 @@
-"""Tests the proxy with nginx and Node.js as upstream servers, and load balancing across threads."""
+"""Tests the proxy with nginx and Node.js as upstream servers."""
 
 import gzip
 import os
 import unittest
 
 from harness.cases import SystemCase
-from harness.http import request_bytes, response_bytes
 from harness.programs import NGINX, Nginx, NodeServer
-from harness.upstream import Gate
 
 TEXT = b"a line of text\n" * 1000
 
@@ -112,25 +110,6 @@ class NginxUpstream(SystemCase):
             connection.send(b"POST /up HTTP/1.1\r\nHost: a\r\nContent-Length: 5000000\r\n\r\n" + bytes(100_000))
             self.assertEqual(connection.receive().status, 413)
         self.assertEqual(self.oncegate.request("POST", "/up", (), b"small").body, b"up POST")
-
-
-class Balancing(SystemCase):
-    def test_least_requests_counts_across_threads(self):
-        gate = Gate()
-        first, second = self.upstream(), self.upstream()
-        first.respond_once(gate, response_bytes(200, b"slow"))
-        app = {"servers": [f"http://127.0.0.1:{server.port}" for server in (first, second)],
-               "balance": "least_requests"}
-        proxy = self.proxy(self.config(first, server={"threads": 4}, upstreams={"app": app}))
-        with proxy.connect() as slow:
-            slow.send(request_bytes("GET", "/slow"))
-            first.wait_for(1)
-            # Each request has its own connection, so the kernel distributes them among the threads.
-            for _ in range(6):
-                self.assertEqual(proxy.request("GET", "/fast").status, 201)
-            self.assertEqual((first.hits(), second.hits()), (1, 6))
-            gate.set()
-            self.assertEqual(slow.receive().body, b"slow")
 
 
 if __name__ == "__main__":

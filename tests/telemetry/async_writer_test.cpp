@@ -6,10 +6,8 @@
 #include <unistd.h>
 
 #include <csignal>
-#include <filesystem>
-#include <fstream>
-#include <iterator>
 #include <memory>
+#include <utility>
 
 #include "support/catch.hpp"
 
@@ -21,22 +19,21 @@ using telemetry::LogSink;
 
 namespace {
 
-/// A pipe whose write end is transferred to a LogSink.
+/// A pipe whose write end a LogSink uses.
 class Pipe {
  public:
     Pipe() {
         std::signal(SIGPIPE, SIG_IGN);  // The server also ignores SIGPIPE.
         REQUIRE(::pipe2(ends_, O_CLOEXEC) == 0);
     }
-    ~Pipe() { ::close(ends_[0]); }
+    ~Pipe() {
+        close_read_end();
+        close_write_end();
+    }
     Pipe(const Pipe&) = delete;
     Pipe& operator=(const Pipe&) = delete;
 
-    LogSink output() {
-        auto output = *LogSink::open("/proc/self/fd/" + std::to_string(ends_[1]));
-        ::close(ends_[1]);
-        return output;
-    }
+    LogSink output() const { return LogSink(ends_[1]); }
     std::string read_all() const {
         std::string all;
         char buffer[65536];
@@ -46,21 +43,14 @@ class Pipe {
         }
         return all;
     }
-    void close_read_end() {
-        ::close(ends_[0]);
-        ends_[0] = -1;
-    }
+    void close_read_end() { ::close(std::exchange(ends_[0], -1)); }
+    void close_write_end() { ::close(std::exchange(ends_[1], -1)); }
 
  private:
     int ends_[2]{-1, -1};
 };
 
 std::string line(int number) { return "line " + std::to_string(number) + std::string(990, '.') + "\n"; }
-
-std::string read_file(const std::filesystem::path& path) {
-    std::ifstream file(path, std::ios::binary);
-    return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
-}
 
 }  // namespace
 
@@ -71,7 +61,10 @@ TEST_CASE("a stalled reader does not block writes and receives complete lines wh
     for (int i = 0; i < lines; ++i) writer->write(line(i));
     const auto dropped = writer->dropped().load();
     CHECK(dropped > 0);
-    std::thread closer([&] { writer.reset(); });
+    std::thread closer([&] {
+        writer.reset();
+        pipe.close_write_end();
+    });
     const auto text = pipe.read_all();
     closer.join();
     std::size_t offset = 0;
@@ -92,6 +85,7 @@ TEST_CASE("the writer's destructor returns even if the reader never resumes") {
         AsyncWriter writer(pipe.output());
         for (int i = 0; i < 200; ++i) writer.write(line(i));
     }
+    pipe.close_write_end();
     const auto text = pipe.read_all();
     CHECK(text.starts_with(line(0)));
     CHECK(text.size() < 200 * line(0).size());
@@ -103,7 +97,10 @@ TEST_CASE("a critical log line is not dropped when the queue is full") {
     for (int i = 0; i < 9'000; ++i) writer->write(line(i), AsyncWriter::Priority::immediate);
     CHECK(writer->dropped() > 0);
     writer->write(line(100'000), AsyncWriter::Priority::critical);
-    const std::jthread closer([&] { writer.reset(); });
+    const std::jthread closer([&] {
+        writer.reset();
+        pipe.close_write_end();
+    });
     const bool found = pipe.read_all().find(line(100'000)) != std::string::npos;
     CHECK(found);
 }
@@ -122,23 +119,6 @@ TEST_CASE("lines written to a closed pipe are counted as dropped") {
     for (int i = 0; i < 3; ++i) writer.write(line(i));
     writer.flush();
     CHECK(writer.dropped() == 3);
-}
-
-TEST_CASE("lines written after set_sink go to the new file") {
-    std::string pattern = (std::filesystem::temp_directory_path() / "oncegate-lines-XXXXXX").string();
-    REQUIRE(mkdtemp(pattern.data()) != nullptr);
-    const std::filesystem::path folder(pattern);
-    {
-        AsyncWriter writer(*LogSink::open(folder / "subdir" / "one"));
-        writer.write("before\n");
-        writer.set_sink(*LogSink::open(folder / "two"));
-        writer.write("after\n");
-        writer.flush();
-        CHECK(read_file(folder / "subdir" / "one") == "before\n");
-        CHECK(read_file(folder / "two") == "after\n");
-    }
-    std::filesystem::remove_all(folder);
-    CHECK(LogSink::open("/dev/null/none").has_error());
 }
 
 }  // namespace async_writer_test

@@ -53,7 +53,7 @@ LIBRARY_USERS = {
     r"prometheus/": r"src/telemetry/metric",
     r"CLI/": r"src/cli/",
     r"boost/system/result": r"src/base/result\.hpp",
-    r"zlib\.h|zstd\.h|brotli/": r"src/http/content_coding\.cpp",
+    r"zlib\.h": r"src/http/content_coding\.cpp",
     r"re2/": r"src/core/",
 }
 

@@ -78,69 +78,6 @@ std::string peer_address(AcquireResult& acquired) {
 
 }  // namespace
 
-TEST_CASE("least_requests selects the server with the fewest active requests") {
-    ScriptedPeer a(serve_pings);
-    ScriptedPeer b(serve_pings);
-    asio::io_context io;
-    auto options = loopback_upstream({a.port(), b.port()});
-    options.balance = base::Balance::least_requests;
-    Pool pool(io.get_executor(), options);
-    auto first = run(io, pool.acquire());
-    REQUIRE(first.has_value());
-    CHECK(first->server().port == a.port());
-    // While server a has an active request, all new requests go to server b.
-    for (int i = 0; i < 3; ++i) CHECK(ping_next_server(io, pool) == b.port());
-    auto reused = pool.try_acquire();
-    REQUIRE(reused.has_value());
-    CHECK(reused->server().port == b.port());
-    auto third = run(io, pool.acquire());
-    REQUIRE(third.has_value());
-    auto fourth = run(io, pool.acquire());
-    REQUIRE(fourth.has_value());
-    CHECK(third->server().port != fourth->server().port);
-    std::move(*reused).release();
-    CHECK(ping_next_server(io, pool) == b.port());
-}
-
-TEST_CASE("least_requests counts the requests of all connection pools that share server health state") {
-    ScriptedPeer a(serve_pings);
-    ScriptedPeer b(serve_pings);
-    asio::io_context io;
-    auto options = loopback_upstream({a.port(), b.port()});
-    options.balance = base::Balance::least_requests;
-    options.health = make_health(2, {2, 1h});
-    Pool first(io.get_executor(), options);
-    Pool second(io.get_executor(), options);
-    {
-        auto slow = run(io, first.acquire());
-        REQUIRE(slow.has_value());
-        REQUIRE(slow->server().port == a.port());
-        for (int i = 0; i < 6; ++i) CHECK(ping_next_server(io, second) == b.port());
-        SECTION("the connection is released") { std::move(*slow).release(); }
-        SECTION("the connection is closed") {}
-        SECTION("the request ends before the connection is closed") {
-            slow->end_active_request();
-            CHECK(test::peer(*options.health, 0).active_requests() == 0);
-        }
-    }
-    CHECK(test::peer(*options.health, 0).active_requests() == 0);
-    CHECK(test::peer(*options.health, 1).active_requests() == 0);
-    CHECK(ping_next_server(io, second) == a.port());
-}
-
-TEST_CASE("least_requests uses round robin among idle servers") {
-    ScriptedPeer a(serve_pings);
-    ScriptedPeer b(serve_pings);
-    ScriptedPeer c(serve_pings);
-    asio::io_context io;
-    auto options = loopback_upstream({a.port(), b.port(), c.port()});
-    options.balance = base::Balance::least_requests;
-    Pool pool(io.get_executor(), options);
-    for (int round = 0; round < 2; ++round) {
-        for (const auto port : {a.port(), b.port(), c.port()}) CHECK(ping_next_server(io, pool) == port);
-    }
-}
-
 TEST_CASE("an idle connection does not change the round-robin order") {
     ScriptedPeer a(serve_pings);
     ScriptedPeer b(serve_pings);

@@ -109,7 +109,7 @@ TEST_CASE("a connect to a unix socket with a full backlog is retried until the t
     CHECK(pending->has_value());
 }
 
-TEST_CASE("an unresponsive address uses only part of the timeout and is tried last afterwards") {
+TEST_CASE("an unresponsive address uses only part of the timeout") {
     asio::io_context io;
     const test::SilentPort silent;
     const ListeningSocket other = ListeningSocket::tcp("127.0.0.2", silent.port());
@@ -120,13 +120,6 @@ TEST_CASE("an unresponsive address uses only part of the timeout and is tried la
     const auto stream = run(io, connector.connect(named_endpoint(silent.port()), 2s));
     REQUIRE(stream.has_value());
     CHECK((*stream)->peer_address() == "127.0.0.2");
-
-    // This timeout allows only one attempt, so success shows that the unresponsive address was not tried first.
-    for (int i = 0; i < 3; ++i) {
-        const auto next = run(io, connector.connect(named_endpoint(silent.port()), 100ms));
-        REQUIRE(next.has_value());
-        CHECK((*next)->peer_address() == "127.0.0.2");
-    }
 }
 
 TEST_CASE("the next address is tried after a refused connection") {

@@ -23,14 +23,12 @@ const std::string app = "  app: { servers: [http://127.0.0.1:9000] }\n";
 
 }  // namespace
 
-TEST_CASE("routes whose authorize.url has the same origin share one upstream with the shortest connect timeout") {
-    const auto config =
-        load_valid(with_routes(app, route("a", "{ url: 'http://auth.internal:9100/one?x=1' }") +
-                                        route("b", "{ url: 'http://auth.internal:9100', timeout: 300ms }") +
-                                        route("c", "{ url: 'https://auth.internal', headers: [] }")));
+TEST_CASE("routes whose authorize.url has the same origin share one upstream") {
+    const auto config = load_valid(with_routes(app, route("a", "{ url: 'http://auth.internal:9100/one?x=1' }") +
+                                                        route("b", "{ url: 'http://auth.internal:9100' }") +
+                                                        route("c", "{ url: 'https://auth.internal', headers: [] }")));
     REQUIRE(config.upstreams.size() == 3);
     CHECK(config.upstreams[1].name == "authorize http://auth.internal:9100");
-    CHECK(config.upstreams[1].timeouts.connect == config::milliseconds(300));
     CHECK(config.upstreams[2].name == "authorize https://auth.internal");
     CHECK(config.upstreams[2].servers.front().is_https());
     CHECK(config.upstreams[2].tls.verify);
@@ -46,8 +44,7 @@ TEST_CASE("authorize reuses a matching single-server upstream without changing i
     const auto config = load_valid(with_routes(
         app + "  auth: { servers: [https://auth.internal], tls: { verify: false }, timeouts: { connect: 9s } }\n" +
             "  many: { servers: [http://auth.internal:1, http://auth.internal:2] }\n",
-        route("a", "{ url: 'https://auth.internal/check', timeout: 1s }") +
-            route("b", "{ url: 'http://auth.internal:1/check' }")));
+        route("a", "{ url: 'https://auth.internal/check' }") + route("b", "{ url: 'http://auth.internal:1/check' }")));
     REQUIRE(config.upstreams.size() == 4);
     CHECK(config.routes[0].authorize->upstream == 1);
     CHECK(config.upstreams[1].timeouts.connect == std::chrono::seconds(9));
@@ -70,7 +67,7 @@ TEST_CASE("the explain command shows the authorize and jwt settings") {
         "  - name: pay\n"
         "    match: { path: /** }\n"
         "    upstream: app\n"
-        "    authorize: { url: 'http://auth.internal/check', forward: [X-User], timeout: 2s }\n"
+        "    authorize: { url: 'http://auth.internal/check', forward: [X-User] }\n"
         "    jwt: { keys: /dev/null, audience: pay, algorithms: [ES256, RS256] }\n"
         "    idempotency: { scope: [route, 'jwt:sub', 'auth:X-Tenant'], key: { syntax: any } }\n");
     const auto head =
@@ -84,7 +81,6 @@ TEST_CASE("the explain command shows the authorize and jwt settings") {
             "  url         http://auth.internal/check\n"
             "  headers     all request headers\n"
             "  forward     [X-User]\n"
-            "  timeout     2s\n"
             "jwt:\n"
             "  keys        [/dev/null]\n"
             "  issuer      any\n"

@@ -51,10 +51,10 @@ TEST_CASE("server, store and log settings are loaded") {
         "  listeners: [{ bind: 127.0.0.1:8080 }, { bind: '[::1]:8081' }]\n"
         "  threads: 3\n"
         "  limits: { request_head: 32KiB, request_body: 0, memory: 64MiB, connections: 5, in_flight: 6 }\n"
-        "  timeouts: { head: 1s, body_idle: 2s, keep_alive: 3s, write_idle: 4s, drain: 0s }\n"
+        "  timeouts: { head: 1s, body_idle: 2s, keep_alive: 3s, drain: 0s }\n"
         "store: { url: 'postgres://u@h/db', schema: other, connections: 4, timeout: 500ms, required: true, migrate: "
         "never }\n"
-        "log: { level: debug, format: text, keys: plain, file: access.log }\n" +
+        "log: { level: debug, format: text, keys: plain }\n" +
         upstream_and_route);
     REQUIRE(loaded_config.server.listeners.size() == 2);
     CHECK(loaded_config.server.listeners[1].bind == "[::1]:8081");
@@ -65,7 +65,7 @@ TEST_CASE("server, store and log settings are loaded") {
     CHECK(loaded_config.server.limits.connections == 5);
     CHECK(loaded_config.server.limits.in_flight == 6);
     CHECK(loaded_config.server.timeouts.head == 1s);
-    CHECK(loaded_config.server.timeouts.write_idle == 4s);
+    CHECK(loaded_config.server.timeouts.body_idle == 2s);
     CHECK(loaded_config.server.timeouts.drain == 0s);
     CHECK(loaded_config.store.url == "postgres://u@h/db");
     CHECK(loaded_config.store.schema == "other");
@@ -76,7 +76,6 @@ TEST_CASE("server, store and log settings are loaded") {
     CHECK(loaded_config.log.level == config::Log::Level::debug);
     CHECK(loaded_config.log.format == config::Log::Format::text);
     CHECK(loaded_config.log.keys == config::Log::Keys::plain);
-    CHECK(loaded_config.log.file == "access.log");
 }
 
 TEST_CASE("upstream server URLs are parsed into host, port and authority") {
@@ -105,7 +104,7 @@ TEST_CASE("upstream server URLs are parsed into host, port and authority") {
     CHECK_FALSE(loaded_config.routes.at(0).policy);
 }
 
-TEST_CASE("upstream TLS, unix socket, balancing and health settings are loaded") {
+TEST_CASE("upstream TLS, unix socket, ejection and health settings are loaded") {
     const TemporaryDirectory directory;
     const auto pem = directory.write("some.txt", "x");
     const auto loaded_config =
@@ -113,9 +112,8 @@ TEST_CASE("upstream TLS, unix socket, balancing and health settings are loaded")
                    "upstreams:\n"
                    "  payments:\n"
                    "    servers: [https://a.example, 'https://[::1]:8443', unix:/run/app.sock]\n"
-                   "    balance: least_requests\n"
-                   "    health: { path: /up, interval: 1s, unhealthy_after: 4, healthy_after: 5 }\n"
-                   "    ejection: { failures: 6, time: 7s }\n"
+                   "    health: { path: /up, interval: 1s }\n"
+                   "    ejection: { failures: 6 }\n"
                    "    tls: { ca: '" +
                    pem + "', server_name: b.example, certificate: '" + pem + "', private_key: '" + pem +
                    "' }\n"
@@ -130,13 +128,11 @@ TEST_CASE("upstream TLS, unix socket, balancing and health settings are loaded")
     CHECK(upstream.servers[2].host.empty());
     CHECK(upstream.servers[2].authority == "localhost");
     CHECK(upstream.servers[2].scheme == Scheme::http);
-    CHECK(upstream.balance == base::Balance::least_requests);
-    CHECK(upstream.health == config::Health{"/up", 1s, 4, 5});
-    CHECK(upstream.ejection == base::Ejection{6, 7s});
+    CHECK(upstream.health == config::Health{"/up", 1s});
+    CHECK(upstream.ejection == base::Ejection{6, 10s});
     CHECK(upstream.tls == config::UpstreamTls{pem, "b.example", pem, pem, true});
     const auto& defaults = loaded_config.upstreams.at(1);
     CHECK_FALSE(defaults.health);
-    CHECK(defaults.balance == base::Balance::round_robin);
     CHECK(defaults.ejection == base::Ejection{3, 10s});
     CHECK(defaults.tls == config::UpstreamTls{});
 }

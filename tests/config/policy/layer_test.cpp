@@ -30,13 +30,13 @@ TEST_CASE("precedence is route, then named policy, then preset, then default") {
     CHECK(route.policy->ttl == 1h);
     CHECK(route.policy->lease == 90s);
     CHECK(route.policy->fingerprint.mismatch_status == 400);
-    CHECK(route.policy->key.min_length == 1);
+    CHECK(route.policy->key.pattern == nullptr);
     CHECK(policy_value(route, "preset").value == "stripe-v1");
     CHECK(policy_value(route, "preset").origin == "policy money:3");
     CHECK(policy_value(route, "ttl").origin == "route one:8");
     CHECK(policy_value(route, "lease").origin == "policy money:3");
     CHECK(policy_value(route, "fingerprint.mismatch_status").origin == "preset stripe-v1");
-    CHECK(policy_value(route, "key.min_length").origin == "default");
+    CHECK(policy_value(route, "key.pattern").origin == "default");
 }
 
 TEST_CASE("a route's preset overrides the named policy's preset but not its explicit values") {
@@ -63,11 +63,10 @@ TEST_CASE("inherited settings are dropped when the route disables their feature"
         load_valid(with_policy("{ policy: eager, scope: [route], unknown_outcome: hold, "
                                "in_flight: { action: reject } }",
                                "{ eager: { unknown_outcome: retry, completer: { after: 60s }, "
-                               "in_flight: { action: wait, wait: 5s, retry_after: 7s } } }"));
+                               "in_flight: { action: wait, wait: 5s } } }"));
     const Policy& policy = *config.routes[0].policy;
     CHECK_FALSE(policy.stores_requests());
     CHECK(policy.in_flight.wait == 0s);
-    CHECK(policy.in_flight.retry_after == 7s);
 }
 
 TEST_CASE("nested policy settings are inherited individually rather than as a whole block") {
@@ -92,13 +91,13 @@ TEST_CASE("a fully specified policy is loaded") {
     const auto config = load_valid(with_policy(
         "{ mode: enforce, key: { from: { any: [header:X-Id, { all: [header:A, header:B] }] }, required: false, syntax: "
         "bare, "
-        "min_length: 8, max_length: 64, pattern: '[a-z]+' }, scope: [route, method, host, path, 'header:X-Tenant?'], "
+        "max_length: 64, pattern: '[a-z]+' }, scope: [route, method, host, path, 'header:X-Tenant?'], "
         "fingerprint: { include: [method, 'header:X-A?'], mismatch_status: 409 }, in_flight: { action: wait, wait: "
-        "200ms, retry_after: 3s }, "
+        "200ms }, "
         "lease: 5s, unknown_outcome: fail, record: { free_statuses: [4xx], unknown_statuses: [500-504], "
         "upstream_decides: true, "
-        "body_limit: 10MiB, exclude_headers: [Set-Cookie], respect_no_store: true, accept_encoding: identity }, "
-        "replay: { marker: '', date: now, exclude_headers: [X-B] }, ttl: 15d, after_ttl: reject, tombstone: 30d, "
+        "body_limit: 10MiB, exclude_headers: [Set-Cookie], respect_no_store: true }, "
+        "replay: { exclude_headers: [X-B] }, ttl: 15d, after_ttl: reject, tombstone: 30d, "
         "store_down: pass, "
         "documentation: 'https://example.com/keys' }"));
     const Policy& policy = *config.routes[0].policy;
@@ -108,7 +107,6 @@ TEST_CASE("a fully specified policy is loaded") {
           std::vector<KeyLocation>{{KeyLocation::Kind::header, "A"}, {KeyLocation::Kind::header, "B"}});
     CHECK_FALSE(policy.key.required);
     CHECK(policy.key.syntax == KeySyntax::bare);
-    CHECK(policy.key.min_length == 8);
     CHECK(policy.key.max_length == 64);
     CHECK(policy.key.pattern_text == "[a-z]+");
     REQUIRE(policy.key.pattern);
@@ -119,7 +117,6 @@ TEST_CASE("a fully specified policy is loaded") {
     CHECK(policy.fingerprint.mismatch_status == 409);
     CHECK(policy.in_flight.action == InFlightRule::Action::wait);
     CHECK(policy.in_flight.wait == 200ms);
-    CHECK(policy.in_flight.retry_after == 3s);
     CHECK(policy.lease == 5s);
     CHECK(policy.unknown_outcome == UnknownOutcome::fail);
     CHECK(policy.record.free_statuses == StatusSet().add(400, 499));
@@ -128,9 +125,6 @@ TEST_CASE("a fully specified policy is loaded") {
     CHECK(policy.record.body_limit == 10U << 20);
     CHECK(policy.record.exclude_headers == std::vector<std::string>{"Set-Cookie"});
     CHECK(policy.record.respect_no_store);
-    CHECK(policy.record.accept_encoding == AcceptEncoding::identity);
-    CHECK(policy.replay.marker.empty());
-    CHECK(policy.replay.date == ReplayRule::Date::now);
     CHECK(policy.replay.exclude_headers == std::vector<std::string>{"X-B"});
     CHECK(policy.ttl == 15 * 24h);
     CHECK(policy.after_ttl == AfterTtl::reject);
@@ -138,10 +132,6 @@ TEST_CASE("a fully specified policy is loaded") {
     CHECK(policy.store_down == StoreDown::pass);
     CHECK(policy.documentation == "https://example.com/keys");
     CHECK(policy_value(config.routes[0], "key.from").value == "{any: [header:X-Id, {all: [header:A, header:B]}]}");
-}
-
-TEST_CASE("a blank replay.marker disables the header that marks replayed responses") {
-    CHECK(load_valid(with_policy("{ scope: [route], replay: { marker: } }")).routes[0].policy->replay.marker.empty());
 }
 
 TEST_CASE("a policy never applies to safe methods") {

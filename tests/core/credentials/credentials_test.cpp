@@ -145,23 +145,18 @@ TEST_CASE("a cookie also matches the value that the recorded response set") {
     CHECK(retry("session=new; messages=x") == "cookie:messages");
 }
 
-TEST_CASE("a deleted cookie may be absent only if another secret matches") {
+TEST_CASE("a cookie that the response deleted matches only with its original value") {
     const std::string deletion =
         GENERATE("=; Path=/", R"(="")", "=deleted; Max-Age=0", "=deleted; max-age=-1",
                  "=deleted; expires=Thu, 01-Jan-1970 00:00:01 GMT", "=deleted; Expires=Sat, 01-Jan-22 00:00:01 GMT");
-    const auto matches = [&](const std::string& deleted, const http::RequestHead& first,
-                             const http::RequestHead& retry) {
-        return difference(first, retry, CredentialSet::all, {}, {{"Set-Cookie", deleted + deletion}}).empty();
+    const auto retry = [&](std::string_view value) {
+        return difference(cookies("session=a; messages=m"), cookies(value), CredentialSet::all, {},
+                          {{"Set-Cookie", "messages" + deletion}});
     };
-    CHECK(matches("messages", cookies("session=a; messages=m"), cookies("session=a")));
-    CHECK(matches("messages", cookies("session=a; messages=m"), cookies("session=a; messages=")));
-    CHECK_FALSE(matches("messages", cookies("theme=a; messages=m"), cookies("theme=a")));
-    CHECK(matches("session", cookies("session=a"), cookies("session=a")));
-    for (const auto* other : {"", "session=", "session=deleted"})
-        CHECK_FALSE(matches("session", cookies("session=a"), cookies(other)));
-    CHECK_FALSE(matches("session", cookies("session=a; authenticated=1"), cookies("authenticated=1")));
-    for (const auto& [name, proves] : {std::pair("Authorization", true), std::pair("X-User-Id", false)})
-        CHECK(matches("session", post({{"Cookie", "session=a"}, {name, "b"}}), header(name, "b")) == proves);
+    CHECK(retry("session=a; messages=m").empty());
+    for (const auto* value :
+         {"session=a", "session=a; messages=", R"(session=a; messages="")", "session=a; messages=deleted"})
+        CHECK(retry(value) == "cookie:messages");
 }
 
 TEST_CASE("cookies that a logout sets for every caller do not grant a replay") {
@@ -178,7 +173,7 @@ TEST_CASE("cookies that a logout sets for every caller do not grant a replay") {
         CHECK_FALSE(matches("authenticated=1; shop=" + secret, flag));
     CHECK_FALSE(matches("jwt=" + secret, "jwt=loggedout"));
     CHECK(matches("jwt=" + secret, "jwt=" + secret));
-    CHECK(matches("jwt=" + secret + "; sid=" + secret, "jwt=loggedout; sid=" + secret));
+    CHECK_FALSE(matches("jwt=" + secret + "; sid=" + secret, "jwt=loggedout; sid=" + secret));
 }
 
 TEST_CASE("with a guessable key, a signed URL is a credential if the fingerprint omits the query") {
@@ -354,7 +349,7 @@ TEST_CASE("a credential is bound at any position among thousands of values, and 
     const auto record = record_of({policy, first, uuid}, set);
     CHECK(record.fingerprint.credentials.size() < 2048);
     const auto anonymous = post({});
-    CHECK(differing_credential({policy, anonymous, uuid}, record, now, RecordUse::status).has_value());
+    CHECK(differing_credential({policy, anonymous, uuid}, record, now).has_value());
 }
 
 }  // namespace

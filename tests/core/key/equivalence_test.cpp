@@ -5,7 +5,6 @@
 #include "base/text/encoding.hpp"
 #include "core/key/fingerprint.hpp"
 #include "core/key/key.hpp"
-#include "http/content_coding.hpp"
 #include "support/catch.hpp"
 
 namespace key_equivalence_test {
@@ -47,14 +46,14 @@ std::string unhex(std::string_view hex) {
 }
 
 constexpr std::string_view plain = R"({"id":"k"})";
-/// `plain`, compressed by Python, Node.js and the zstd command. The second `deflate` has no zlib wrapper.
+/// `plain`, compressed by Python. The second `deflate` has no zlib wrapper.
 const std::vector<std::pair<std::string, std::string>> compressed{
     {"gzip", "1f8b0800000000000203ab56ca4c51b252ca56aa0500956333970a000000"},
     {"deflate", "789cab56ca4c51b252ca56aa0500108602f3"},
     {"deflate", "ab56ca4c51b252ca56aa0500"},
-    {"br", "8b04807b226964223a226b227d03"},
-    {"zstd", "28b52ffd04585100007b226964223a226b227dde9b02c6"},
 };
+/// `plain`, compressed by Node.js.
+constexpr std::string_view brotli = "8b04807b226964223a226b227d03";
 
 }  // namespace
 
@@ -136,11 +135,6 @@ TEST_CASE("a compressed body matches its content only if it is complete and has 
         CHECK(digest(head, body + body) != expected);
         CHECK(digest(head, plain) != expected);
         for (std::size_t size = 0; size < body.size(); ++size) CHECK(digest(head, body.substr(0, size)) != expected);
-
-        const auto discard = [](std::string_view) {};
-        CHECK(http::decode_content(sample.first, body, plain.size(), discard).has_value());
-        CHECK(http::decode_content(sample.first, body, plain.size() - 1, discard).error() ==
-              http::DecodeError::too_large);
     }
 }
 
@@ -153,15 +147,35 @@ TEST_CASE("a key in a compressed body is either read or reported as invalid") {
         CHECK(core::read_key(rule, head, unhex(sample.second) + "x").error().kind == core::KeyError::Kind::invalid);
     }
     CHECK(core::read_key(rule, post({{"Content-Encoding", "UTF-8"}}), plain).value() == "k");
+    CHECK(core::read_key(rule, post({{"Content-Encoding", "br"}}), unhex(brotli)).error().kind ==
+          core::KeyError::Kind::invalid);
 }
 
-TEST_CASE("only small compressed content is quick to decode") {
-    const auto small = unhex("0f03807b2261223a317d03");
-    CHECK(http::is_quick_to_decode("br", small, 7));
-    CHECK_FALSE(http::is_quick_to_decode("br", small, 6));
-    CHECK_FALSE(http::is_quick_to_decode("br", unhex("9fff117a002400e2b1407213f400"), SIZE_MAX));  // 8 MB of zeros
-    CHECK(http::is_quick_to_decode("gzip", "malformed", 100));
-    CHECK_FALSE(http::is_quick_to_decode("gzip", std::string(3000, 'x'), 100));
+TEST_CASE("a body is opaque if it has another coding or exceeds 1 MiB after decompression") {
+    const auto is_opaque = [](const char* coding, std::string_view body) {
+        return core::is_opaque({}, {{"Content-Encoding", coding}}, body);
+    };
+    for (const auto* coding : {"br", "zstd", "gzip, gzip"}) CHECK(is_opaque(coding, unhex(brotli)));
+    CHECK_FALSE(is_opaque("br", ""));
+    CHECK_FALSE(is_opaque("gzip", plain));
+
+    // A gzip member with 1024 zero bytes. A body may have several members (RFC 1952, section 2.2).
+    const auto kibibyte = unhex("1f8b080000000000020363601805a360148c5400002eafb5ef00040000");
+    std::string body;
+    for (int member = 0; member < 1024; ++member) body += kibibyte;
+    CHECK_FALSE(is_opaque("gzip", body));
+    CHECK(is_opaque("gzip", body + unhex(compressed.front().second)));
+}
+
+TEST_CASE("the rule for an opaque body compares all of its bytes, and its spec can be read again") {
+    core::FingerprintRule configured;
+    configured.include = {{core::FingerprintPart::Kind::json, "/id", false}};
+    const auto rule = core::with_raw_body(configured);
+    const auto head = post({{"Content-Encoding", "br"}});
+    const auto spec = core::fingerprint_spec(rule);
+    CHECK(spec.starts_with("2 bytes "));
+    CHECK(digest(head, "a", rule) != digest(head, "b", rule));
+    CHECK(digest(head, "a", core::parse_fingerprint_spec(spec).value()) == digest(head, "a", rule));
 }
 
 }  // namespace key_equivalence_test

@@ -210,11 +210,6 @@ TEST_CASE("length limits count the characters of the parsed key") {
     rule.max_length = 3;
     CHECK(parse_key(rule, R"("a\"b")").has_value());  // three characters, four bytes on the wire
     CHECK(!parse_key(rule, "\"abcd\"").has_value());
-    rule.min_length = 3;
-    CHECK(parse_key(rule, "\"abc\"").has_value());
-    const auto too_short = parse_key(rule, "\"ab\"");
-    REQUIRE(!too_short);
-    CHECK(contains(too_short.error().detail, "key.min_length"));
 }
 
 TEST_CASE("key.pattern must match the whole idempotency key") {

@@ -166,7 +166,7 @@ TEST_CASE("every spelling of the form field _method is read") {
     CHECK(read(form, "_method" + std::string(70'000, 'a') + "=PUT") == "");
     CHECK(read("", std::string(70'000, '\0')) == "");
     CHECK(read("", "\x01&_method=PUT", "gzip") == "put,");
-    CHECK_FALSE(read(form, "a=1", "gzip").has_value());
+    for (const char* coding : {"gzip", "br", "zstd"}) CHECK_FALSE(read(form, "_method=PUT", coding).has_value());
     CHECK_FALSE(read("multipart/form-data; charset =cp037", "a=1").has_value());
 }
 
@@ -229,11 +229,10 @@ TEST_CASE("a decoded key is rejected if it is blank, has control characters or i
 
 TEST_CASE("key length limits count characters instead of bytes") {
     auto rule = make_rule(Kind::json, "/id");
-    rule.min_length = 3;
     rule.max_length = 3;
     CHECK(outcome(read_from_json(rule, "{\"id\":\"\xC3\xA9\xE2\x82\xAC\xF0\x9F\x98\x80\"}")) ==
           "[\xC3\xA9\xE2\x82\xAC\xF0\x9F\x98\x80]");
-    CHECK(outcome(read_from_json(rule, R"({"id":"\u00e9\u00e9"})")) == "invalid");
+    CHECK(outcome(read_from_json(rule, R"({"id":"\u00e9\u00e9\u00e9\u00e9"})")) == "invalid");
     CHECK(outcome(read_from_json(rule, R"({"id":"abcd"})")) == "invalid");
 }
 

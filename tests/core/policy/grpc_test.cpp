@@ -71,11 +71,11 @@ TEST_CASE("a missing or malformed gRPC status is an unknown outcome unless the H
     CHECK(disposition(with_status("0"), 401) == Disposition::complete);
 }
 
-TEST_CASE("a keyed gRPC call loses its deadline and asks for the configured encoding") {
+TEST_CASE("a keyed gRPC call loses its deadline, and the preset requests uncompressed messages") {
     Fields fields{{"grpc-timeout", "1S"}, {"grpc-encoding", "gzip"}, {"grpc-accept-encoding", "gzip"}};
-    prepare_keyed_grpc_call(RecordRule(), fields);
+    prepare_keyed_grpc_call(Policy(), fields);
     CHECK(fields == Fields{{"grpc-encoding", "gzip"}, {"grpc-accept-encoding", "gzip"}});
-    prepare_keyed_grpc_call(preset("grpc")->record, fields);
+    prepare_keyed_grpc_call(*preset("grpc"), fields);
     CHECK(fields == Fields{{"grpc-encoding", "gzip"}, {"grpc-accept-encoding", "identity"}});
 }
 

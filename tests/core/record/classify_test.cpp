@@ -164,9 +164,9 @@ TEST_CASE("a key that could allow path traversal is not inserted into an outcome
 
 TEST_CASE("an outcome probe response is classified by its status and the age of the record") {
     AskRule rule;
-    rule.done = {200, 204};
     rule.not_done = {404};
-    CHECK(classify_probe(rule, 204, 0ms) == ProbeResult::done);
+    CHECK(classify_probe(rule, 200, 0ms) == ProbeResult::done);
+    CHECK(classify_probe(rule, 204, 2h) == ProbeResult::inconclusive);
     rule.not_done_after = 30s;
     CHECK(classify_probe(rule, 404, 30s) == ProbeResult::not_done);
     CHECK(classify_probe(rule, 404, 29s) == ProbeResult::not_yet);  // the request may still be running

@@ -140,7 +140,6 @@ TEST_CASE("a preflight response includes Access-Control headers only for an allo
     response.cors = make_cors("https://a");
     response.methods = "POST, PATCH";
     response.headers = "Idempotency-Key, Content-Type";
-    response.max_age_s = 600;
     CHECK(response.fields() == Fields{{"Vary", "Origin, Access-Control-Request-Method, Access-Control-Request-Headers"},
                                       {"Access-Control-Allow-Origin", "https://a"},
                                       {"Access-Control-Allow-Methods", "POST, PATCH"},

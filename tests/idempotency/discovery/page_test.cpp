@@ -49,6 +49,10 @@ bool html_contains(const config::Config& config, std::string_view text) {
     return idempotency::policy_page_html(config).find(text) != std::string::npos;
 }
 
+bool has_row(const config::Config& config, const std::string& name, const std::string& value) {
+    return html_contains(config, ">" + name + "</th><td>" + value + "</td>");
+}
+
 }  // namespace
 
 TEST_CASE("the JSON policy discovery page lists the policy of keyed routes and omits pass-through routes") {
@@ -92,7 +96,7 @@ TEST_CASE("the JSON policy discovery page lists the limits and every problem typ
     }
 }
 
-TEST_CASE("the policy discovery page lists all key sources and the date from which a key is required") {
+TEST_CASE("the policy discovery page lists all key sources") {
     const auto config = make_config([](config::Route& route) {
         auto& key = route.policy->key;
         key.from = {{{KeyLocation::Kind::header, "ce-source"}, {KeyLocation::Kind::header, "ce-id"}},
@@ -110,10 +114,9 @@ TEST_CASE("the policy discovery page lists all key sources and the date from whi
     CHECK(key.at("required").as_bool() == false);
     CHECK(key.at("pattern").as_string() == "[a-z<]+");
     CHECK(key.at("reject_personal_data").as_bool());
-    CHECK(html_contains(config,
-                        "the header ce-source combined with the header ce-id or, if absent, the JSON body member /id"));
-    CHECK(html_contains(config, "No. A request without a key is forwarded"));
-    CHECK(html_contains(config, "match [a-z&lt;]+. Email addresses"));
+    CHECK(has_row(config, "key.from", "header:ce-source, header:ce-id or json:/id or query:ClientToken or form:token"));
+    CHECK(has_row(config, "key.required", "no"));
+    CHECK(has_row(config, "key.pattern", "[a-z&lt;]+"));
 }
 
 TEST_CASE("the policy discovery page describes the fingerprint") {
@@ -128,11 +131,11 @@ TEST_CASE("the policy discovery page describes the fingerprint") {
     CHECK(only_route(json_body).at("fingerprint") ==
           json::parse(R"({"include": ["json:/amount", "body"], "body": "json", "ignore": ["/metadata/sent_at"],
                           "mismatch_status": 409})"));
-    CHECK(html_contains(json_body, "Ignored body members: /metadata/sent_at"));
-    CHECK(html_contains(json_body, "returns 409 (#key-reused)"));
+    CHECK(has_row(json_body, "fingerprint.ignore", "/metadata/sent_at"));
+    CHECK(has_row(json_body, "fingerprint.mismatch_status", "409"));
     const auto off = make_config([](config::Route& route) { route.policy->fingerprint.off = true; });
     CHECK(only_route(off).at("fingerprint").is_null());
-    CHECK(html_contains(off, "Only the key is compared"));
+    CHECK_FALSE(html_contains(off, ">fingerprint"));
 }
 
 TEST_CASE("the policy discovery page describes asynchronous delivery and background retries") {
@@ -141,21 +144,18 @@ TEST_CASE("the policy discovery page describes asynchronous delivery and backgro
         route.policy->completer.emplace();
     });
     CHECK(only_route(config).at("delivery").as_string() == "async");
-    CHECK(html_contains(config, "202 as soon as the request is stored"));
-    CHECK(html_contains(config, "up to 8MiB"));
-    CHECK_FALSE(html_contains(config, "409 (#in-flight)"));
+    CHECK(has_row(config, "accepted_status", "202"));
+    CHECK(has_row(config, "request_body_limit", "8MiB"));
     const auto completer = make_config([](config::Route& route) {
         route.policy->unknown_outcome = core::UnknownOutcome::retry;
         route.policy->completer.emplace();
     });
-    CHECK(html_contains(completer, "If the client does not retry, the proxy resends the request"));
+    CHECK(has_row(completer, "background_retry", "yes"));
 }
 
-TEST_CASE("the policy discovery page marks shadow routes as not enforced and omits disabled routes") {
-    const auto shadow = make_config([](config::Route& route) { route.policy->mode = core::Mode::shadow; });
-    CHECK(only_route(shadow).at("mode").as_string() == "shadow");
-    CHECK(html_contains(shadow, "not enforced yet"));
-    CHECK(!html_contains(make_config(), "not enforced yet"));
+TEST_CASE("the policy discovery page marks observed routes and omits disabled routes") {
+    const auto observed = make_config([](config::Route& route) { route.policy->mode = core::Mode::observe; });
+    CHECK(only_route(observed).at("mode").as_string() == "observe");
     const auto off = make_config([](config::Route& route) { route.policy->mode = core::Mode::off; });
     CHECK(json::parse(idempotency::policy_page_json(off, page_url)).at("routes").as_array().empty());
     CHECK(html_contains(off, "No route has an idempotency policy."));
@@ -171,7 +171,6 @@ TEST_CASE("the policy discovery page describes expiry, waiting, store outages an
         policy.store_down = core::StoreDown::pass;
         policy.unknown_outcome = core::UnknownOutcome::retry;
         policy.replay.mode = core::ReplayRule::Content::refresh;
-        policy.replay.marker.clear();
         policy.errors = {{core::ProblemKind::key_missing, {"application/vnd.api+json", "{}"}}};
         policy.documentation = "https://docs.example/idem?a&b";
     });
@@ -182,13 +181,11 @@ TEST_CASE("the policy discovery page describes expiry, waiting, store outages an
     CHECK(route.at("store_down").as_string() == "pass");
     CHECK(route.at("unknown_outcome").as_string() == "retry");
     CHECK(route.at("replay").at("mode").as_string() == "refresh");
-    CHECK(route.at("replay").at("marker").is_null());
     CHECK(route.at("errors") == json::parse(R"({"key-missing": "application/vnd.api+json"})"));
     CHECK(route.at("documentation").as_string() == "https://docs.example/idem?a&b");
-    CHECK(html_contains(config, "waits up to 200ms"));
-    CHECK(html_contains(config, "412, #key-expired"));
-    CHECK(html_contains(config, "key-missing (application/vnd.api+json)"));
-    CHECK(html_contains(config, "<a href=\"https://docs.example/idem?a&amp;b\">"));
+    CHECK(has_row(config, "in_flight.wait", "200ms"));
+    CHECK(has_row(config, "documentation", "https://docs.example/idem?a&amp;b"));
+    CHECK(has_row(config, "errors.key-missing", "application/vnd.api+json"));
 }
 
 TEST_CASE("the HTML policy discovery page has an anchor and an explanation for every problem type") {

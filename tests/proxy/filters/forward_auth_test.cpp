@@ -29,19 +29,17 @@ const std::string ok_response = "HTTP/1.1 200 OK\r\nConnection: close\r\nContent
 /// Configures every route to use the authorization service on `port`.
 ProxyUnderTest::Adjust with_authorization(std::uint16_t port) {
     return [port](config::Config& config) {
-        const std::chrono::milliseconds timeout = std::chrono::seconds(10);
         config::Upstream service;
         service.name = "authorize";
         base::Endpoint server;
         server.host = server.authority = "127.0.0.1";
         server.port = port;
         service.servers.push_back(server);
-        service.timeouts.connect = timeout;
+        service.timeouts.connect = config::Authorize::timeout;
         config.upstreams.push_back(service);
         config::Authorize authorize;
         authorize.upstream = config.upstreams.size() - 1;
         authorize.target = "/check";
-        authorize.timeout = timeout;
         for (auto& route : config.routes) route.authorize = authorize;
     };
 }

@@ -1,5 +1,5 @@
-// Tests the caching store layer: which records it caches, and that a deletion by one replica invalidates the caches of
-// the others within max_age.
+// Tests the caching store layer: which records it caches, and that no replica serves a record for longer than max_age
+// after its deletion.
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/post.hpp>
 #include <map>
@@ -30,21 +30,9 @@ class Replica {
         : cache({1U << 20, max_age}), client(database) {
         client.store = store::make_cached_store(std::move(client.store), cache);
     }
-    ~Replica() {
-        services.cancel_all();
-        run(client.io, services.wait_empty());
-    }
-
-    /// Runs one iteration of poll_invalidations().
-    void poll() {
-        const auto started = Clock::now();
-        const auto result = client.invalidations();
-        if (result.has_value()) cache.apply_invalidations(*result, started, Clock::now());
-    }
 
     ResponseCache cache;
     Client client;
-    async::Services services{client.io.get_executor(), [](const async::ServiceFailure&) {}};
 };
 
 void complete(Client& client, const store::RecordId& id, const std::string& body) {
@@ -56,7 +44,6 @@ void complete(Client& client, const store::RecordId& id, const std::string& body
 TEST_CASE("a record read by a claim or lookup is cached unchanged") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Replica replica(sut->database());
-    replica.poll();
     complete(replica.client, make_id(1), "first");
     complete(replica.client, make_id(2), "second");
     CHECK(replica.client.store->peek(make_id(1)) == nullptr);  // completing a record does not cache it
@@ -81,7 +68,6 @@ TEST_CASE("a record read by a claim or lookup is cached unchanged") {
 TEST_CASE("in-flight and unknown records are not cached") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Replica replica(sut->database());
-    replica.poll();
     const auto claim = make_claim(make_id(1));
     require_claimed(replica.client.claim(claim));
     CHECK(require_existing(replica.client.claim(make_claim(make_id(1)))).state == State::in_flight);
@@ -94,7 +80,6 @@ TEST_CASE("in-flight and unknown records are not cached") {
 TEST_CASE("deleting a record removes it from the local cache immediately") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Replica replica(sut->database());
-    replica.poll();
     complete(replica.client, make_id(1), "done");
     require_record(replica.client.lookup(make_id(1)));
     REQUIRE(replica.client.store->peek(make_id(1)) != nullptr);
@@ -109,7 +94,6 @@ TEST_CASE("deleting a record removes it from the local cache immediately") {
 TEST_CASE("a failed delete invalidates the cache entry only if it may have been applied") {
     MemoryDatabase database;
     Replica replica(database);
-    replica.poll();
     complete(replica.client, make_id(1), "done");
     require_record(replica.client.lookup(make_id(1)));
     store::StoreError error;
@@ -118,63 +102,6 @@ TEST_CASE("a failed delete invalidates the cache entry only if it may have been 
     CHECK(replica.client.delete_record(make_id(1)).has_error());
     const bool cached = replica.client.store->peek(make_id(1)) != nullptr;
     CHECK(cached == (error.certainty == store::StoreError::Certainty::not_applied));
-}
-
-TEST_CASE("another instance evicts a deleted record from its cache when it next polls for invalidations") {
-    const auto sut = make_store(GENERATE(values(every_store)));
-    Replica local(sut->database());
-    Replica remote(sut->database());
-    local.poll();
-    remote.poll();
-    complete(local.client, make_id(1), "done");
-    complete(local.client, make_id(2), "done");
-    require_record(remote.client.lookup(make_id(1)));
-    require_record(remote.client.lookup(make_id(2)));
-    REQUIRE(write_status(local.client.delete_record(make_id(1))) == WriteResult::applied);
-    CHECK(remote.client.store->peek(make_id(1)) != nullptr);  // the remote replica has not polled yet
-    remote.poll();
-    CHECK(remote.client.store->peek(make_id(1)) == nullptr);
-    CHECK(remote.client.store->peek(make_id(2)) != nullptr);
-}
-
-TEST_CASE("a lookup result that arrives after the record was deleted is not cached") {
-    MemoryDatabase database;
-    Replica local(database);
-    Replica remote(database);
-    local.poll();
-    remote.poll();
-    complete(local.client, make_id(1), "done");
-
-    // Simulate a lookup whose result is delayed until after the deletion.
-    const auto started = Clock::now();
-    const auto record = require_record(remote.client.lookup(make_id(1)));
-    remote.cache.invalidate(make_id(1), Clock::now());  // removes the entry that the lookup added
-    REQUIRE(write_status(local.client.delete_record(make_id(1))) == WriteResult::applied);
-    remote.poll();
-    remote.cache.insert(std::make_shared<const store::Record>(record), started, Clock::now());
-    CHECK(remote.client.store->peek(make_id(1)) == nullptr);
-}
-
-TEST_CASE("the cache stops serving records when the store is unreachable for max_age") {
-    constexpr auto max_age = 300ms;
-    MemoryDatabase database;
-    Replica replica(database, max_age);
-    complete(replica.client, make_id(1), "done");
-    auto& io = replica.client.io;
-    store::poll_invalidations(replica.services, *replica.client.store, replica.cache);
-    // The cache serves no records until the first poll succeeds.
-    while (replica.client.store->peek(make_id(1)) == nullptr) require_record(replica.client.lookup(make_id(1)));
-
-    database.fail_always({store::StoreError::Kind::unreachable, store::StoreError::Certainty::not_applied, "down"});
-    const auto outage_start = Clock::now();
-    run_until(io, [&] { return replica.client.store->peek(make_id(1)) == nullptr; });
-    CHECK(Clock::now() < outage_start + max_age + 5s);  // run_until() checks its condition only at each poll
-    const auto rounds = database.call_count("poll_invalidations");
-    run_until(io, [&] { return database.call_count("poll_invalidations") > rounds + 2; });
-    CHECK(replica.client.store->peek(make_id(1)) == nullptr);
-
-    database.recover();
-    run_until(io, [&] { return replica.client.store->peek(make_id(1)) != nullptr; });
 }
 
 /// Tracks when each incarnation (successive record) of a key was deleted, and counts cache hits that occur max_age or
@@ -270,7 +197,6 @@ TEST_CASE("no replica serves a record that was deleted more than max_age ago") {
         Replica replica(sut->database(), max_age);
         auto& io = replica.client.io;
         auto& store = *replica.client.store;
-        store::poll_invalidations(replica.services, store, replica.cache);
         bool finished = false;
         asio::co_spawn(io, read_random_keys(store, history, seed, stop, max_age),
                        [&](std::exception_ptr) { finished = true; });

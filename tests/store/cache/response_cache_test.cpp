@@ -1,8 +1,9 @@
-// Tests the response cache: size limits, entry lifetimes and invalidation. All times are simulated.
+// Tests the response cache: size limits, entry lifetimes and invalidation.
 #include "store/cache/response_cache.hpp"
 
 #include <cstring>
 #include <random>
+#include <thread>
 
 #include "support/catch.hpp"
 
@@ -10,6 +11,7 @@ namespace oncegate::store::cache_response_cache_test {
 namespace {
 
 using namespace std::chrono_literals;
+using Clock = ResponseCache::Clock;
 using Instant = ResponseCache::Instant;
 
 const Instant start = Instant{} + 1'000h;
@@ -40,31 +42,9 @@ Record completed_record(std::uint32_t number, std::size_t body_bytes = 10, milli
 
 std::shared_ptr<const Record> shared(Record record) { return std::make_shared<const Record>(std::move(record)); }
 
-Invalidations no_invalidations() {
-    Invalidations poll;
-    poll.now_ms = 1'700'000'000'000;
-    poll.schema_version = 1;
-    return poll;
-}
-
-Invalidations invalidations(std::uint32_t number, std::int64_t at_ms) {
-    auto poll = no_invalidations();
-    poll.listed.push_back({make_id(number), at_ms});
-    return poll;
-}
-
-/// A cache whose first poll, at `start`, found no invalidations.
-struct CacheFixture {
-    explicit CacheFixture(std::size_t bytes = 64U << 20, milliseconds max_age = 2s) : cache({bytes, max_age}) {
-        cache.apply_invalidations(no_invalidations(), start, start);
-    }
-    ResponseCache cache;
-};
-
 TEST_CASE("a resized cache evicts its oldest entries in steps, and grows back to its configured size") {
     const auto entry_bytes = cache_entry_size(completed_record(0));
-    CacheFixture fixture(1000 * entry_bytes);
-    auto& cache = fixture.cache;
+    ResponseCache cache({1000 * entry_bytes, 2s});
     const auto insert = [&](std::uint32_t first, std::uint32_t end) {
         for (auto number = first; number < end; ++number) cache.insert(shared(completed_record(number)), start, start);
     };
@@ -91,8 +71,7 @@ TEST_CASE("a resized cache evicts its oldest entries in steps, and grows back to
 }
 
 TEST_CASE("the cache returns a finished record without copying it") {
-    CacheFixture fixture;
-    auto& cache = fixture.cache;
+    ResponseCache cache({64U << 20, 2s});
     const auto record = shared(completed_record(1));
     auto not_replayable = completed_record(2);
     not_replayable.state = core::State::not_replayable;
@@ -110,8 +89,7 @@ TEST_CASE("the cache returns a finished record without copying it") {
 }
 
 TEST_CASE("only finished records with a known remaining lifetime are cached") {
-    CacheFixture fixture;
-    auto& cache = fixture.cache;
+    ResponseCache cache({64U << 20, 2s});
     auto record = completed_record(1);
     SECTION("in flight") { record.state = core::State::in_flight; }
     SECTION("unknown") { record.state = core::State::unknown; }
@@ -126,8 +104,7 @@ TEST_CASE("only finished records with a known remaining lifetime are cached") {
 }
 
 TEST_CASE("a cache entry's lifetime is measured from the start of the store query") {
-    CacheFixture fixture(64U << 20, 1h);
-    auto& cache = fixture.cache;
+    ResponseCache cache({64U << 20, 1h});
     const auto remaining_ttl = GENERATE(1ms, 500ms, 29s);
     cache.insert(shared(completed_record(1, 10, remaining_ttl)), start, start + remaining_ttl / 2);
     CHECK(cache.find(make_id(1), start + remaining_ttl - 1ns) != nullptr);
@@ -139,95 +116,21 @@ TEST_CASE("a cache entry's lifetime is measured from the start of the store quer
     CHECK(cache.counts().records == 0);
 }
 
-TEST_CASE("a cache entry expires after 30 seconds regardless of the record's TTL") {
-    CacheFixture fixture(64U << 20, 1h);
-    auto& cache = fixture.cache;
-    cache.insert(shared(completed_record(1)), start, start);
-    CHECK(cache.find(make_id(1), start + 30s - 1ns) != nullptr);
-    CHECK(cache.find(make_id(1), start + 30s) == nullptr);
+TEST_CASE("a cache entry expires max_age after its read began, even if it is used") {
+    ResponseCache cache({64U << 20, 2s});
+    cache.insert(shared(completed_record(1)), start, start + 1s);
+    CHECK(cache.find(make_id(1), start + 2s - 1ns) != nullptr);
+    CHECK(cache.find(make_id(1), start + 2s) == nullptr);
+    cache.insert(shared(completed_record(1)), start, start + 2s);
+    CHECK(cache.counts().records == 0);
 }
 
-TEST_CASE("the cache serves records only if the store was recently polled for invalidations") {
+TEST_CASE("an invalidation removes its entry and prevents earlier reads from being cached") {
     ResponseCache cache({64U << 20, 2s});
     cache.insert(shared(completed_record(1)), start, start);
-    CHECK(cache.find(make_id(1), start) == nullptr);
-    CHECK(cache.counts().stale == 1);
-
-    cache.apply_invalidations(no_invalidations(), start, start + 1s);
-    cache.insert(shared(completed_record(1)), start + 1s, start + 1s);
-    CHECK(cache.find(make_id(1), start + 2s - 1ns) != nullptr);  // max_age counts from the start of the poll
-    CHECK(cache.find(make_id(1), start + 2s) == nullptr);
-    CHECK(cache.counts().records == 1);  // the entry is retained but not served
-
-    cache.apply_invalidations(no_invalidations(), start + 3s, start + 3s);
-    CHECK(cache.find(make_id(1), start + 3s) != nullptr);
-}
-
-TEST_CASE("an invalidation removes the cache entry and prevents earlier store reads from being cached") {
-    CacheFixture fixture;
-    auto& cache = fixture.cache;
-    cache.insert(shared(completed_record(1)), start, start);
     cache.insert(shared(completed_record(2)), start, start);
-    cache.apply_invalidations(invalidations(1, 5), start + 100ms, start + 200ms);
-    CHECK(cache.find(make_id(1), start + 200ms) == nullptr);
-    CHECK(cache.find(make_id(2), start + 200ms) != nullptr);
-
-    cache.insert(shared(completed_record(1)), start + 200ms - 1ns, start + 300ms);
-    CHECK(cache.find(make_id(1), start + 300ms) == nullptr);
-    const auto recreated = shared(completed_record(1));
-    cache.insert(recreated, start + 200ms, start + 300ms);
-    CHECK(cache.find(make_id(1), start + 300ms) == recreated);
-
-    cache.apply_invalidations(invalidations(1, 5), start + 400ms, start + 500ms);  // the same invalidation
-    CHECK(cache.find(make_id(1), start + 500ms) == recreated);
-    cache.apply_invalidations(invalidations(1, 6), start + 600ms, start + 700ms);  // a second deletion
-    CHECK(cache.find(make_id(1), start + 700ms) == nullptr);
-}
-
-TEST_CASE("a store read that predates an invalidation stays uncacheable for the maximum cache entry lifetime") {
-    CacheFixture fixture(64U << 20, 1h);
-    auto& cache = fixture.cache;
-    cache.apply_invalidations(invalidations(1, 5), start + 1s, start + 1s);
-    cache.apply_invalidations(no_invalidations(), start + 30s, start + 30s);
-    cache.insert(shared(completed_record(1)), start + 1s - 1ns, start + 31s - 2ns);
-    CHECK(cache.find(make_id(1), start + 31s - 2ns) == nullptr);
-    CHECK(cache.counts().records == 0);
-}
-
-TEST_CASE("receiving an invalidation again does not evict a record that was read after that invalidation") {
-    CacheFixture fixture;
-    auto& cache = fixture.cache;
-    cache.apply_invalidations(invalidations(1, 5), start, start + 1ms);
-    for (auto now = start + 1s; now < start + 60s; now += 1s) {
-        cache.insert(shared(completed_record(1)), now, now);
-        cache.apply_invalidations(invalidations(1, 5), now, now);
-        CHECK(cache.find(make_id(1), now) != nullptr);
-    }
-}
-
-TEST_CASE("the cache is cleared if polling the store may have missed an invalidation") {
-    CacheFixture fixture;
-    auto& cache = fixture.cache;
-    cache.insert(shared(completed_record(1)), start, start);
-    auto poll = no_invalidations();
-    SECTION("too many invalidations to list") { poll.too_many = true; }
-    SECTION("the schema version changed") { poll.schema_version = 2; }
-    SECTION("the previous poll is too old by the store's clock") { poll.now_ms += 30'001; }
-    cache.apply_invalidations(poll, start + 1s, start + 2s);
-    CHECK(cache.find(make_id(1), start + 2s) == nullptr);
-    CHECK(cache.counts().records == 0);
-    CHECK(cache.counts().bytes == 0);
-    cache.insert(shared(completed_record(1)), start + 2s - 1ns, start + 2s);
-    CHECK(cache.find(make_id(1), start + 2s) == nullptr);
-    cache.insert(shared(completed_record(1)), start + 2s, start + 2s);
-    CHECK(cache.find(make_id(1), start + 2s) != nullptr);
-}
-
-TEST_CASE("a cache invalidation by the same instance takes effect immediately") {
-    CacheFixture fixture;
-    auto& cache = fixture.cache;
-    cache.insert(shared(completed_record(1)), start, start);
     cache.invalidate(make_id(1), start + 1s);
+    CHECK(cache.find(make_id(2), start + 1s) != nullptr);
     CHECK(cache.find(make_id(1), start + 1s) == nullptr);
     cache.insert(shared(completed_record(1)), start + 1s - 1ns, start + 1s);
     CHECK(cache.find(make_id(1), start + 1s) == nullptr);
@@ -236,8 +139,7 @@ TEST_CASE("a cache invalidation by the same instance takes effect immediately") 
 }
 
 TEST_CASE("an older read does not replace a newer cache entry") {
-    CacheFixture fixture;
-    auto& cache = fixture.cache;
+    ResponseCache cache({64U << 20, 2s});
     const auto later = shared(completed_record(1));
     cache.insert(later, start + 10ms, start + 20ms);
     cache.insert(shared(completed_record(1, 5'000)), start, start + 30ms);
@@ -248,8 +150,7 @@ TEST_CASE("an older read does not replace a newer cache entry") {
 
 TEST_CASE("a full cache evicts the least recently used record") {
     const auto entry_size = cache_entry_size(completed_record(1, 1'000));
-    CacheFixture fixture(entry_size * 8);
-    auto& cache = fixture.cache;
+    ResponseCache cache({entry_size * 8, 2s});
     for (std::uint32_t number = 1; number <= 8; ++number)
         cache.insert(shared(completed_record(number, 1'000)), start, start);
     REQUIRE(cache.counts().records == 8);
@@ -266,8 +167,7 @@ TEST_CASE("a full cache evicts the least recently used record") {
 TEST_CASE("a record larger than a quarter of its shard is not cached") {
     // A cache of this size has a single shard, so the largest cacheable entry is bytes / 4.
     constexpr std::size_t bytes = 1U << 20;
-    CacheFixture fixture(bytes);
-    auto& cache = fixture.cache;
+    ResponseCache cache({bytes, 2s});
     const auto overhead = cache_entry_size(completed_record(1, 1'000)) - 1'000;
     cache.insert(shared(completed_record(1, bytes / 4 - overhead)), start, start);
     cache.insert(shared(completed_record(2, bytes / 4 - overhead + 1)), start, start);
@@ -287,8 +187,7 @@ TEST_CASE("trailers count toward the size of a cache entry") {
 
 TEST_CASE("the cache size stays accurate and within its limit under random operations") {
     const std::size_t bound = GENERATE(64U << 10, 1U << 20, 9U << 20, 64U << 20);
-    CacheFixture fixture(bound);
-    auto& cache = fixture.cache;
+    ResponseCache cache({bound, 2s});
     std::mt19937 random(7);
     const auto pick = [&](std::uint32_t limit) {
         return std::uniform_int_distribution<std::uint32_t>(0, limit - 1)(random);
@@ -311,6 +210,46 @@ TEST_CASE("the cache size stays accurate and within its limit under random opera
     CHECK(cache.counts().bytes == bytes);
     CHECK(cache.counts().records == records);
     CHECK(records > 0);
+}
+
+TEST_CASE("the cache supports concurrent use by several threads") {
+    constexpr milliseconds max_age = 1h;
+    ResponseCache cache({1U << 20, max_age});
+    std::atomic<bool> stop = false;
+    const auto random_record = [](std::mt19937& random) {
+        const auto number = std::uniform_int_distribution<std::uint32_t>(0, 199)(random);
+        return shared(completed_record(number, std::size_t{number} * 100));
+    };
+    std::atomic<int> violations = 0;
+    std::atomic<int> hits = 0;
+    const auto read_records = [&](unsigned seed) {
+        std::mt19937 random(seed);
+        while (!stop) {
+            const auto expected = random_record(random);
+            const auto started = Clock::now();
+            const auto cached = cache.find(expected->id, started);
+            if (cached == nullptr) {
+                cache.insert(expected, started, Clock::now());
+                continue;
+            }
+            ++hits;
+            if (cached->response->body != expected->response->body) ++violations;
+        }
+    };
+    std::vector<std::jthread> threads;
+    for (unsigned seed = 1; seed <= 3; ++seed) threads.emplace_back(read_records, seed);
+    std::mt19937 random(4);
+    for (int round = 0; round < 300; ++round) {
+        cache.invalidate(random_record(random)->id, Clock::now());
+        if (cache.counts().bytes > 1U << 20) ++violations;
+        std::this_thread::yield();
+    }
+    const auto deadline = Clock::now() + 20s;
+    while (hits < 1'000 && Clock::now() < deadline) std::this_thread::yield();
+    stop = true;
+    threads.clear();
+    CHECK(violations == 0);
+    CHECK(hits >= 1'000);
 }
 
 }  // namespace

@@ -1,6 +1,4 @@
-// Checks that every store deletes records and reports the resulting invalidations to other replicas.
-#include <algorithm>
-
+// Checks that every store deletes records.
 #include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
@@ -17,21 +15,6 @@ store::Claim claim_and_complete(Client& client, const store::RecordId& id, std::
     const auto completed = client.complete(make_completion(make_token(claim), std::move(body)));
     REQUIRE(write_status(completed) == WriteResult::applied);
     return claim;
-}
-
-store::Invalidations read_invalidations(Client& client) {
-    auto result = client.invalidations();
-    if (!result) FAIL("store error: " << result.error().detail);
-    return std::move(*result);
-}
-
-/// Returns the time of the invalidation for `id`, or nullopt if none is listed.
-std::optional<std::int64_t> invalidation_time(const store::Invalidations& result, const store::RecordId& id) {
-    const auto has_id = [&](const store::Invalidation& invalidation) { return invalidation.id == id; };
-    CHECK(std::count_if(result.listed.begin(), result.listed.end(), has_id) <= 1);
-    const auto invalidation = std::find_if(result.listed.begin(), result.listed.end(), has_id);
-    if (invalidation == result.listed.end()) return std::nullopt;
-    return invalidation->at_ms;
 }
 
 TEST_CASE("deleting a record frees its key for any request") {
@@ -60,7 +43,6 @@ TEST_CASE("a record can be deleted in any state unless its lease is still valid"
     SECTION("an in-flight record is not deleted") {
         CHECK(write_status(client.delete_record(make_id(1))) == WriteResult::stale);
         CHECK(require_record(client.lookup(make_id(1))).state == State::in_flight);
-        CHECK_FALSE(invalidation_time(read_invalidations(client), make_id(1)));
         CHECK(write_status(client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
         return;
     }
@@ -82,7 +64,6 @@ TEST_CASE("a record can be deleted in any state unless its lease is still valid"
     }
     CHECK(write_status(client.delete_record(make_id(1))) == WriteResult::applied);
     CHECK(is_absent(client.lookup(make_id(1))));
-    CHECK(invalidation_time(read_invalidations(client), make_id(1)));
     CHECK(write_status(client.complete(make_completion(make_token(claim), "late"))) == WriteResult::stale);
 }
 
@@ -104,7 +85,6 @@ TEST_CASE("unless_delivery_pending protects a record whose request awaits delive
     };
     SECTION("delivery pending") {
         CHECK(delete_record(1) == WriteResult::stale);
-        CHECK_FALSE(invalidation_time(read_invalidations(client), make_id(1)));
         CHECK(require_record(client.lookup(make_id(1))).state == State::unknown);
         CHECK(client.execute(store::FindRequest{make_id(1)}));
         CHECK(delete_record(1, false) == WriteResult::applied);
@@ -119,15 +99,7 @@ TEST_CASE("unless_delivery_pending protects a record whose request awaits delive
     }
     CHECK(is_absent(client.lookup(make_id(1))));
     CHECK_FALSE(client.execute(store::FindRequest{make_id(1)}));
-    CHECK(invalidation_time(read_invalidations(client), make_id(1)));
     CHECK(delete_record(2) == WriteResult::applied);  // the record does not exist
-}
-
-TEST_CASE("deleting a missing record still publishes a cache invalidation") {
-    const auto sut = make_store(GENERATE(values(every_store)));
-    Client client(sut->database());
-    CHECK(write_status(client.delete_record(make_id(1))) == WriteResult::applied);
-    CHECK(invalidation_time(read_invalidations(client), make_id(1)));
 }
 
 TEST_CASE("deleting a record also deletes its body chunks") {
@@ -148,78 +120,6 @@ TEST_CASE("deleting a record also deletes its body chunks") {
     CHECK(sut->chunks() == 0);
 }
 
-TEST_CASE("a cache invalidation is visible to other store clients for one minute") {
-    const auto sut = make_store(GENERATE(values(every_store)));
-    Client client(sut->database());
-    Client other(sut->database());
-    claim_and_complete(client, make_id(1));
-    claim_and_complete(client, make_id(2));
-    CHECK(read_invalidations(other).listed.empty());
-    REQUIRE(write_status(client.delete_record(make_id(1))) == WriteResult::applied);
-    const auto first = invalidation_time(read_invalidations(other), make_id(1));
-    REQUIRE(first);
-    CHECK_FALSE(invalidation_time(read_invalidations(other), make_id(2)));
-    CHECK_FALSE(read_invalidations(other).too_many);
-
-    sut->advance(30s);
-    REQUIRE(write_status(client.delete_record(make_id(2))) == WriteResult::applied);
-    CHECK(invalidation_time(read_invalidations(other), make_id(1)) == first);
-    CHECK(invalidation_time(read_invalidations(other), make_id(2)) > *first);
-    CHECK(read_invalidations(other).now_ms >= *first + 30'000);
-
-    sut->advance(30s);
-    CHECK_FALSE(invalidation_time(read_invalidations(other), make_id(1)));
-    CHECK(invalidation_time(read_invalidations(other), make_id(2)));
-    reaped_count(client.reap(100));
-    sut->advance(-30s);
-    CHECK_FALSE(invalidation_time(read_invalidations(other), make_id(1)));  // the reaper deleted it
-    CHECK(invalidation_time(read_invalidations(other), make_id(2)));
-}
-
-TEST_CASE("successive cache invalidations of the same record have strictly increasing timestamps") {
-    const auto sut = make_store(GENERATE(values(every_store)));
-    Client client(sut->database());
-    std::int64_t last = 0;
-    for (int round = 0; round < 20; ++round) {
-        claim_and_complete(client, make_id(1));
-        REQUIRE(write_status(client.delete_record(make_id(1))) == WriteResult::applied);
-        const auto at_ms = invalidation_time(read_invalidations(client), make_id(1));
-        REQUIRE(at_ms);
-        CHECK(*at_ms > last);
-        last = *at_ms;
-        if (round == 10) sut->advance(-5s);  // sets the store's clock back
-    }
-}
-
-TEST_CASE("a poll lists up to 10000 invalidations and reports too_many beyond that") {
-    const auto sut = make_store(GENERATE(values(every_store)));
-    Client client(sut->database());
-    const auto delete_range = [&](std::uint32_t first, std::uint32_t count) {
-        std::uint32_t applied = 0;
-        std::uint32_t pending = count;
-        for (std::uint32_t number = first; number < first + count; ++number) {
-            boost::asio::co_spawn(client.io, client.store->execute(store::Delete{make_id(number), "erased"}),
-                                  [&](const std::exception_ptr&, store::StoreResult<WriteResult> outcome) {
-                                      --pending;
-                                      if (outcome.has_value() && *outcome == WriteResult::applied) ++applied;
-                                  });
-        }
-        run_until(client.io, [&] { return pending == 0; });
-        return applied;
-    };
-    const auto start_ms = read_invalidations(client).now_ms;
-    for (std::uint32_t first = 0; first < 10'000; first += 250) REQUIRE(delete_range(first, 250) == 250);
-    // On a slow database, the deletions can take longer than invalidations are retained.
-    sut->advance(store::milliseconds(start_ms - read_invalidations(client).now_ms));
-    const auto at_limit = read_invalidations(client);
-    CHECK_FALSE(at_limit.too_many);
-    CHECK(at_limit.listed.size() == 10'000);
-    CHECK(delete_range(10'000, 1) == 1);
-    const auto over_limit = read_invalidations(client);
-    CHECK(over_limit.too_many);
-    CHECK(over_limit.listed.empty());
-}
-
 TEST_CASE("a returned record includes the time at which it was read, according to the store's clock") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
@@ -231,13 +131,6 @@ TEST_CASE("a returned record includes the time at which it was read, according t
         CHECK(record.now_ms >= record.created_ms + 3'600'000);
         CHECK(record.now_ms < record.created_ms + 3'660'000);
     }
-}
-
-TEST_CASE("a poll for invalidations reports the schema version") {
-    const auto kind = GENERATE(values(every_store));
-    const auto sut = make_store(kind);
-    Client client(sut->database());
-    CHECK(read_invalidations(client).schema_version >= 1);
 }
 
 }  // namespace

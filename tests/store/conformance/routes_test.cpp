@@ -1,59 +1,60 @@
-// Checks the route settings and the list of instances on every store.
+// Checks the stored routes on every store.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "store/sqlite/connection.hpp"
 #include "support/catch.hpp"
+#include "support/store/postgres_store.hpp"
 #include "support/store/stores.hpp"
 
 namespace oncegate::test::conformance_routes_test {
 namespace {
 
-using store::ListRoutes;
-using store::StoredInstance;
-using store::StoredRoute;
-using store::UpdateRoutes;
+using store::PutRoutes;
+using Routes = std::vector<store::StoredRoute>;
 
-StoredRoute make_route(std::int64_t first_used_ms, std::int64_t last_used_ms, std::int64_t revision = 0,
-                       std::string acknowledged = "") {
-    return {"a1", "pay", "{}", first_used_ms, last_used_ms, revision, std::move(acknowledged)};
+Routes list_routes(Client& client) {
+    auto routes = client.execute(store::ListRoutes{});
+    std::ranges::sort(routes, {}, [](const auto& route) { return std::pair(route.id, route.settings); });
+    return routes;
 }
 
-TEST_CASE("merging route settings extends their use and keeps the acknowledgment of the highest revision") {
-    const auto sut = make_store(GENERATE(values(every_store)));
-    Client client(sut->database());
-    const auto merge = [&](const StoredRoute& route) {
-        client.execute(UpdateRoutes{{route}, {}, {}, {}});
-        const auto routes = client.execute(ListRoutes{}).routes;
-        REQUIRE(routes.size() == 1);
-        return routes.front();
-    };
-    const auto unused = make_route(StoredRoute().first_used_ms, 0);
-    CHECK(merge(unused) == unused);
-    CHECK(merge(make_route(20, 30)) == make_route(20, 30));
-    CHECK(merge(make_route(10, 25, 0, "first")) == make_route(10, 30, 0, "first"));
-    CHECK(merge(make_route(15, 40)) == make_route(10, 40, 0, "first"));
-    CHECK(merge(make_route(15, 40, 0, "second")) == make_route(10, 40, 0, "second"));
-    CHECK(merge(make_route(15, 40, 1)) == make_route(10, 40, 1));
-    CHECK(merge(make_route(15, 40, 0, "late")) == make_route(10, 40, 1));
+/// Inserts a row as version 0.3.0 does.
+void add_old_row(StoreUnderTest& sut, std::string_view route, std::string_view settings,
+                 std::string_view acknowledged) {
+    const auto values = fmt::format("'{0}{1}', '{0}', '{1}', '{2}', 10, 20, 0", route, settings, acknowledged);
+    const std::string columns =
+        "route_settings (id, route, settings, acknowledged, first_used_ms, last_used_ms, revision";
+    const std::string_view scheme = "sqlite:";
+    if (!sut.url().starts_with(scheme)) {
+        store_query(fmt::format("INSERT INTO {}.{}) VALUES ({})", sut.schema(), columns, values));
+        return;
+    }
+    auto connection = store::SqliteConnection::open(sut.url().substr(scheme.size()), store::milliseconds(2000));
+    REQUIRE(connection->run(fmt::format("INSERT INTO {}, last_number) VALUES ({}, 0)", columns, values).c_str()) ==
+            SQLITE_OK);
 }
 
-TEST_CASE("route settings and instances are not deleted if they were used after the caller read them") {
+TEST_CASE("PutRoutes inserts or replaces the given routes and keeps the others") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto route = make_route(10, 20);
-    const StoredInstance read{"one", "b2 a1", 100};
-    const StoredInstance renewed{"one", "a1", 200};
-    client.execute(UpdateRoutes{{route}, read, {}, {}});
-    client.execute(UpdateRoutes{{}, renewed, {read}, route});
-    auto listing = client.execute(ListRoutes{});
-    CHECK(listing.now_ms > 0);
-    CHECK(listing.instances == std::vector{renewed});
-    CHECK(listing.routes == std::vector{route});
+    CHECK(list_routes(client).empty());
+    client.execute(PutRoutes{{{"a", "[1]"}, {"b", "[2]"}}});
+    client.execute(PutRoutes{{{"b", "[3]"}, {"c", "[4]"}}});
+    CHECK(list_routes(client) == Routes{{"a", "[1]"}, {"b", "[3]"}, {"c", "[4]"}});
+}
 
-    client.execute(UpdateRoutes{{}, {}, {renewed}, make_route(10, 19)});
-    listing = client.execute(ListRoutes{});
-    CHECK(listing.instances.empty());
-    CHECK(listing.routes == std::vector{route});
-
-    client.execute(UpdateRoutes{{}, {}, {}, route});
-    CHECK(client.execute(ListRoutes{}).routes.empty());
+TEST_CASE("the rows of version 0.3.0 are listed until their route has a row, unless their keys were abandoned") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    add_old_row(*sut, "a", "1", "");
+    add_old_row(*sut, "a", "2", "withdrawn");
+    add_old_row(*sut, "a", "3", "a@0123456789ab");
+    add_old_row(*sut, "b", "4", "");
+    CHECK(list_routes(client) == Routes{{"a", "[1]"}, {"a", "[2]"}, {"b", "[4]"}});
+    client.execute(PutRoutes{{{"a", "[5]"}}});
+    CHECK(list_routes(client) == Routes{{"a", "[5]"}, {"b", "[4]"}});
 }
 
 }  // namespace

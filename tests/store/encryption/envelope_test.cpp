@@ -9,8 +9,6 @@
 namespace oncegate::store::encryption_envelope_test {
 namespace {
 
-using ErrorKind = CipherError::Kind;
-
 std::shared_ptr<const base::KeyRing> make_key_ring(std::initializer_list<std::string> lines) {
     std::string text;
     for (const auto& line : lines) text.append(line).append("\n");
@@ -96,8 +94,7 @@ TEST_CASE("decryption fails if any part of the associated data differs") {
     for (const auto& other : others) {
         const auto decrypted = cipher.open(other, value);
         REQUIRE(decrypted.has_error());
-        CHECK(decrypted.error().kind == ErrorKind::corrupt);
-        CHECK(decrypted.error().detail ==
+        CHECK(decrypted.error().message ==
               "decryption with key k1 failed: the data is corrupt, modified or from another record");
     }
 }
@@ -125,14 +122,11 @@ TEST_CASE("decryption errors distinguish a missing key from a wrong key") {
         return decrypted.error();
     };
     const auto unknown = error_with(make_key_ring({key_2}));
-    CHECK(unknown.kind == ErrorKind::no_key);
-    CHECK(unknown.detail == "encrypted with key k1, which is not in store.encryption_key_file");
+    CHECK(unknown.message == "encrypted with key k1, which is not in store.encryption_key_file");
     const auto no_keys = error_with(std::make_shared<const base::KeyRing>());
-    CHECK(no_keys.kind == ErrorKind::no_key);
-    CHECK(no_keys.detail == "encrypted with key k1, but store.encryption_key_file is not set");
+    CHECK(no_keys.message == "encrypted with key k1, but store.encryption_key_file is not set");
     const auto mismatch = error_with(make_key_ring({wrong_key_1, key_2}));
-    CHECK(mismatch.kind == ErrorKind::wrong_key);
-    CHECK(mismatch.detail == "key k1 in store.encryption_key_file differs from the key that encrypted the data");
+    CHECK(mismatch.message == "key k1 in store.encryption_key_file differs from the key that encrypted the data");
 }
 
 }  // namespace

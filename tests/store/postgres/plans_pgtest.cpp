@@ -49,7 +49,6 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::put_checkpoint, {"bytea, bytea, int8, text, text"}},
     {Sql::get_checkpoint, {"bytea, int8"}},
     {Sql::read_clock, {""}},
-    {Sql::poll_invalidations, {"int8, int8", {"invalidations_by_time"}}},
 
     {Sql::store_request, {"bytea, bytea, int8, bool, bytea, bytea, bytea, bytea"}},
     {Sql::delete_orphaned_requests, {"bytea[]"}},
@@ -85,12 +84,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::list_by_id, {"bytea, bytea, bytea, int8", {"records_pkey"}}},
 
     {Sql::list_routes, {""}},
-    {Sql::list_instances, {""}},
-    {Sql::read_clock_skew, {""}},
-    {Sql::merge_route, {"text, text, text, int8, int8, int8, text"}},
-    {Sql::delete_route, {"text, int8"}},
-    {Sql::put_instance, {"text, text, int8"}},
-    {Sql::delete_instance, {"text, int8"}},
+    {Sql::put_route, {"text, text"}},
 };
 
 /// A session with the store's settings, in a new schema on the local server. Citus has its own plan format.

@@ -87,7 +87,6 @@ TEST_CASE("periodic scans do not read the rows that an old snapshot retains agai
                 db.dequeue();
             } else {
                 reap_all(*db.client);
-                REQUIRE(db.client->invalidations().has_value());
             }
         }
         INFO(index);

@@ -102,7 +102,7 @@ TEST_CASE("no attempt starts on an open connection after an incompatible schema 
     require_claimed(client.claim(claim));
     REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
     store_query("SET search_path TO " + sut->schema() +
-                "; SELECT in_each_partition('UPDATE schema_migrations SET version = 999', and_here => true)");
+                "; SELECT in_each_partition('UPDATE schema_migrations SET version = version + 900', and_here => true)");
     SECTION("a new key") { claim.id = make_id(2); }
     SECTION("a takeover") { claim.take_over_unknown = true; }
     claim.owner = new_owner();
@@ -114,7 +114,8 @@ TEST_CASE("no attempt starts on an open connection after an incompatible schema 
 
 TEST_CASE("a new connection writes nothing to a schema that was never checked") {
     const auto sut = make_store(Kind::postgres);
-    store_query("UPDATE " + sut->schema() + ".schema_migrations SET version = 8");
+    const auto table = sut->schema() + ".schema_migrations";
+    store_query("DELETE FROM " + table + " WHERE version > 10; UPDATE " + table + " SET version = 8");
     const auto database = sut->open();
     Client client(*database);
     CHECK(client.reap(10).has_error());

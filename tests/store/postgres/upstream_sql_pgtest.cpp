@@ -226,9 +226,9 @@ TEST_CASE("the upstream's role can access records only through the functions and
         REQUIRE(fixture.upstream.run("GRANT EXECUTE ON FUNCTION " + fixture.schema + "." + function + " TO " + role)
                     .empty());
 
-    for (const char* table :
-         {"records", "responses", "record_status", "chunks", "requests", "live_requests", "entity_locks",
-          "invalidations", "maintenance_leader", "log_secret", "pending", "route_settings", "instances", "imports"}) {
+    for (const char* table : {"records", "responses", "record_status", "chunks", "requests", "live_requests",
+                              "entity_locks", "invalidations", "maintenance_leader", "log_secret", "pending", "routes",
+                              "route_settings", "instances", "imports"}) {
         CAPTURE(table);
         // On Citus, only the partitions have these two.
         const bool is_in_partition =

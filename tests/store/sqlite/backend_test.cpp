@@ -132,7 +132,9 @@ TEST_CASE("an SQLite file with the earlier layout of version 9 is refused") {
     const auto database = open(directory.path / "a.db");
     REQUIRE(database->migrate().has_value());
     auto connection = store::SqliteConnection::open(directory.path / "a.db", 2s);
-    REQUIRE(connection->run("UPDATE schema_migrations SET version = 9") == SQLITE_OK);
+    REQUIRE(
+        connection->run("DELETE FROM schema_migrations WHERE version > 10; UPDATE schema_migrations SET version = 9") ==
+        SQLITE_OK);
     CHECK(test::error_message(database->migrate()).find("version 9 from a development build") != std::string::npos);
 }
 
@@ -163,7 +165,7 @@ class BlockingClock {
         called_.store(true);
         called_.notify_all();
         released_.wait(false);
-        return store::host_clock_ms();
+        return base::unix_time_ms();
     }
     void wait_for_call() { called_.wait(false); }
     void release() {

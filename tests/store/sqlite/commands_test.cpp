@@ -6,6 +6,7 @@
 
 #include "store/sqlite/session.hpp"
 #include "support/catch.hpp"
+#include "support/store/sqlite_session.hpp"
 #include "support/store/stores.hpp"
 
 namespace oncegate::test::sqlite_commands_test {
@@ -177,8 +178,8 @@ TEST_CASE("a late completion is stale once SQLite has deleted some chunks of its
 }
 
 TEST_CASE("no SQLite statement scans or sorts a table that grows with the number of records") {
-    const auto session = store::SqliteSession::open_in_memory();
-    auto& connection = (*session)->connection();
+    const auto session = test::open_memory_session();
+    auto& connection = session->connection();
     const auto read_detail = [](const store::SqliteStatement& row) { return std::string(row.bytes(3)); };
     for (const auto& file : store::sqlite_sql_files()) {
         auto explain = connection.prepare("EXPLAIN QUERY PLAN " + store::sql_text(file.statement));
@@ -189,7 +190,7 @@ TEST_CASE("no SQLite statement scans or sorts a table that grows with the number
             CHECK(step.find("TEMP B-TREE") == std::string::npos);
             CHECK(step.find("AUTOMATIC") == std::string::npos);
             if (step.starts_with("SCAN") && step.find("subquery") == std::string::npos)
-                CHECK((step == "SCAN route_settings" || step == "SCAN instances"));
+                CHECK((step == "SCAN route_settings" || step == "SCAN routes"));
         }
     }
 }

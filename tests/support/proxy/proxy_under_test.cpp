@@ -20,7 +20,7 @@ http::PathPattern pattern(std::string_view text) { return http::PathPattern::par
 config::Config default_config(std::uint16_t upstream) {
     config::Config config;
     config.server.listeners.emplace_back();
-    config.log.file = "/dev/null";
+    config.log.access = false;
     config.log.level = config::Log::Level::error;
     config.store.cache.bytes = 0;
     config::Upstream target;
@@ -88,7 +88,6 @@ ProxyUnderTest::ProxyUnderTest(std::uint16_t upstream, const Adjust& adjust, Wra
     }));
     services_->require("lease renewal", worker_->engine.leases.run());
     worker_->deliveries.start(*services_, std::chrono::milliseconds(5));
-    if (cache_) store::poll_invalidations(*services_, *worker_->store, *cache_);
     thread_ = std::thread([this] { io_.run(); });
 }
 

@@ -8,6 +8,7 @@
 #include "async/event.hpp"
 #include "async/task.hpp"
 #include "store/sqlite/session.hpp"
+#include "support/store/sqlite_session.hpp"
 
 namespace oncegate::test {
 
@@ -56,7 +57,7 @@ class MemoryBackend final : public store::Backend {
     Executor executor_;
 };
 
-MemoryDatabase::MemoryDatabase() : session_(value_or_throw(store::SqliteSession::open_in_memory())) {}
+MemoryDatabase::MemoryDatabase() : session_(open_memory_session()) {}
 MemoryDatabase::~MemoryDatabase() = default;
 
 std::unique_ptr<store::Backend> MemoryDatabase::connect(Executor executor) {
@@ -158,7 +159,7 @@ std::vector<CallResult> MemoryDatabase::apply(const store::Batch& batch) {
 }
 
 CallResult MemoryDatabase::apply_or_fail(const store::Call& call) {
-    const auto apply = [&] { return std::move(session_->apply({call}, now_ms_).front()); };
+    const auto apply = [&] { return std::move(apply_batch(*session_, {call}, now_ms_).front()); };
     const auto name = store::call_name(call);
     ++call_counts_[std::string(name)];
     if (outage_) return *outage_;

@@ -45,7 +45,7 @@ class SqliteStoreUnderTest final : public StoreUnderTest {
 
     std::filesystem::path folder_;
     /// Only advance() changes the time, so that no test can depend on how long an operation takes.
-    std::atomic<std::int64_t> now_ms_ = store::host_clock_ms();
+    std::atomic<std::int64_t> now_ms_ = base::unix_time_ms();
     std::unique_ptr<store::Database> database_;
 };
 

@@ -90,9 +90,6 @@ class Client {
     store::StoreResult<store::WriteResult> delete_record(const store::RecordId& id) {
         return run(io, store->execute(store::Delete{id, "deleted by the operator"}));
     }
-    store::StoreResult<store::Invalidations> invalidations() {
-        return run(io, store->execute(store::PollInvalidations{}));
-    }
     store::StoreResult<store::Reaped> reap(std::size_t limit, store::milliseconds grace = {}) {
         return run(io, store->execute(store::Reap{limit, grace}));
     }

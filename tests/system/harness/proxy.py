@@ -58,13 +58,15 @@ def preload(directory, name, source):
 
 
 class Oncegate(HttpEndpoint):
-    """An `oncegate serve` process. `config` is a dict, which is written as JSON because JSON is valid YAML."""
+    """An `oncegate serve` process. `config` is a dict, which is written as JSON because JSON is valid YAML.
+    The access log is written to `out_path`, by default a file in `directory`. `program` replaces ONCEGATE_BIN."""
 
-    def __init__(self, directory, config, name="proxy", environment=None):
+    def __init__(self, directory, config, name="proxy", environment=None, out_path=None, program=None):
         self.name = name
+        self.program = program
         self._environment = environment or {}
         self.config_path = os.path.join(directory, f"{name}.yaml")
-        self.out_path = os.path.join(directory, f"{name}.out")
+        self.out_path = out_path or os.path.join(directory, f"{name}.out")
         self.err_path = os.path.join(directory, f"{name}.err")
         self._config = config
         self._directory = directory
@@ -108,7 +110,7 @@ class Oncegate(HttpEndpoint):
 
     def _program(self):
         """Returns the command that precedes the program's arguments."""
-        return [*LAUNCHER, binary()]
+        return [*LAUNCHER, self.program or binary()]
 
     def _prepare_command(self):
         """Writes the configuration for the current ports and returns the program's arguments."""

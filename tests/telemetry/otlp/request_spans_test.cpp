@@ -7,7 +7,6 @@
 #include <boost/json/serialize.hpp>
 
 #include "support/catch.hpp"
-#include "telemetry/otlp/encoder.hpp"
 
 namespace otlp_request_spans_test {
 
