@@ -35,10 +35,11 @@ constexpr std::uint64_t progress_bytes_min = 1024;
 
 }  // namespace
 
-class OverloadManager::State : public std::enable_shared_from_this<State> {
+class OverloadManager::State {
  public:
     State(const Executor& executor, Budget& budget) : executor_(executor), budget_(budget), timer_(executor) {}
 
+    std::weak_ptr<State> self;
     boost::intrusive::list<Consumer, boost::intrusive::constant_time_size<false>> consumers;  ///< Oldest first.
     FairQueue<asio::any_completion_handler<void()>> turns;
     std::int64_t starts = 0;  ///< The number of consumers that were created in this slice.
@@ -83,7 +84,7 @@ class OverloadManager::State : public std::enable_shared_from_this<State> {
     void shed_later() {
         if (std::exchange(is_timer_armed_, true)) return;
         timer_.expires_after(shedding_interval);
-        timer_.async_wait([weak = weak_from_this()](const error_code&) {
+        timer_.async_wait([weak = self](const error_code&) {
             const auto state = weak.lock();
             if (!state) return;
             state->is_timer_armed_ = false;
@@ -94,7 +95,7 @@ class OverloadManager::State : public std::enable_shared_from_this<State> {
  private:
     template <class Function>
     void post(Function function) {
-        asio::post(executor_, [weak = weak_from_this(), function] {
+        asio::post(executor_, [weak = self, function] {
             if (const auto state = weak.lock()) function(*state);
         });
     }
@@ -229,7 +230,11 @@ class OverloadManager::State : public std::enable_shared_from_this<State> {
 
 OverloadManager::OverloadManager(const Executor& executor, Budget& budget)
     : budget_(budget),
-      state_(std::make_shared<State>(executor, budget)),
+      state_([&] {
+          auto state = std::make_shared<State>(executor, budget);
+          state->self = state;
+          return state;
+      }()),
       watcher_(budget, [state = state_.get()] { state->shed_soon(); }) {}
 
 OverloadManager::~OverloadManager() = default;

@@ -162,9 +162,12 @@ class ChangeFinder {
         const auto next = std::ranges::find_if(next_, matches, &RouteIdentity::match);
         const auto example = fmt::format("{} {}{}", method, request.host, request.path);
         // Such a mode must remain available in an emergency.
-        if (next != next_.end() && next->mode.value_or(core::Mode::enforce) != core::Mode::enforce) return;
+        if (next != next_.end() && next->mode.value_or(core::Mode::enforce) != core::Mode::enforce) {
+            change_.is_suspended = true;
+            return;
+        }
         if (next == next_.end() || std::ranges::count(next->methods, method) == 0) {
-            if (is_configured_) change_.warning = example + " has no idempotency policy";
+            if (is_configured_ && change_.warning.empty()) change_.warning = example + " has no idempotency policy";
             return;
         }
         const auto changes = changes_for(request, *next);
@@ -176,10 +179,13 @@ class ChangeFinder {
                                change.before);
         };
         const auto effect = comma_separated(changes, describe);
-        const auto still_matches = [&](const auto& route) { return route.id == stored_.id && matches(route.match); };
-        const bool is_narrowed = is_configured_ && std::ranges::none_of(next_, still_matches);
-        if (is_narrowed || changes.front().name == "key.from") {
-            change_.warning = fmt::format("{} uses a different {}", example, effect);
+        // The rollback of an added method must not be refused, even if a later route takes that method.
+        const auto lost_method = [&](const RouteIdentity& route) {
+            return route.id == stored_.id && !route.methods.empty() && !matches(route.match) &&
+                   request.matches(route.match, route.methods.front());
+        };
+        if (changes.front().name == "key.from" || std::ranges::any_of(next_, lost_method)) {
+            if (change_.warning.empty()) change_.warning = fmt::format("{} uses a different {}", example, effect);
             return;
         }
         if (change_.refusal.empty()) change_.refusal = fmt::format("{} would use a different {}", example, effect);

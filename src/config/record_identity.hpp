@@ -51,7 +51,8 @@ struct IdentityChange {
     std::set<std::size_t> routes;  ///< The indexes of the new routes to which `refusal` applies.
     /// The entry of `store.abandon_keys` for `refusal`. It depends neither on the database nor on unrelated settings.
     std::string acknowledgment;
-    std::string warning;  ///< The route has lost some of its requests or a key source.
+    std::string warning;        ///< The route has lost some of its requests or a key source.
+    bool is_suspended = false;  ///< Some of its requests use a route with `mode: observe` or `mode: off`.
 };
 
 /// Routes the requests of `stored` through `next`. A route that is not in `mode: enforce` is never a cause. If the ID

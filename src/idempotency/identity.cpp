@@ -116,7 +116,8 @@ std::vector<RecordPlace> record_places(const core::Policy& policy, const std::ve
     const RecordPlace shared_place{core::make_record_id(*shared, key), core::scope_prefix(scope)};
     // The class of a key depends on the request, so a retry that was changed can have another class.
     if (key_class == core::KeyClass::exposed) return {shared_place, own_place()};
-    if (!core::compares_whole_request(policy.fingerprint)) return {own_place(), shared_place};
+    if (key_class == core::KeyClass::unsearched || !core::compares_whole_request(policy.fingerprint))
+        return {own_place(), shared_place};
     return {shared_place};
 }
 

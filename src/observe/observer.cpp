@@ -116,6 +116,8 @@ void Observer::on_observed_key(const core::RecordId& id, const core::Fingerprint
         count_would_be(credentials_mismatch);
     } else if (first->fingerprint != use.fingerprint) {
         count_would_be(key_reused);
+    } else if (first->is_unknown) {
+        count_would_be(outcome_unknown);
     } else {
         const bool waits = write_.is_content || policy().in_flight.action == core::InFlightRule::Action::wait;
         count_would_be(first->is_running() && !waits ? in_flight : replayed);
@@ -162,7 +164,10 @@ void Observer::on_end(int status) {
     if (!releases_key) write_.copy_period_ms = core::copy_period(policy(), status).count();
     if (first_use_) {
         const auto retention_ms = write_.is_content || releases_key ? write_.copy_period_ms : policy().ttl.count();
-        table_.end_key(first_use_->id, steady_ms() + retention_ms);
+        first_use_->expires_ms = steady_ms() + retention_ms;
+        first_use_->is_unknown =
+            policy().record.unknown_statuses.contains(status) && policy().unknown_outcome == core::UnknownOutcome::hold;
+        table_.end_key(*first_use_);
     }
     if (write_.is_plain_post && !write_.has_caller && (write_.cause || core::is_content_path(policy().key, head_)))
         write_.advice = credential_advice(config_, route_, credentials_);

@@ -106,10 +106,10 @@ std::optional<KeyUse> WriteTable::use_key(const KeyUse& use, std::int64_t now_ms
     return std::nullopt;
 }
 
-void WriteTable::end_key(std::uint64_t id, std::int64_t expires_ms) {
+void WriteTable::end_key(const KeyUse& use) {
     const std::lock_guard lock(mutex_);
-    auto& set = keys_[id % keys_.size()];
-    if (const auto entry = std::ranges::find(set, id, &KeyUse::id); entry != set.end()) entry->expires_ms = expires_ms;
+    auto& set = keys_[use.id % keys_.size()];
+    if (const auto entry = std::ranges::find(set, use.id, &KeyUse::id); entry != set.end()) *entry = use;
 }
 
 void WriteTable::count_endpoint(const Write& write, std::int64_t now_ms) {

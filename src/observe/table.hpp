@@ -65,6 +65,7 @@ struct Figures {
 struct KeyUse {
     std::uint64_t id = 0, fingerprint = 0, credentials = 0;
     std::int64_t expires_ms = INT64_MAX;
+    bool is_unknown = false;  ///< The response would have blocked the key.
 
     bool is_running() const { return expires_ms == INT64_MAX; }
 };
@@ -78,7 +79,7 @@ class WriteTable {
     void end(Write& write, std::int64_t now_ms);
     /// Returns the unexpired first use of the key. If there is none, `use` becomes the first and end_key() must follow.
     std::optional<KeyUse> use_key(const KeyUse& use, std::int64_t now_ms);
-    void end_key(std::uint64_t id, std::int64_t expires_ms);
+    void end_key(const KeyUse& use);
     Figures figures() const;
 
  private:

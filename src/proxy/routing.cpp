@@ -14,7 +14,7 @@ bool is_enforced(const config::Route& route, std::string_view method) {
 }
 
 bool inherits_cors(const config::Route& route, const http::RequestHead& head) {
-    if (route.cors || route.signature || !is_enforced(route, head.method)) return false;
+    if (route.cors || route.signature || !route.deduplicates(head.method)) return false;
     const auto& rule = route.policy->key;
     for (const auto& alternative : rule.from) {
         for (const auto& location : alternative) {

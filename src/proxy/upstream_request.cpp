@@ -307,8 +307,6 @@ core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
 
 Result<codec::BodyPart, core::Failure> UpstreamRequest::checked(const codec::ReadResult& part) {
     if (!part) return fail(part.error());
-    // Decrement the server's active request count now instead of in finish(). The client may send its next request
-    // before finish() runs, and the load balancer would then see an outdated count.
     return *part;
 }
 

@@ -99,12 +99,12 @@ Task<Result<RouteCheck::Verdict, Error>> RouteCheck::compare(const config::Confi
     const auto routes = config::route_identities(next);
     Verdict verdict;
     verdict.rows = config::encode_identities(routes);
-    std::set<std::string> conflicts, entries;
+    std::set<std::string> conflicts, entries, changed, suspended;
     for (const auto& row : *rows) {
         for (const auto& stored : config::decode_identities(row.id, row.settings)) {
             const auto change = config::find_identity_change(stored, routes);
-            // An empty row replaces that of a route that was renamed or has lost its policy.
-            if (!change.refusal.empty() || !change.warning.empty()) verdict.rows.try_emplace(row.id, "[]");
+            if (!change.refusal.empty() || !change.warning.empty()) changed.insert(row.id);
+            if (change.is_suspended) suspended.insert(row.id);
             if (!change.warning.empty()) {
                 verdict.warnings.push_back(fmt::format(
                     "route '{}' has changed: {}; retries of the affected keys execute again", row.id, change.warning));
@@ -124,6 +124,12 @@ Task<Result<RouteCheck::Verdict, Error>> RouteCheck::compare(const config::Confi
             verdict.refused.insert(change.routes.begin(), change.routes.end());
         }
     }
+    // The stored settings must still apply when the suspended requests are protected again.
+    for (const auto& id : suspended) {
+        if (!changed.contains(id)) verdict.rows.erase(id);
+    }
+    // An empty row replaces that of a route that was renamed or has lost its policy.
+    for (const auto& id : changed) verdict.rows.try_emplace(id, "[]");
     if (conflicts.empty()) co_return verdict;
     verdict.refusal = fmt::format(
         "{0}; retries would execute again; to accept that with store.abandon_keys, add 'abandon_keys: {1}' to the "

@@ -202,9 +202,11 @@ Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& mainte
             current = Error{probed.error().detail};
         report_nodes();
     }
-    // The first count precedes the first success, so that an instance exports the counts as soon as it is ready.
+    // The first count precedes the first success, so that an instance exports the counts as soon as it is ready. So
+    // does the first expiry step, from whose lease `oncegate migrate --from` learns that the store is in use.
     if (current && !counted_at_) {
         counted_at_ = Clock::now();
+        co_await expire_records(maintenance);
         co_await count_records(maintenance);
     }
     if (counted_at_ && Clock::now() - *counted_at_ > record_counts_max_age) metrics_.set_records(std::nullopt);

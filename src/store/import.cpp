@@ -71,7 +71,12 @@ constexpr ImportTable import_tables[] = {
      "sequence = greatest(current_sequence(t.sequence, t.expires_ms, {now}), "
      "current_sequence(excluded.sequence, excluded.expires_ms, {now})), "
      "expires_ms = greatest(t.expires_ms, excluded.expires_ms)"},
-    {"route_settings", "id", "route_settings", {}, {}, "route = t.route"},
+    {"route_settings",
+     "id",
+     "route_settings",
+     {},
+     {},
+     "last_used_ms = greatest(t.last_used_ms, excluded.last_used_ms)"},
     // The records of both stores must be found, so an instance must agree with the settings of both.
     {"routes", "id", "routes", {}, {}, "settings = (t.settings::jsonb || excluded.settings::jsonb)::text"},
 };
@@ -241,9 +246,11 @@ class PgImportTransaction final : public ImportTransaction {
             "'[^ ().:0-9A-Z_a-z-]', '?', 'g') FROM schema_migrations ORDER BY version LIMIT 1");
     }
 
-    /// While any instance runs, one of them renews the lease for expiry, which lasts 10 seconds.
+    /// While any instance runs, one of them renews the lease for expiry, which lasts 10 seconds. Another instance takes
+    /// over an expired lease within a second.
     bool has_instances() {
-        return std::ranges::max(in_each_partition("SELECT 1 FROM maintenance_leader WHERE until_ms > now_ms()")) > 0;
+        return std::ranges::max(
+                   in_each_partition("SELECT 1 FROM maintenance_leader WHERE until_ms > now_ms() - 3000")) > 0;
     }
 
  private:
@@ -259,7 +266,7 @@ std::unique_ptr<ImportTransaction> hold_source(const DatabaseOptions& options) {
     auto source = std::make_unique<PgImportTransaction>(options);
     const auto refuse_if_used = [&] {
         if (!source->has_instances()) return;
-        throw std::runtime_error("the source is in use; stop its instances, and wait 10 seconds");
+        throw std::runtime_error("the source is in use; stop its instances, and wait 15 seconds");
     };
     refuse_if_used();  // The locks would interrupt running instances.
     for (const auto& table : import_tables)
@@ -333,7 +340,7 @@ class Import {
     /// another scope would not find the copied records, and would execute their retries again.
     void require_stopped_target() {
         if (!target_.has_instances()) return;
-        throw std::runtime_error("the target is in use; stop its instances, and wait 10 seconds");
+        throw std::runtime_error("the target is in use; stop its instances, and wait 15 seconds");
     }
 
     /// Makes instances refuse the source, and makes this command refuse any other target for it.

@@ -1,6 +1,8 @@
 // The settings that earlier versions accepted.
 
+#include "base/text/ascii.hpp"
 #include "config/load/sections.hpp"
+#include "config/units.hpp"
 
 namespace oncegate::config {
 
@@ -32,6 +34,14 @@ constexpr RemovedSetting removed_settings[] = {
     {".status_endpoint", "false", "a client can retry the request, and an operator can use the admin API"},
 };
 
+bool has_value(const Node& node, std::string_view text) {
+    if (node.kind == Node::Kind::blank) return text.empty();
+    const auto duration = parse_duration(node.text);
+    const auto fixed = parse_duration(text);
+    return node.kind == Node::Kind::scalar &&
+           (duration && fixed ? *duration == *fixed : base::iequals(node.text, text));
+}
+
 /// Returns true if `entry` of `parent` is a removed setting, which it then reports.
 bool report_if_removed(const Node& parent, const Node::Entry& entry, Diagnostics& errors,
                        std::vector<std::string>& warnings) {
@@ -42,7 +52,7 @@ bool report_if_removed(const Node& parent, const Node::Entry& entry, Diagnostics
     if (removed == std::end(removed_settings)) return false;
     const Node& value = entry.value.items.size() == 1 ? entry.value.items.front() : entry.value;
     const auto message = fmt::format("{}: was removed in version 0.4.0; {}", path, removed->replacement);
-    if (value.kind == Node::Kind::blank || (value.kind == Node::Kind::scalar && value.text == removed->fixed_value)) {
+    if (has_value(value, removed->fixed_value)) {
         warnings.push_back(message);
     } else {
         errors.add(entry.location, message);

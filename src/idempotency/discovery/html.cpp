@@ -46,7 +46,7 @@ std::string rows_html(const json::object& object, const std::string& prefix) {
         const auto& value = member.value();
         auto name = prefix + std::string(member.key());
         if (value.is_object()) rows += rows_html(value.get_object(), name + '.');
-        if (value.is_object() || value.is_null() || name == "route") continue;
+        if (value.is_object() || value.is_null() || name == "route" || name == "status_endpoint") continue;
         auto text = value_html(value);
         if (name.ends_with("_limit")) text = config::size_text(value.to_number<std::uint64_t>());
         if (name.ends_with("_ms")) {
@@ -83,7 +83,9 @@ std::string policy_page_html(const config::Config& config) {
     return fmt::format(
         "{}<main>\n<h1>Idempotency policy</h1>\n<p>Send a new key with each operation, and the same key, request and "
         "credentials with each retry. With <code>key.syntax</code> set to <code>string</code>, enclose the key in "
-        "double quotes. A route with the mode <code>observe</code> forwards all requests, even duplicates.</p>\n"
+        "double quotes. A route with the mode <code>observe</code> forwards all requests, even duplicates. A value "
+        "with <code>?</code> may be absent, and a status with <code>?</code> releases the key only if the service "
+        "refused to start the work.</p>\n"
         "<p>{}</p>\n<nav aria-label=\"Contents\">\n<ul>\n{}<li><a href=\"#errors\">Errors</a></li>\n</ul>\n</nav>\n"
         "<h2>Routes</h2>\n{}<h2 id=\"errors\">Errors</h2>\n{}</main>\n</body>\n</html>\n",
         html_head, value_html(page.at("promise")), links, routes, problems);
