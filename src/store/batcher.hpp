@@ -12,7 +12,7 @@
 
 #include "async/task.hpp"
 #include "store/backend.hpp"
-#include "store/store.hpp"
+#include "store/call_queue.hpp"
 
 namespace oncegate::store {
 
@@ -27,17 +27,6 @@ class StoreObserver {
     /// Called after each batch, and with 0 operations after each command.
     virtual void batch_done(std::size_t operations, const BackendWork& work) = 0;
     virtual void on_error(const StoreError& error) = 0;
-};
-
-struct BatcherLimits {
-    std::size_t batch_operations = 128;     ///< maximum operations per batch
-    std::size_t batch_bytes = 4U << 20;     ///< maximum estimated bytes per batch
-    std::size_t queue_operations = 10'000;  ///< maximum queued operations and commands; more fail as `overloaded`
-    std::size_t queue_bytes = 64U << 20;    ///< maximum queued bytes; more fail as `overloaded`
-    milliseconds operation_timeout{2000};   ///< store.timeout, which includes time in the queue
-    std::size_t connections = 1;            ///< the maximum number of backends; at least 1
-    /// If set, returns the bytes that the results of the next batch may use. A low value reduces the batch size.
-    std::function<std::uint64_t()> result_bytes{};
 };
 
 /// Creates a store that runs its calls on backends of `database`, which must outlive the store and its io_context.

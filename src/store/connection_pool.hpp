@@ -1,0 +1,66 @@
+#pragma once
+// Decides which database connection of a batcher runs the next work, and when another one is opened. This module starts
+// no I/O and reads no clock.
+
+#include "store/call_queue.hpp"
+
+namespace oncegate::store {
+
+/// Not thread-safe. References to its slots stay valid.
+class ConnectionPool {
+ public:
+    using MakeBackend = std::function<std::unique_ptr<Backend>()>;
+    /// The backend knows whether it is connected. A busy slot that is not connected is connecting.
+    struct Slot {
+        std::unique_ptr<Backend> backend;
+        BackendWork reported{};  ///< The counters that were last reported to the observer.
+        bool is_busy = false;
+        Instant idle_since{};
+    };
+    struct Run {
+        Slot* slot;
+    };
+    /// No call waits for an additional connection, so a server that refuses it causes no error.
+    struct Open {
+        Slot* slot;
+    };
+    struct WaitUntil {
+        Instant time;
+    };
+
+    ConnectionPool(std::size_t capacity, MakeBackend make_backend);
+
+    /// Returns what to do for work that may start at `work_at`. The slot of the result is busy until release().
+    std::variant<Run, Open, WaitUntil> next_action(Instant work_at, Instant now);
+    /// Makes `slot` idle, and closes the connections that are no longer needed.
+    void release(Slot& slot, Instant now);
+    /// Like release(), for the slot of an Open.
+    void release_opened(Slot& slot, Instant now);
+    /// Returns true if `slot` may run more work. During an outage, one backend fails all calls.
+    bool is_usable(const Slot& slot) const;
+
+    /// Returns the time from which another batch may overlap the running ones.
+    Instant next_batch_at() const;
+    void start_batch(std::size_t operations, Instant now);
+    void end_batch(std::size_t operations, const Slot& slot);
+
+    /// Returns true if another command or retry may start. One connection is reserved for operations.
+    bool has_background_slot() const { return background_ < std::max<std::size_t>(capacity_ - 1, 1); }
+    void start_background() { ++background_; }
+    void end_background() { --background_; }
+
+ private:
+    void close_idle(Instant before);
+
+    const std::size_t capacity_;
+    const MakeBackend make_backend_;
+    std::deque<Slot> slots_;
+    Instant next_connect_at_{};
+    bool may_grow_ = true;        ///< A batch has ended normally since the last additional connection.
+    std::size_t operations_ = 0;  ///< The running operations, without retries.
+    std::size_t background_ = 0;  ///< The slots that are running a command or a retry.
+    Instant last_batch_at_{};
+    std::chrono::microseconds latency_{};  ///< The lowest of the open connections when the last batch started.
+};
+
+}  // namespace oncegate::store
