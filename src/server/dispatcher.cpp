@@ -70,7 +70,8 @@ class ActiveRequest {
             return idempotency::send_policy_page(client_, config_);
 
         const auto preflight = config::preflight_route(routes(), config_, head_);
-        auto index = preflight ? *preflight : find_route();
+        bool has_form_method = false;
+        auto index = preflight ? *preflight : find_route(has_form_method);
         if (!index) return reject(std::move(index).error());
         const auto& request = context_.emplace(process_, *worker_config_, client_, info_, *index);
         info_.route = request.route.name;
@@ -83,7 +84,9 @@ class ActiveRequest {
         proxy::log_request_start(process_, head_, info_);
         if (preflight) return proxy::respond_to_preflight(client_, request.route);
         client_.set_cors(proxy::cors_fields(process_, client_, request.route));
-        return request.route.authorize ? authorize_and_handle() : handle();
+        // Most requests need no check, and then no further coroutine.
+        const bool needs_checks = request.route.authorize || request.route.signature || has_form_method;
+        return needs_checks ? check_and_respond(has_form_method) : respond();
     }
 
     /// Rejects a request that has not been passed to a route's handler. If the request matches a route, the response
@@ -184,10 +187,11 @@ class ActiveRequest {
         return rejection(ProblemKind::bad_request, std::move(reason));
     }
 
-    Result<std::size_t, proxy::Rejection> find_route() {
+    /// Sets `has_form_method` if a `_method` field in the body could select a route with more protection.
+    Result<std::size_t, proxy::Rejection> find_route(bool& has_form_method) {
         if (client_.stream().declared_length() == 0U)
             announced_route_ = proxy::keyed_preflight_route(routes(), config_, head_);
-        auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &needs_form_method_;
+        auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &has_form_method;
         auto [index, bypass] =
             proxy::find_forwarding_route(routes(), config_, head_, announced_route_, details(), needs_form);
         if (bypass) return variant_rejection(std::move(*bypass));
@@ -197,30 +201,53 @@ class ActiveRequest {
                                      "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
     }
 
-    Task<void> authorize_and_handle() {
+    Task<void> check_and_respond(bool has_form_method) {
         info_.outcome = telemetry::Outcome::rejected;
-        auto authorized = co_await proxy::authorize(*context_);
-        if (!authorized) co_return co_await context_->reject(std::move(authorized).error());
-        co_await handle();
+        Result<void, proxy::Rejection> passed;
+        if (context_->route.authorize) passed = co_await proxy::authorize(*context_);
+        if (passed && has_form_method) passed = co_await check_form();
+        if (passed && context_->route.signature) passed = co_await check_signature();
+        if (!passed) co_return co_await context_->reject(std::move(passed).error());
+        co_await respond();
     }
 
-    Task<void> check_form_and_handle() {
-        info_.outcome = telemetry::Outcome::rejected;
+    Task<Result<void, proxy::Rejection>> check_form() {
         std::optional<std::string> methods;
         const auto search = [&](std::string_view bytes) { methods = core::form_methods(head_, bytes); };
         auto searched = co_await buffered_body().read();
         if (searched) searched = co_await body_->inspect(search);
-        if (!searched) co_return co_await context_->reject(searched.error());
-        std::optional<std::string> bypass;
-        if (!methods) {
-            bypass = "The form may contain a method override that cannot be read. Send it uncompressed and in UTF-8.";
-        } else if (!methods->empty()) {
-            auto overridden = head_;
-            overridden.fields.add("X-HTTP-Method-Override", *methods);
-            bypass = config::find_bypass(config_, routes(), context_->route_index, overridden, details());
-        }
-        if (bypass) co_return co_await context_->reject(variant_rejection(std::move(*bypass)));
-        co_await handle();
+        if (!searched || methods == "") co_return searched;
+        if (!methods)
+            co_return variant_rejection(
+                "The form may contain a method override that cannot be read. Send it uncompressed and in UTF-8.");
+        auto overridden = head_;
+        overridden.fields.add("X-HTTP-Method-Override", *methods);
+        auto bypass = config::find_bypass(config_, routes(), context_->route_index, overridden, details());
+        if (bypass) co_return variant_rejection(std::move(*bypass));
+        co_return searched;
+    }
+
+    Task<Result<void, proxy::Rejection>> check_signature() {
+        auto verified = co_await proxy::authenticate_sender(*context_, buffered_body());
+        // The method is not signed, so a captured message must not avoid the policy by changing it.
+        const auto& policy = context_->route.policy;
+        if (verified && http::is_safe_method(head_.method) && body_->size() > 0 && policy &&
+            policy->mode == core::Mode::enforce)
+            co_return rejection(ProblemKind::bad_request, "A signed request with a safe method must not have a body.");
+        co_return verified;
+    }
+
+    /// Passes a request that has passed all checks to its handler.
+    Task<void> respond() {
+        const auto& route = context_->route;
+        base::require(!route.signature || context_->signed_payload, "a request must be verified before it is handled");
+        const bool is_signed_write = route.signature && route.policy && route.policy->mode != core::Mode::off &&
+                                     !http::is_safe_method(head_.method);
+        if (announced_route_) return proxy::forward_preflight(*context_, config_.routes[*announced_route_]);
+        if (is_signed_write || proxy::is_enforced(route, head_.method))
+            return idempotency::handle(engine_, *context_, body_ ? &*body_ : nullptr);
+        if (proxy::expects_deduplication(config_, head_)) context_->report_unprotected();
+        return body_ && client_.stream().declared_length() != 0U ? forward_buffered() : proxy::passthrough(*context_);
     }
 
     proxy::BufferedBody& buffered_body() { return body_ ? *body_ : body_.emplace(*context_); }
@@ -228,32 +255,6 @@ class ActiveRequest {
     Task<void> forward_buffered() {
         const auto buffered = body_->to_forward();
         co_await proxy::passthrough(*context_, &buffered);
-    }
-
-    Task<void> verify_and_handle() {
-        info_.outcome = telemetry::Outcome::rejected;
-        auto& body = buffered_body();
-        auto verified = co_await proxy::authenticate_sender(*context_, body);
-        // The method is not signed, so a captured message must not avoid the policy by changing it.
-        const auto& policy = context_->route.policy;
-        const bool is_safe = http::is_safe_method(head_.method);
-        if (verified && is_safe && body.size() > 0 && policy && policy->mode == core::Mode::enforce)
-            verified = rejection(ProblemKind::bad_request, "A signed request with a safe method must not have a body.");
-        if (!verified) co_return co_await context_->reject(std::move(verified).error());
-        if (!is_safe && policy && policy->mode != core::Mode::off)
-            co_return co_await idempotency::handle(engine_, *context_, &body);
-        if (client_.stream().declared_length() == 0U) body_.reset();
-        co_await handle();
-    }
-
-    Task<void> handle() {
-        if (std::exchange(needs_form_method_, false)) return check_form_and_handle();
-        if (context_->route.signature && !context_->signed_payload) return verify_and_handle();
-        if (announced_route_) return proxy::forward_preflight(*context_, config_.routes[*announced_route_]);
-        if (proxy::is_enforced(context_->route, head_.method))
-            return idempotency::handle(engine_, *context_, body_ ? &*body_ : nullptr);
-        if (proxy::expects_deduplication(config_, head_)) context_->report_unprotected();
-        return body_ ? forward_buffered() : proxy::passthrough(*context_);
     }
 
     idempotency::Engine& engine_;
@@ -271,7 +272,6 @@ class ActiveRequest {
     std::optional<observe::Observer> observer_;
     std::optional<proxy::BufferedBody> body_;     ///< Set if the body had to be read before the request was handled.
     std::optional<std::size_t> announced_route_;  ///< Set for the preflight of a keyed request.
-    bool needs_form_method_ = false;
 };
 
 }  // namespace
