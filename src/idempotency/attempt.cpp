@@ -62,6 +62,30 @@ std::uint64_t stored_response_bytes(const UpstreamResult& result, Disposition di
     return chunks + response_storage_bytes(response);
 }
 
+Ending ending_for(const Finished& finished, UpstreamResult& result) {
+    switch (finished.disposition) {
+        case Disposition::complete:
+            base::require(!result.failure, "only a complete response can be replayed");
+            if (result.response->outcome().storability != core::Storability::replayable)
+                return Completion{location_only(result.response->head())};
+            [[fallthrough]];
+        case Disposition::complete_failure: return Completion{result.response->stored()};
+        case Disposition::complete_unreplayable:
+            return Completion{nullptr,
+                              result.response->outcome().storability == core::Storability::no_store
+                                  ? "the response has Cache-Control: no-store"
+                                  : "the response is larger than record.body_limit, or its body could not be stored"};
+        case Disposition::release:
+            base::require(!result.failure || result.failure->state != http::SendState::maybe_processed,
+                          "a request that may have been processed cannot release its key");
+            return Release();
+        case Disposition::unknown:
+        case Disposition::retryable:
+        case Disposition::permanent_failure: break;
+    }
+    return UnknownOutcome{finished.reason};
+}
+
 }  // namespace
 
 UpstreamResult UpstreamResult::buffered(const proxy::RouteContext& request, codec::BufferedResponse response) {
@@ -79,13 +103,13 @@ proxy::Rejection UpstreamResult::error() const {
                             "confirmed. Retry with the same key.");
 }
 
-Attempt::Attempt(Engine& engine, const Grant& grant, std::chrono::milliseconds lease, core::Fingerprint fingerprint,
+Attempt::Attempt(Engine& engine, Claim claim, std::chrono::milliseconds lease, core::Fingerprint fingerprint,
                  SingleFlight::Leader leader, async::KeyedLimiter::Permit permit, core::KeyKind key_kind)
     : engine_(engine),
-      token_(grant.token),
+      claim_(std::move(claim)),
       fingerprint_(std::move(fingerprint)),
       leader_(std::move(leader)),
-      lease_(engine.leases.keep(token_, lease, grant.requested_at)),
+      lease_(engine.leases.keep(token(), lease, claim_.requested_at())),
       permit_(std::move(permit)),
       key_kind_(key_kind) {
     leader_.mark_running();
@@ -94,7 +118,7 @@ Attempt::Attempt(Engine& engine, const Grant& grant, std::chrono::milliseconds l
 void Attempt::charge_storage(async::ClientId client, std::chrono::milliseconds ttl,
                              const store::StoredRequest* stored) {
     auto& storage = engine_.shared.storage;
-    record_storage_ = storage.add(client, token_.attempt == 1 ? stored_record_bytes : 0, ttl);
+    record_storage_ = storage.add(client, token().attempt == 1 ? stored_record_bytes : 0, ttl);
     if (stored != nullptr)
         request_storage_ = storage.add(client, with_page_overhead(stored->head.size() + stored->body.size()), ttl);
 }
@@ -107,20 +131,30 @@ Disposition Attempt::classify(const proxy::RouteContext& request, const Upstream
     return core::classify(*request.route.policy, outcome_of(result), facts());
 }
 
+/// Classifies `outcome`, and reports it to the throttle and the log.
+Finished Attempt::describe(const proxy::RouteContext& request, const core::UpstreamOutcome& outcome) {
+    const auto& policy = *request.route.policy;
+    Finished finished;
+    finished.disposition = core::classify(policy, outcome, facts());
+    base::require(finished.disposition != Disposition::release || !claim_.took_over(),
+                  "a later attempt cannot prove that the request was never executed");
+    if (throttle_) std::exchange(throttle_, nullptr)->outcome = core::throttle_outcome(policy, outcome);
+    if (finished.disposition != Disposition::complete) finished.reason = core::reason_text(outcome);
+    if (const auto* response = std::get_if<core::UpstreamResponse>(&outcome)) {
+        finished.retry_after = response->retry_after;
+        if (core::lacks_evidence(policy, *response)) warn_about_missing_evidence(request, *response);
+    }
+    return finished;
+}
+
 Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResult& result) {
     const auto& policy = *request.route.policy;
     Finished finished;
     if (!winner_) {
         const auto outcome = outcome_of(result);
-        finished.disposition = classify(request, result);
-        if (throttle_) std::exchange(throttle_, nullptr)->outcome = core::throttle_outcome(policy, outcome);
-        if (finished.disposition != Disposition::complete) finished.reason = core::reason_text(outcome);
-        if (const auto* response = std::get_if<core::UpstreamResponse>(&outcome)) {
-            finished.retry_after = response->retry_after;
-            if (core::lacks_evidence(policy, *response)) warn_about_missing_evidence(request, *response);
-        }
+        finished = describe(request, outcome);
         if (core::may_have_checkpoint(policy, outcome, finished.disposition)) {
-            const store::GetCheckpoint get{token_.id, token_.created_ms};
+            const store::GetCheckpoint get{token().id, token().created_ms};
             const auto checkpoint = co_await call_store(request, engine_.store, get);
             if (!checkpoint || *checkpoint) {
                 finished.disposition = Disposition::unknown;
@@ -132,17 +166,17 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
             result.response = error_response(request, result.error().problem);
         if (const auto bytes = stored_response_bytes(result, finished.disposition); bytes > 0)
             engine_.shared.storage.add(record_storage_.client, with_page_overhead(bytes), policy.ttl);
-        auto write = final_write(finished, result);
+        auto ending = ending_for(finished, result);
         auto pending = result.failure ? nullptr : result.response->take_pending();
-        finished.write = co_await end(request, std::move(write), std::move(pending));
+        finished.write = co_await end(request, std::move(ending), std::move(pending));
         const bool may_have_winner = finished.write == Write::committed || finished.write == Write::superseded;
         if (!may_have_winner) co_return finished;
         co_await find_winner(request);
     } else {
         // The exchange stopped reading when it found the winner, so nothing remains to be written.
-        const bool is_own = winner_->attempt == token_.attempt && winner_->created_ms == token_.created_ms;
+        const bool is_own = winner_->attempt == token().attempt && winner_->created_ms == token().created_ms;
         finished.write = is_own ? Write::committed : Write::superseded;
-        if (!is_own) log_stale_completion(request.process, request.metrics(), token_.id);
+        if (!is_own) log_stale_completion(request.process, request.metrics(), token().id);
     }
 
     finished.winner = winner_;
@@ -153,57 +187,36 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
     co_return finished;
 }
 
-FinalWrite Attempt::final_write(const Finished& finished, const UpstreamResult& result) const {
-    switch (finished.disposition) {
-        case Disposition::complete:
-        case Disposition::complete_failure:
-            return store::Complete{token_, core::State::completed, result.response->stored(), {}};
-        case Disposition::complete_unreplayable: {
-            const auto* reason = result.response->outcome().storability == core::Storability::no_store
-                                     ? "the response has Cache-Control: no-store"
-                                     : "the response is larger than record.body_limit, or its body could not be stored";
-            return store::Complete{token_, core::State::not_replayable, nullptr, reason};
-        }
-        case Disposition::release: return store::Release{token_};
-        case Disposition::unknown:
-        case Disposition::retryable:
-        case Disposition::permanent_failure: break;
-    }
-    return store::MarkUnknown{token_, finished.reason};
-}
-
-Task<Write> Attempt::end(const proxy::RouteContext& request, FinalWrite write, std::unique_ptr<PendingBody> pending) {
+Task<Write> Attempt::end(const proxy::RouteContext& request, Ending ending, std::unique_ptr<PendingBody> pending) {
     // Release the permit before the client has the response, so that its next request is within the limit.
     permit_.reset();
     auto& storage = engine_.shared.storage;
-    if (std::holds_alternative<store::Release>(write)) storage.remove(std::exchange(record_storage_, {}));
-    if (!std::holds_alternative<store::MarkUnknown>(write)) storage.remove(std::exchange(request_storage_, {}));
+    const auto* completion = std::get_if<Completion>(&ending);
+    const bool releases = std::holds_alternative<Release>(ending);
+    if (releases) storage.remove(std::exchange(record_storage_, {}));
+    if (releases || completion != nullptr) storage.remove(std::exchange(request_storage_, {}));
     store::StoreResult<store::WriteResult> written = store::StoreError();
-    if (!pending) {
-        auto writing = std::visit([&](const auto& call) { return call_store(request, engine_.store, call); }, write);
-        written = co_await std::move(writing);
-    }
+    if (!pending) written = co_await end_claim(request, claim_, ending);
     if (!written) {
         ++request.metrics().unrecorded;
-        engine_.finalizer.retry(PendingWrite{std::move(write), std::move(pending), std::move(leader_),
-                                             std::move(lease_), request.metrics(), request.new_account()});
+        engine_.finalizer.retry(claim_, PendingWrite{std::move(ending), std::move(pending), std::move(leader_),
+                                                     std::move(lease_), request.metrics(), request.new_account()});
         co_return Write::deferred;
     }
-    const auto* complete = std::get_if<store::Complete>(&write);
     const bool is_applied = *written == store::WriteResult::applied;
-    const bool is_shared = is_applied && complete != nullptr && leader_.has_followers();
-    release_local_state(is_shared ? completed_record(request.route, *complete) : nullptr);
+    const bool is_shared = is_applied && completion != nullptr && leader_.has_followers();
+    release_local_state(is_shared ? completed_record(request.route, *completion) : nullptr);
     if (is_applied) co_return Write::applied;
     if (*written == store::WriteResult::committed) co_return Write::committed;
-    if (complete != nullptr) log_stale_completion(request.process, request.metrics(), token_.id);
+    if (completion != nullptr) log_stale_completion(request.process, request.metrics(), token().id);
     co_return Write::superseded;
 }
 
 Task<bool> Attempt::find_winner(const proxy::RouteContext& request) {
-    auto found = co_await lookup(request, engine_.store, token_.id);
+    auto found = co_await lookup(request, engine_.store, token().id);
     if (!found || !*found || (*found)->state != core::State::completed) co_return false;
     // If the key was released and claimed again, the new record may belong to a different request or caller.
-    if ((*found)->created_ms != token_.created_ms && (*found)->fingerprint != fingerprint_) co_return false;
+    if ((*found)->created_ms != token().created_ms && (*found)->fingerprint != fingerprint_) co_return false;
     winner_ = std::make_shared<const core::Record>(std::move(**found));
     release_local_state(winner_);
     co_return true;
@@ -213,19 +226,20 @@ void Attempt::release_local_state(const RecordPtr& for_followers) {
     throttle_.reset();
     permit_.reset();
     lease_.drop();
-    leader_.finish(for_followers);
+    if (for_followers) leader_.leave(for_followers);
+    leader_.leave(SingleFlight::KeyFreed());
 }
 
-RecordPtr Attempt::completed_record(const config::Route& route, const store::Complete& write) const {
+RecordPtr Attempt::completed_record(const config::Route& route, const Completion& completion) const {
     auto completed = std::make_shared<core::Record>();
-    completed->id = token_.id;
+    completed->id = token().id;
     completed->route = route.id();
-    completed->state = write.state;
-    completed->attempt = token_.attempt;
+    completed->state = completion.response ? core::State::completed : core::State::not_replayable;
+    completed->attempt = token().attempt;
     completed->fingerprint = fingerprint_;
-    completed->created_ms = token_.created_ms;
-    completed->expires_ms = token_.created_ms + route.policy->ttl.count();
-    completed->response = write.response;
+    completed->created_ms = token().created_ms;
+    completed->expires_ms = token().created_ms + route.policy->ttl.count();
+    completed->response = completion.response;
     return completed;
 }
 

@@ -50,13 +50,14 @@ struct Finished {
 class Attempt {
  public:
     /// `permit` counts the attempt towards `max_in_flight_per_scope`, and may be null.
-    Attempt(Engine& engine, const Grant& grant, std::chrono::milliseconds lease, core::Fingerprint fingerprint,
+    Attempt(Engine& engine, Claim claim, std::chrono::milliseconds lease, core::Fingerprint fingerprint,
             SingleFlight::Leader leader, async::KeyedLimiter::Permit permit = nullptr,
             core::KeyKind key_kind = core::KeyKind::client);
 
     Engine& engine() const { return engine_; }
-    const store::FencingToken& token() const { return token_; }
-    core::AttemptFacts facts() const { return {token_.attempt, key_kind_}; }
+    const Claim& claim() const { return claim_; }
+    const store::FencingToken& token() const { return claim_.token(); }
+    core::AttemptFacts facts() const { return {token().attempt, key_kind_}; }
     const core::Fingerprint& fingerprint() const { return fingerprint_; }
 
     /// Counts a new record and its stored request, which may be null, as the storage of `client`. The response then
@@ -81,21 +82,21 @@ class Attempt {
     /// `unknown_outcome: fail`, the recorded error becomes the response of `result`. After an unknown outcome, the
     /// caller may call this function again with a late response.
     Task<Finished> finish(const proxy::RouteContext& request, UpstreamResult& result);
-    /// Ends the attempt with `write`, and wakes the requests in this process that wait for the key. If the store fails,
-    /// the finalizer retries the write. `pending` holds any chunks that must be stored first.
-    Task<Finished::Write> end(const proxy::RouteContext& request, FinalWrite write,
+    /// Ends the attempt with `ending`, and wakes the requests in this process that wait for the key. If the store
+    /// fails, the finalizer retries the write. `pending` holds any chunks that must be stored first.
+    Task<Finished::Write> end(const proxy::RouteContext& request, Ending ending,
                               std::unique_ptr<PendingBody> pending = nullptr);
     /// Returns true and ends the attempt if the record already holds a response for this request, which finish() then
     /// reports as the winner. Returns false if it does not, or if the store fails.
     Task<bool> find_winner(const proxy::RouteContext& request);
 
  private:
-    FinalWrite final_write(const Finished& finished, const UpstreamResult& result) const;
+    Finished describe(const proxy::RouteContext& request, const core::UpstreamOutcome& outcome);
     void release_local_state(const RecordPtr& for_followers);
-    RecordPtr completed_record(const config::Route& route, const store::Complete& write) const;
+    RecordPtr completed_record(const config::Route& route, const Completion& completion) const;
 
     Engine& engine_;
-    store::FencingToken token_;
+    Claim claim_;
     core::Fingerprint fingerprint_;
     SingleFlight::Leader leader_;
     LeaseRenewer::Guard lease_;

@@ -1,8 +1,34 @@
 #include "idempotency/claim.hpp"
 
 #include "core/record/tokens.hpp"
+#include "idempotency/finalizer.hpp"
 
 namespace oncegate::idempotency {
+
+Task<store::StoreResult<store::WriteResult>> Claim::end(const Ending& ending) const {
+    if (const auto* completion = std::get_if<Completion>(&ending)) {
+        base::require(completion->response || !completion->reason.empty(), "a lost response needs a reason");
+        const auto state = completion->response ? core::State::completed : core::State::not_replayable;
+        return store_->execute(store::Complete{token_, state, completion->response, completion->reason});
+    }
+    if (std::holds_alternative<Release>(ending)) return store_->execute(store::Release{token_});
+    if (const auto* unknown = std::get_if<UnknownOutcome>(&ending))
+        return store_->execute(store::MarkUnknown{token_, unknown->reason});
+    base::require(previous_ != nullptr, "only a takeover can be given back");
+    const auto& reason = std::get<GiveBack>(ending).reason;
+    return store_->execute(
+        store::MarkUnknown{token_, reason.empty() ? previous_->reason : reason, store::ended_attempt(*previous_)});
+}
+
+Task<bool> Claim::undo() const {
+    const store::Release first_attempt{{token_.id, token_.owner, 1, 0, true}};
+    const auto released = co_await store_->execute(first_attempt);
+    if (released && *released != store::WriteResult::stale) co_return true;
+    Ending ending = GiveBack();
+    if (!previous_) ending = UnknownOutcome{"store error while claiming the key"};
+    const auto marked = co_await end(ending);
+    co_return released.has_value() && marked.has_value();
+}
 
 store::Claim claim_for(const config::Route& route, const core::RecordId& id, core::Fingerprint fingerprint) {
     const auto& policy = *route.policy;
@@ -17,55 +43,52 @@ store::Claim claim_for(const config::Route& route, const core::RecordId& id, cor
     return claim;
 }
 
-Task<ClaimResult> claim_key(store::Store& store, Finalizer* finalizer, store::Claim claim,
-                            const core::Record* previous) {
-    claim.owner = core::new_owner_token(base::SystemClock::now());
-    if (previous != nullptr) {
-        claim.take_over_unknown = true;
-        claim.previous = store::ended_attempt(*previous);
+Task<ClaimResult> claim_key(store::Store& store, Finalizer* finalizer, store::Claim operation, RecordPtr previous) {
+    operation.owner = core::new_owner_token(base::SystemClock::now());
+    if (previous) {
+        operation.take_over_unknown = true;
+        operation.previous = store::ended_attempt(*previous);
         // The store compares fingerprints as bytes, and this one may have been computed with older settings.
-        claim.fingerprint = previous->fingerprint;
+        operation.fingerprint = previous->fingerprint;
     }
     // Until the store responds, the attempt number is known only for a takeover. Zero matches any attempt.
-    const auto attempt = previous != nullptr ? previous->attempt + 1 : 0;
-    Grant grant{{claim.id, claim.owner, attempt, 0, claim.request || previous != nullptr}, base::SteadyClock::now()};
-    const bool is_acknowledged = claim.request && claim.request->acknowledged;
+    const auto attempt = previous ? previous->attempt + 1 : 0;
+    const bool may_take_over = operation.take_over_unknown;
+    const bool is_acknowledged = operation.request && operation.request->acknowledged;
+    const store::FencingToken token{operation.id, operation.owner, attempt, 0, operation.request || previous};
+    Claim claim(store, token, std::move(previous));
 
-    auto outcome = co_await store.execute(std::move(claim));
+    auto outcome = co_await store.execute(std::move(operation));
     if (!outcome) {
         // An asynchronous message must remain, because a duplicate may have seen its record and been acknowledged.
         if (outcome.error().certainty == store::StoreError::Certainty::uncertain && !is_acknowledged) {
-            store::MarkUnknown undo{grant.token, "store error while claiming the key"};
-            if (previous != nullptr) undo = restore(grant.token, *previous);
-            if (finalizer != nullptr) finalizer->abandon_claim(undo);
-            if (finalizer == nullptr) co_await undo_claim(store, undo);
+            if (finalizer != nullptr) finalizer->abandon(claim);
+            if (finalizer == nullptr) co_await claim.undo();
         }
         co_return std::move(outcome).error();
     }
     if (auto* record = std::get_if<core::Record>(&*outcome))
         co_return std::make_shared<const core::Record>(std::move(*record));
     const auto& claimed = std::get<store::Claimed>(*outcome);
-    grant.token.attempt = claimed.attempt;
-    grant.token.created_ms = claimed.created_ms;
-    grant.after_expiry = claimed.after_expiry;
-    co_return grant;
+    base::require(claimed.attempt == 1 || may_take_over, "the store replaced an attempt without being asked");
+    claim.token_.attempt = claimed.attempt;
+    claim.token_.created_ms = claimed.created_ms;
+    claim.after_expiry_ = claimed.after_expiry;
+    co_return std::move(claim);
 }
 
-Task<ClaimResult> take_over(store::Store& store, Finalizer* finalizer, store::Claim claim,
+Task<ClaimResult> take_over(store::Store& store, Finalizer* finalizer, store::Claim operation,
                             const core::Record& previous) {
-    claim.id = previous.id;
-    claim.route = previous.route;
-    claim.trace = previous.trace;
-    auto result = co_await claim_key(store, finalizer, std::move(claim), &previous);
-    const auto* grant = result ? std::get_if<Grant>(&*result) : nullptr;
-    if (grant == nullptr || grant->took_over()) co_return std::move(result);
-    const store::Release release{grant->token};
-    co_await store.execute(release);
+    operation.id = previous.id;
+    operation.route = previous.route;
+    operation.trace = previous.trace;
+    auto record = std::make_shared<const core::Record>(previous);
+    auto result = co_await claim_key(store, finalizer, std::move(operation), std::move(record));
+    const auto* claim = result ? std::get_if<Claim>(&*result) : nullptr;
+    if (claim == nullptr || claim->took_over()) co_return std::move(result);
+    const Ending release = Release();
+    co_await claim->end(release);
     co_return RecordPtr();
-}
-
-store::MarkUnknown restore(const store::FencingToken& token, const core::Record& previous) {
-    return {token, previous.reason, store::ended_attempt(previous)};
 }
 
 }  // namespace oncegate::idempotency

@@ -1,12 +1,14 @@
 #pragma once
 // Claims idempotency keys. A claim is the exclusive right to execute the request for one key, or to change its record.
-// Client requests, background deliveries and operators all obtain it from claim_key().
+// Client requests, background deliveries and operators all obtain it from claim_key(), and only the Claim can end it.
 
+#include "base/clock.hpp"
 #include "config/config.hpp"
-#include "idempotency/finalizer.hpp"
+#include "store/store.hpp"
 
 namespace oncegate::idempotency {
 
+class Finalizer;
 using RecordPtr = std::shared_ptr<const core::Record>;
 
 /// Returns true if the record has its final result.
@@ -14,18 +16,64 @@ inline bool is_finished(const core::Record& record) {
     return record.state == core::State::completed || record.state == core::State::not_replayable;
 }
 
-/// A claim that the store has granted. A caller that sends the request gives it to an Attempt.
-struct Grant {
-    store::FencingToken token;
-    base::SteadyClock::time_point requested_at;  ///< This process counts the lease from this time.
-    bool after_expiry = false;                   ///< The claim replaced an expired record.
+// The ways in which a claim can end. Each `reason` is a text for operators.
 
+/// The request has a final result. If `response` is null, it cannot be replayed.
+struct Completion {
+    std::shared_ptr<const core::StoredResponse> response;
+    std::string reason = {};
+};
+/// The request was not executed, so its key is free again.
+struct Release {};
+/// The request may have been executed.
+struct UnknownOutcome {
+    std::string reason;
+};
+/// The record returns to the attempt from which it was taken over, which can then still record a late response. An
+/// empty `reason` keeps the previous one.
+struct GiveBack {
+    std::string reason = {};
+};
+using Ending = std::variant<Completion, Release, UnknownOutcome, GiveBack>;
+
+/// A claim that the store has granted. A caller that sends the request gives it to an Attempt. If it is destroyed
+/// before it has ended, the outcome becomes unknown when the lease expires. The store must outlive it.
+class Claim {
+ public:
+    Claim(Claim&&) = default;
+    Claim& operator=(Claim&&) = default;
+
+    const store::FencingToken& token() const { return token_; }
+    /// Returns the time from which this process counts the lease.
+    base::SteadyClock::time_point requested_at() const { return requested_at_; }
     /// Returns true if the claim replaced an attempt with an unknown outcome.
-    bool took_over() const { return token.attempt > 1; }
+    bool took_over() const { return token_.attempt > 1; }
+    bool replaced_expired_record() const { return after_expiry_; }
+
+    /// Writes `ending`, unless another claim has superseded this one. After an error, the caller may repeat the call or
+    /// give the claim to the Finalizer. A late response may replace an UnknownOutcome.
+    Task<store::StoreResult<store::WriteResult>> end(const Ending& ending) const;
+
+ private:
+    friend class Finalizer;
+    friend Task<store::StoreResult<std::variant<Claim, RecordPtr>>> claim_key(store::Store&, Finalizer*, store::Claim,
+                                                                              RecordPtr);
+    Claim(store::Store& store, const store::FencingToken& token, RecordPtr previous)
+        : store_(&store), token_(token), previous_(std::move(previous)) {}
+    Claim(const Claim&) = default;
+    /// Removes the effect of a claim under which nothing was sent, whether or not the store has granted it. Returns
+    /// false if the store fails.
+    Task<bool> undo() const;
+
+    store::Store* store_;
+    store::FencingToken token_;
+    RecordPtr previous_;  ///< The record that the caller asked to take over, or null.
+    base::SteadyClock::time_point requested_at_ = base::SteadyClock::now();
+    bool after_expiry_ = false;
 };
 
 /// The claim, or the record that prevented it.
-using ClaimResult = store::StoreResult<std::variant<Grant, RecordPtr>>;
+using ClaimResult = store::StoreResult<std::variant<Claim, RecordPtr>>;
 
 /// Returns the parameters for a claim of the record `id`, with the lifetimes of the route's policy.
 store::Claim claim_for(const config::Route& route, const core::RecordId& id, core::Fingerprint fingerprint);
@@ -35,16 +83,11 @@ store::Claim claim_for(const config::Route& route, const core::RecordId& id, cor
 ///
 /// A claim that fails but may have taken effect is undone: by `finalizer` in the background, or with a single try if
 /// `finalizer` is null. The arguments must stay valid until the task ends.
-Task<ClaimResult> claim_key(store::Store& store, Finalizer* finalizer, store::Claim claim,
-                            const core::Record* previous = nullptr);
+Task<ClaimResult> claim_key(store::Store& store, Finalizer* finalizer, store::Claim operation, RecordPtr previous);
 
 /// Like claim_key(), for a caller that has no request of its own. It takes over `previous` and keeps its route and
 /// trace. If the record no longer exists, the key stays free and the result is a null RecordPtr.
-Task<ClaimResult> take_over(store::Store& store, Finalizer* finalizer, store::Claim claim,
+Task<ClaimResult> take_over(store::Store& store, Finalizer* finalizer, store::Claim operation,
                             const core::Record& previous);
-
-/// Returns the write that ends the takeover with `token` and gives the record back to the attempt in `previous`. That
-/// attempt can then still record a late response.
-store::MarkUnknown restore(const store::FencingToken& token, const core::Record& previous);
 
 }  // namespace oncegate::idempotency

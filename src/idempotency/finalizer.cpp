@@ -38,22 +38,14 @@ void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Ro
                                    process.log_ids.encode_record(id));
 }
 
-Task<bool> undo_claim(store::Store& store, const store::MarkUnknown& undo) {
-    const store::Release first_attempt{{undo.token.id, undo.token.owner, 1, 0, true}};
-    const auto released = co_await store.execute(first_attempt);
-    if (released && *released != store::WriteResult::stale) co_return true;
-    const auto marked = co_await store.execute(undo);
-    co_return released.has_value() && marked.has_value();
-}
-
-Task<void> Finalizer::retry_write(PendingWrite pending) {
-    const auto token = std::visit([](const auto& write) { return write.token; }, pending.write);
+Task<void> Finalizer::retry_write(Claim claim, PendingWrite pending) {
+    const auto& token = claim.token();
     const auto give_up = [&](std::string_view cause) {
         process_.log.error(fmt::format(
             "{}: the result of a request was not saved; the record's outcome will become unknown; record {}", cause,
             process_.log_ids.encode_record(token.id)));
     };
-    const auto* complete = std::get_if<store::Complete>(&pending.write);
+    const auto* complete = std::get_if<Completion>(&pending.ending);
     const auto* response = complete != nullptr ? complete->response.get() : nullptr;
     const auto response_bytes = response != nullptr ? response->body.capacity() + response->fields.memory_bytes() : 0;
     pending.account.add(async::Resource::memory, pending_result_bytes + response_bytes);
@@ -67,10 +59,7 @@ Task<void> Finalizer::retry_write(PendingWrite pending) {
             result = co_await store_.execute(std::move(*chunk));
             if (result) pending.body->advance();
         }
-        if (result && *result != store::WriteResult::stale) {
-            auto writing = std::visit([this](const auto& write) { return store_.execute(write); }, pending.write);
-            result = co_await std::move(writing);
-        }
+        if (result && *result != store::WriteResult::stale) result = co_await claim.end(pending.ending);
         if (!result) continue;
         if (complete != nullptr && *result == store::WriteResult::stale)
             log_stale_completion(process_, pending.route, token.id);
@@ -91,7 +80,7 @@ Task<void> Finalizer::retry_reschedule(store::Reschedule command) {
     process_.log.error("the store was unavailable for an hour: cannot reschedule a stored request");
 }
 
-Task<void> Finalizer::retry_undo(store::MarkUnknown undo) {
+Task<void> Finalizer::retry_undo(Claim claim) {
     async::Reservation slot(pending_);
     if (!slot.grow_to(1, max_pending_writes)) co_return;
     // A stalled database may apply the claim after it was undone, so the writes are repeated.
@@ -103,7 +92,7 @@ Task<void> Finalizer::retry_undo(store::MarkUnknown undo) {
         bool is_undone = false;
         for (Backoff backoff; !is_undone && !backoff.expired();) {
             co_await backoff.wait();
-            is_undone = co_await undo_claim(store_, undo);
+            is_undone = co_await claim.undo();
         }
         if (draining_.is_set()) co_return;
     }

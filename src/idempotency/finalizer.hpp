@@ -1,30 +1,22 @@
 #pragma once
 // If the store is unavailable when an attempt ends, the finalizer keeps trying to save the result in the background.
 
-#include <variant>
-
 #include "async/task_set.hpp"
+#include "idempotency/claim.hpp"
 #include "idempotency/lease_renewer.hpp"
 #include "idempotency/recording.hpp"
 #include "idempotency/single_flight.hpp"
 
 namespace oncegate::idempotency {
 
-/// The store write that ends an attempt: it completes the record, releases the key, or marks the outcome as unknown.
-using FinalWrite = std::variant<store::Complete, store::Release, store::MarkUnknown>;
-
 /// Counts and logs an upstream response that could not be recorded because its attempt no longer owns the idempotency
 /// key. If another attempt took over the key, the request may have been executed twice.
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id);
 
-/// Undoes a claim under which nothing was sent. If the claim created the record, the key is released. If it took over a
-/// record, `undo` is applied. Returns false if the store fails. The arguments must stay valid until the task ends.
-Task<bool> undo_claim(store::Store& store, const store::MarkUnknown& undo);
-
 /// The result of an attempt that the store did not accept. The key stays claimed for as long as this object exists.
 struct PendingWrite {
-    FinalWrite write;
-    std::unique_ptr<PendingBody> body;  ///< Response body chunks that must be stored before `write`, or null.
+    Ending ending;
+    std::unique_ptr<PendingBody> body;  ///< Response body chunks that must be stored before `ending`, or null.
     SingleFlight::Leader leader;
     LeaseRenewer::Guard lease;
     telemetry::Metrics::Route& route;
@@ -38,15 +30,15 @@ class Finalizer {
     Finalizer(store::Store& store, async::TaskSet& tasks, proxy::ProcessContext& process, async::Event& draining)
         : store_(store), tasks_(tasks), process_(process), draining_(draining) {}
 
-    void retry(PendingWrite pending) { tasks_.spawn(retry_write(std::move(pending))); }
+    void retry(const Claim& claim, PendingWrite pending) { tasks_.spawn(retry_write(claim, std::move(pending))); }
     void retry(store::Reschedule command) { tasks_.spawn(retry_reschedule(std::move(command))); }
-    /// Repeats undo_claim() for a claim whose store call failed but may still take effect.
-    void abandon_claim(store::MarkUnknown undo) { tasks_.spawn(retry_undo(std::move(undo))); }
+    /// Undoes a claim under which nothing was sent, and whose last store call failed but may still take effect.
+    void abandon(const Claim& claim) { tasks_.spawn(retry_undo(claim)); }
 
  private:
-    Task<void> retry_write(PendingWrite pending);
+    Task<void> retry_write(Claim claim, PendingWrite pending);
     Task<void> retry_reschedule(store::Reschedule command);
-    Task<void> retry_undo(store::MarkUnknown undo);
+    Task<void> retry_undo(Claim claim);
 
     store::Store& store_;
     async::TaskSet& tasks_;

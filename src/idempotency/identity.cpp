@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "config/coverage.hpp"
 #include "config/units.hpp"
@@ -254,18 +253,18 @@ http::RequestHead KeyedRequest::upstream_head() const {
     return head;
 }
 
-bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record) {
-    const auto now = base::SystemClock::now().time_since_epoch() / std::chrono::seconds(1);
-    request.info.differing_credential =
-        core::differing_credential(identity.credentials(request), record, now).value_or(std::string());
-    if (request.info.differing_credential.empty()) return true;
-    const bool may_be_ignored = !request.info.differing_credential.ends_with(":authorization");
-    request.warn("credentials on route",
-                 fmt::format("a request differs from the first request with its key in {}{}; key_hash {}",
-                             request.info.differing_credential,
-                             may_be_ignored ? "; if that value identifies no caller, add it to credentials.ignore" : "",
-                             request.info.key_hash));
-    return false;
+proxy::Rejection KeyedRequest::rejection(core::ProblemKind kind) const {
+    using core::ProblemKind;
+    auto error = proxy::rejection(kind);
+    if (identity.is_content && kind != ProblemKind::store_unavailable)
+        error.problem.detail =
+            "This request was not forwarded, because it repeats a recent one whose response is not available. "
+            "Check whether that request took effect before you send it again.";
+    if (kind != ProblemKind::in_flight && kind != ProblemKind::outcome_unknown) return error;
+    const bool held =
+        kind == ProblemKind::outcome_unknown && request.route.policy->unknown_outcome == core::UnknownOutcome::hold;
+    error.problem.retry_after = held ? core::held_retry_after : core::InFlightRule::retry_after;
+    return error;
 }
 
 bool needs_description(const KeyedRequest& keyed) {

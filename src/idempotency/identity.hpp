@@ -44,6 +44,8 @@ struct KeyedRequest {
 
     /// Returns the head to send to the upstream, without the headers that depend on the attempt.
     http::RequestHead upstream_head() const;
+    /// Returns the error for a request that its key's record prevents, with the Retry-After of the policy.
+    proxy::Rejection rejection(core::ProblemKind kind) const;
 };
 
 /// Reads the key, the scope and the body of a request, and computes its record ID, `key_hash` and fingerprint. Returns
@@ -51,9 +53,6 @@ struct KeyedRequest {
 /// key may have a record under another ID.
 Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestContext& request,
                                                  proxy::BufferedBody& body);
-
-/// Returns true if the request may use `record`. Otherwise it logs the name of a credential that differs.
-bool check_credentials(proxy::RequestContext& request, const RequestIdentity& identity, const core::Record& record);
 
 /// Returns true if describe_body() must succeed before the request's key is claimed.
 bool needs_description(const KeyedRequest& keyed);

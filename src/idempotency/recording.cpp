@@ -33,6 +33,13 @@ core::Storability response_storability(const core::Policy& policy, const http::F
     return storability;
 }
 
+std::shared_ptr<const core::StoredResponse> location_only(const http::ResponseHead& redirect) {
+    auto response = std::make_shared<core::StoredResponse>();
+    response->status = redirect.status;
+    response->fields.add("Location", redirect.fields.find("Location").value_or(""));
+    return response;
+}
+
 std::uint64_t response_storage_bytes(const core::StoredResponse& response) {
     std::uint64_t bytes = response.body.size();
     for (const auto* fields : {&response.fields, &response.trailers}) {
@@ -128,7 +135,8 @@ void Recording::update_evidence() {
 std::string Recording::start_streaming(core::AttemptFacts attempt) {
     if (std::exchange(is_streamed_, true)) return {};
     update_evidence();
-    if (core::classify(*policy_, outcome(), attempt) != core::Disposition::complete) is_discarded_ = true;
+    is_discarded_ = outcome_.storability != core::Storability::replayable ||
+                    core::classify(*policy_, outcome(), attempt) != core::Disposition::complete;
     return stored_->body;
 }
 

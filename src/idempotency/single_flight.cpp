@@ -5,10 +5,10 @@
 
 namespace oncegate::idempotency {
 
-void SingleFlight::Entry::notify(const RecordPtr& record) {
+void SingleFlight::Entry::notify(const Wakeup& wakeup) {
     for (auto& waiter : waiters) {
         const auto executor = waiter->executor;
-        asio::post(executor, [follower = std::move(waiter), record] { follower->result.set(record); });
+        asio::post(executor, [follower = std::move(waiter), wakeup] { follower->result.set(wakeup); });
     }
     waiters.clear();
 }
@@ -17,7 +17,7 @@ void SingleFlight::Leader::mark_running() {
     if (shard_ == nullptr) return;
     const std::lock_guard lock(shard_->mutex);
     auto& entry = shard_->entries.at(id_);
-    if (std::exchange(entry.phase, Phase::running) != Phase::running) entry.notify(nullptr);
+    if (std::exchange(entry.phase, Phase::running) != Phase::running) entry.notify(NowRunning());
 }
 
 bool SingleFlight::Leader::has_followers() const {
@@ -26,19 +26,11 @@ bool SingleFlight::Leader::has_followers() const {
     return !shard_->entries.at(id_).waiters.empty();
 }
 
-void SingleFlight::Leader::finish(const RecordPtr& record) {
+void SingleFlight::Leader::leave(const Wakeup& wakeup) {
     auto* shard = std::exchange(shard_, nullptr);
     if (shard == nullptr) return;
     const std::lock_guard lock(shard->mutex);
-    shard->entries.extract(id_).mapped().notify(record);
-}
-
-void SingleFlight::Leader::fail() {
-    if (shard_ != nullptr) {
-        const std::lock_guard lock(shard_->mutex);
-        for (const auto& waiter : shard_->entries.at(id_).waiters) waiter->has_leader_failed = true;
-    }
-    finish(nullptr);
+    shard->entries.extract(id_).mapped().notify(wakeup);
 }
 
 SingleFlight::Follower::~Follower() {
@@ -65,9 +57,9 @@ bool SingleFlight::Follower::reserve(std::size_t limit) {
     return waiter_->reserved;
 }
 
-Task<SingleFlight::RecordPtr> SingleFlight::Follower::wait(std::chrono::milliseconds timeout, async::Event* interrupt) {
-    auto record = co_await waiter_->result.get_within(timeout, interrupt);
-    co_return std::move(record).value_or(nullptr);
+Task<SingleFlight::Wakeup> SingleFlight::Follower::wait(std::chrono::milliseconds timeout, async::Event* interrupt) {
+    auto wakeup = co_await waiter_->result.get_within(timeout, interrupt);
+    co_return std::move(wakeup).value_or(TimedOut());
 }
 
 std::variant<SingleFlight::Leader, SingleFlight::Follower> SingleFlight::join(const core::RecordId& id,

@@ -3,7 +3,6 @@
 // polling the store. This is only an optimization: the claim in the store decides which request is forwarded.
 
 #include <array>
-#include <atomic>
 #include <mutex>
 #include <unordered_map>
 #include <variant>
@@ -27,21 +26,26 @@ class SingleFlight {
         running,   ///< A request with this key is in flight, here or on another instance.
     };
 
+    /// Why a follower woke. The record is the finished one. In all other cases, the follower may call join() again.
+    struct NowRunning {};
+    struct KeyFreed {};  ///< The leader has left without a final result.
+    struct StoreFailed {};
+    struct TimedOut {};  ///< The wait has timed out or was interrupted.
+    using Wakeup = std::variant<RecordPtr, NowRunning, KeyFreed, StoreFailed, TimedOut>;
+
     /// The only request in this process that queries the store for a given key.
     class Leader {
      public:
         Leader(Shard& shard, const core::RecordId& id) : shard_(&shard), id_(id) {}
         Leader(Leader&& other) noexcept : shard_(std::exchange(other.shard_, nullptr)), id_(other.id_) {}
-        ~Leader() { finish(nullptr); }
+        ~Leader() { leave(KeyFreed()); }
 
         /// Signals that a request with this key is now in flight, and wakes the duplicates that were waiting for the
         /// result of the store query.
         void mark_running();
         bool has_followers() const;
-        /// Ends leadership and passes the finished `record`, or null, to the followers. Later calls have no effect.
-        void finish(const RecordPtr& record);
-        /// Ends leadership, and tells the followers that the store has failed.
-        void fail();
+        /// Ends leadership and passes `wakeup` to the followers. Later calls have no effect.
+        void leave(const Wakeup& wakeup);
 
      private:
         Shard* shard_;
@@ -62,10 +66,8 @@ class SingleFlight {
         RecordPtr running_record() const;
         /// Reserves one of the `limit` slots for requests that wait on this key. Returns false if all are taken.
         bool reserve(std::size_t limit);
-        /// Waits until the leader changes phase or finishes. Returns the finished record, or null if the caller must
-        /// call join() again.
-        Task<RecordPtr> wait(std::chrono::milliseconds timeout, async::Event* interrupt = nullptr);
-        bool has_leader_failed() const { return waiter_->has_leader_failed; }
+        /// Waits until the leader changes phase or leaves.
+        Task<Wakeup> wait(std::chrono::milliseconds timeout, async::Event* interrupt = nullptr);
 
      private:
         Shard& shard_;
@@ -86,16 +88,15 @@ class SingleFlight {
         Executor executor;
         Phase phase;
         core::Fingerprint fingerprint;
-        async::OneShot<RecordPtr> result{executor};
+        async::OneShot<Wakeup> result{executor};
         bool reserved = false;  ///< Guarded by the shard's mutex.
-        std::atomic<bool> has_leader_failed = false;
     };
     struct Entry {
         Phase phase = Phase::claiming;
         core::Fingerprint fingerprint;
         std::vector<std::shared_ptr<Waiter>> waiters;
 
-        void notify(const RecordPtr& record);
+        void notify(const Wakeup& wakeup);
     };
     struct Shard {
         mutable std::mutex mutex;

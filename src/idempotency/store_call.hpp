@@ -2,8 +2,8 @@
 // Helpers for calling the store during a request. Use them for every such call, so that the call is included in the
 // access log's `store_ms` field and in the request's trace.
 
+#include "idempotency/claim.hpp"
 #include "proxy/request_context.hpp"
-#include "store/store.hpp"
 
 namespace oncegate::idempotency {
 
@@ -25,6 +25,13 @@ Task<store::StoreResult<T>> timed(const proxy::RouteContext& request, std::strin
 template <class Call>
 auto call_store(const proxy::RouteContext& request, store::Store& store, Call&& call) {
     return timed(request, std::remove_cvref_t<Call>::name, store.execute(std::forward<Call>(call)));
+}
+
+/// Runs Claim::end() under timed().
+inline auto end_claim(const proxy::RouteContext& request, const Claim& claim, const Ending& ending) {
+    constexpr std::array names{store::Complete::name, store::Release::name, store::MarkUnknown::name,
+                               store::MarkUnknown::name};
+    return timed(request, names[ending.index()], claim.end(ending));
 }
 
 inline auto lookup(const proxy::RouteContext& request, store::Store& store, const core::RecordId& id) {

@@ -163,22 +163,24 @@ Task<Result<void, AuditResult>> check_delivery_state(store::Store& store, const 
     co_return result;
 }
 
+const idempotency::Ending give_back = idempotency::GiveBack();
+
 /// Claims the key of an `unknown` record on behalf of an operator, so that neither a client's retry nor a late upstream
 /// response can modify the record during the operator's change. Fails if the record has changed since it was read.
-Task<Result<store::FencingToken, AuditResult>> take_over(store::Store& store, const Target& target) {
+Task<Result<idempotency::Claim, AuditResult>> take_over(store::Store& store, const Target& target) {
     const auto& record = target.record;
-    store::Claim claim;
-    claim.lease = change_lease;
-    claim.ttl = std::max(change_lease, std::chrono::milliseconds(record.expires_ms - record.created_ms));
-    claim.reject_tombstone = true;
-    const auto outcome = co_await idempotency::take_over(store, nullptr, std::move(claim), record);
+    store::Claim operation;
+    operation.lease = change_lease;
+    operation.ttl = std::max(change_lease, std::chrono::milliseconds(record.expires_ms - record.created_ms));
+    operation.reject_tombstone = true;
+    auto outcome = co_await idempotency::take_over(store, nullptr, std::move(operation), record);
     if (outcome.has_error()) co_return failed(outcome.error());
     if (const auto* existing = std::get_if<idempotency::RecordPtr>(&*outcome))
         co_return *existing ? state_conflict((*existing)->state) : not_found();
-    const auto token = std::get<idempotency::Grant>(*outcome).token;
+    auto& claim = std::get<idempotency::Claim>(*outcome);
     const auto unchanged = co_await check_delivery_state(store, target);
-    if (unchanged.has_value()) co_return token;
-    co_await store.execute(idempotency::restore(token, record));
+    if (unchanged.has_value()) co_return std::move(claim);
+    co_await claim.end(give_back);
     co_return unchanged.error();
 }
 
@@ -242,10 +244,10 @@ Task<AuditResult> try_release(const Services& services, const Target& target, co
         const auto deleted = co_await services.store.execute(std::move(deletion));
         co_return audit_result(deleted, target, "released");
     }
-    const auto token = co_await take_over(services.store, target);
-    if (token.has_error()) co_return token.error();
-    const store::Release release{*token};
-    const auto outcome = co_await services.store.execute(release);
+    const auto claim = co_await take_over(services.store, target);
+    if (claim.has_error()) co_return claim.error();
+    const idempotency::Ending release = idempotency::Release();
+    const auto outcome = co_await claim->end(release);
     co_return audit_result(outcome, target, "released");
 }
 
@@ -254,15 +256,13 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     auto& store = services.store;
     const auto& record = target.record;
     if (record.state != State::unknown) co_return state_conflict(record.state);
-    const auto token = co_await take_over(store, target);
-    if (token.has_error()) co_return token.error();
-    store::Complete completion;
-    completion.token = *token;
-    completion.response = supplied.response;
-    completion.reason = "resolved by an operator: " + event.reason;
-    const auto outcome = co_await store.execute(std::move(completion));
+    const auto claim = co_await take_over(store, target);
+    if (claim.has_error()) co_return claim.error();
+    const idempotency::Ending completion =
+        idempotency::Completion{supplied.response, "resolved by an operator: " + event.reason};
+    const auto outcome = co_await claim->end(completion);
     // This has no effect if the completion was applied despite the error.
-    if (outcome.has_error()) co_await store.execute(idempotency::restore(*token, record));
+    if (outcome.has_error()) co_await claim->end(give_back);
     co_return audit_result(outcome, target, "completed");
 }
 

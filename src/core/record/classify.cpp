@@ -117,9 +117,7 @@ Disposition classify_response(const Policy& policy, const UpstreamResponse& resp
             return attempt.key_kind == KeyKind::content ? classify_content(response, attempt.number)
                                                         : classify_executed(response.storability);
         case Meaning::not_executed:
-            if (is_uncertain_redirect(policy.record, response) && attempt.number == 1 &&
-                response.storability == Storability::replayable)
-                return Disposition::complete;
+            if (is_uncertain_redirect(policy.record, response) && attempt.number == 1) return Disposition::complete;
             return classify_not_executed(attempt.number);
         case Meaning::unknown:
         case Meaning::lacks_evidence: return classify_unknown(policy, response.storability);

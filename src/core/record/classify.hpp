@@ -66,7 +66,7 @@ struct UpstreamResponse {
 using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;
 
 enum class Disposition : std::uint8_t {
-    complete,               ///< record the response
+    complete,               ///< record the response, or only the Location of a redirect that cannot be stored
     complete_unreplayable,  ///< record that the request was executed, but do not store the response
     complete_failure,       ///< `unknown_outcome: fail`: record a 502 or 504 error as the result
     release,                ///< the request was not executed, so release the key

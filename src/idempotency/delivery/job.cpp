@@ -70,10 +70,10 @@ void describe_result(telemetry::RequestInfo& info, const UpstreamResult& result,
 /// Ends the attempt of an unsent message. Without `delay`, the message becomes a dead letter.
 Task<void> return_to_queue(QueuedRequest message, std::optional<milliseconds> delay, const char* reason) {
     auto& store = message.attempt.engine().store;
-    const store::MarkUnknown unsent{message.attempt.token(), reason};
+    const Ending unsent = UnknownOutcome{reason};
     // An error can be ignored, because the record also enters the `unknown` state when its lease expires.
-    co_await store.execute(unsent);
-    auto command = reschedule(unsent.token, delay, unsent.reason);
+    co_await message.attempt.claim().end(unsent);
+    auto command = reschedule(message.attempt.token(), delay, reason);
     command.tries = message.count_if_unsent;
     command.unless_dead_lettered = true;
     // After an error, the request keeps its previous due time.
@@ -272,9 +272,8 @@ Task<void> DeliveryJob::drop_superseded() {
     request_.warn(
         "message ordering on route",
         "message dropped because a newer message for the same entity was already sent; key_hash " + info_.key_hash);
-    FinalWrite write = store::Complete{token_, core::State::not_replayable, nullptr,
-                                       "dropped: a newer message for the same entity was already sent"};
-    co_await message_.attempt.end(request_, std::move(write));
+    Ending dropped = Completion{nullptr, "dropped: a newer message for the same entity was already sent"};
+    co_await message_.attempt.end(request_, std::move(dropped));
     log(DeliveryLabel::superseded);
 }
 

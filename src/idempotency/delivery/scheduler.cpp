@@ -49,12 +49,12 @@ Task<bool> restart_ttl(Engine& engine, core::RecordId id) {
     const store::Lookup lookup{id};
     const auto found = co_await engine.store.execute(lookup);
     if (!found || !*found) co_return false;
-    const store::Claim claim;
-    const auto outcome = co_await take_over(engine.store, &engine.finalizer, claim, **found);
-    const auto* grant = outcome ? std::get_if<Grant>(&*outcome) : nullptr;
-    if (grant == nullptr) co_return false;
-    const store::MarkUnknown end{grant->token, (*found)->reason};
-    co_await engine.store.execute(end);
+    const store::Claim operation;
+    const auto outcome = co_await take_over(engine.store, &engine.finalizer, operation, **found);
+    const auto* claim = outcome ? std::get_if<Claim>(&*outcome) : nullptr;
+    if (claim == nullptr) co_return false;
+    const Ending unsent = UnknownOutcome{(*found)->reason};
+    co_await claim->end(unsent);
     co_return true;
 }
 
@@ -215,11 +215,11 @@ Task<std::optional<Attempt>> DeliveryScheduler::start_attempt(const config::Rout
                                                               const core::Record& record) {
     auto role = engine_.shared.single_flight.join(due.id, record.fingerprint, engine_.executor);
     if (auto* leader = std::get_if<SingleFlight::Leader>(&role)) {
-        auto claim = claim_for(route, due.id, record.fingerprint);
-        const auto result = co_await take_over(engine_.store, &engine_.finalizer, std::move(claim), record);
+        auto operation = claim_for(route, due.id, record.fingerprint);
+        auto result = co_await take_over(engine_.store, &engine_.finalizer, std::move(operation), record);
         if (!result) co_return std::nullopt;
-        if (const auto* grant = std::get_if<Grant>(&*result))
-            co_return Attempt(engine_, *grant, route.policy->lease, record.fingerprint, std::move(*leader));
+        if (auto* claim = std::get_if<Claim>(&*result))
+            co_return Attempt(engine_, std::move(*claim), route.policy->lease, record.fingerprint, std::move(*leader));
         if (!std::get<RecordPtr>(*result)) {
             // The record that this stored request belongs to has expired or was deleted.
             const store::DropRequest drop{due.id, due.created_ms};

@@ -21,16 +21,16 @@ Task<bool> keep_unknown_outcome(Engine& engine, const KeyedRequest& keyed, const
     auto claim = claim_for(request.route, core::make_record_id(keyed.identity.scope, key), record.fingerprint);
     claim.summary = (*found)->summary;
     claim.trace = record.trace;
-    const auto result = co_await claim_key(engine.store, &engine.finalizer, claim);
-    const auto* grant = result ? std::get_if<Grant>(&*result) : nullptr;
-    if (grant == nullptr) co_return result.has_value();
+    const auto result = co_await claim_key(engine.store, &engine.finalizer, claim, nullptr);
+    const auto* granted = result ? std::get_if<Claim>(&*result) : nullptr;
+    if (granted == nullptr) co_return result.has_value();
 
     const auto reason = fmt::format(
         "{}; the request arrived {} s before this record was created, had no key, and was "
         "then repeated under its reference {}",
         record.reason, (record.now_ms - record.created_ms) / 1000, request.info.key_hash);
-    const store::MarkUnknown unknown{grant->token, reason};
-    co_await call_store(request, engine.store, unknown);  // If this fails, the record is unknown when its lease ends.
+    const Ending unknown = UnknownOutcome{reason};
+    co_await end_claim(request, *granted, unknown);  // If this fails, the record is unknown when its lease ends.
     request.warn("repeated write on route",
                  fmt::format("a request without a key repeats one whose outcome is unknown; key_hash {}",
                              request.process.log_ids.encode_record(claim.id)));

@@ -12,6 +12,15 @@
 
 namespace oncegate::idempotency {
 
+namespace {
+
+struct ProbeResponse {
+    core::ProbeResult result = core::ProbeResult::inconclusive;
+    codec::BufferedResponse response;  ///< the response to record if the result is `done`
+    std::string cause = {};            ///< explains an inconclusive result to operators
+};
+
+/// Sends the probe. If the result is inconclusive, logs the cause.
 Task<ProbeResponse> probe_outcome(store::Store& store, const KeyedRequest& keyed, const core::Record& record) {
     const auto& request = keyed.request;
     const auto inconclusive = [&request](std::string cause) {
@@ -70,6 +79,32 @@ Task<ProbeResponse> probe_outcome(store::Store& store, const KeyedRequest& keyed
     }
     if (&get->route != &request.route) get->edit_response(response->head);
     co_return ProbeResponse{result, std::move(*response)};
+}
+
+}  // namespace
+
+Task<std::optional<Reply>> resolve_by_probe(const KeyedRequest& keyed, Attempt& attempt, const core::Record& record) {
+    base::require(attempt.claim().took_over(), "a probe needs the claim of the record that it resolves");
+    auto& request = keyed.request;
+    auto probe = co_await probe_outcome(attempt.engine().store, keyed, record);
+    if (probe.result == core::ProbeResult::done) {
+        auto result = UpstreamResult::buffered(request, std::move(probe.response));
+        result.is_probe_result = true;
+        const auto finished = co_await attempt.finish(request, result);
+        co_return reply_for(request, result, finished);
+    }
+    const bool not_done = probe.result == core::ProbeResult::not_done;
+    Ending ending = Release();
+    if (probe.result == core::ProbeResult::not_yet) {
+        ending = GiveBack{"outcome probe found no result, but the upstream may still be processing the request"};
+    } else if (!not_done) {
+        ending =
+            GiveBack{"outcome probe could not determine whether the upstream executed the request: " + probe.cause};
+    }
+    const auto written = co_await attempt.end(request, std::move(ending));
+    if (!not_done || written != Finished::Write::applied) co_return keyed.rejection(core::ProblemKind::outcome_unknown);
+    ++request.metrics().takeovers;
+    co_return std::nullopt;
 }
 
 }  // namespace oncegate::idempotency

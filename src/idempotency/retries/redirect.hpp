@@ -2,7 +2,7 @@
 // Records the 307 and 308 responses that release a key. The client repeats the request at the new target, which then
 // uses the key. A retry starts at the old target again, and the recorded redirect leads it to that record.
 
-#include "idempotency/identity.hpp"
+#include "idempotency/comparison.hpp"
 
 namespace oncegate::idempotency {
 
@@ -15,8 +15,21 @@ bool is_redirect(const proxy::RequestContext& request, const Reply& reply, const
 /// record takes the key instead, because the upstream might otherwise execute a retry at the old target.
 Task<Reply> record_redirect(Engine& engine, const KeyedRequest& keyed, Reply reply);
 
-/// Returns the redirect that a request with `fingerprint` received under the record ID `id`, or null.
-Task<store::StoreResult<RecordPtr>> find_redirect(const proxy::RequestContext& request, store::Store& store,
-                                                  core::RecordId id, base::Digest fingerprint);
+/// The record about which core::decide() must decide. If it is null, the key's record is the redirect of another
+/// target, and the request uses the next record of the key.
+struct Compared {
+    RecordPtr record;
+    core::DecisionInput input;
+};
+
+/// Returns true if the differences in `compared` may result from a redirect.
+bool may_be_redirected(const core::Policy& policy, const Comparison& comparison, const Compared& compared);
+
+/// Revises `compared`, for which may_be_redirected() is true, if the request and the record are steps of the same
+/// series of redirects. The revision never lets the request be forwarded. `is_follower` means that the record came from
+/// SingleFlight and not from the store.
+Task<Result<Compared, proxy::Rejection>> compare_across_redirects(store::Store& store, const KeyedRequest& keyed,
+                                                                  Comparison& comparison, Compared compared,
+                                                                  bool is_follower);
 
 }  // namespace oncegate::idempotency

@@ -1,0 +1,65 @@
+#include "idempotency/admission.hpp"
+
+#include <fmt/format.h>
+
+#include "core/record/scope_limit.hpp"
+#include "http/target.hpp"
+#include "observe/classify.hpp"
+
+namespace oncegate::idempotency {
+
+Result<Admission, Obstacle> admit(SharedState& shared, const KeyedRequest& keyed, bool is_takeover) {
+    const auto& request = keyed.request;
+    const auto client = request.client.account().client();
+    if (!shared.storage.admits(client)) return Obstacle(async::Resource::storage);
+    for (const auto resource : {async::Resource::memory, async::Resource::files}) {
+        if (!request.process.budget.admits(client, resource, 0)) return Obstacle(resource);
+    }
+    const auto& identity = keyed.identity;
+    const auto& upstream = request.upstream();
+    Admission admission;
+    if (const auto limit =
+            core::scope_limit(identity.credentials(request), identity.scope, upstream.name, upstream.max_connections)) {
+        admission.scope = shared.in_flight_per_scope.try_acquire(limit->group, limit->requests);
+        if (!admission.scope) return Obstacle(Limit::scope);
+    }
+    // A client without keys may not retry after a refusal, and an unknown outcome blocks its copies only briefly.
+    if (!upstream.throttle || !core::is_throttled(*request.route.policy) || is_takeover || identity.is_content)
+        return admission;
+    const auto endpoint = observe::endpoint_name(request.head().method, http::split_target(request.head().target).path);
+    const std::hash<std::string> hash;
+    admission.throttle = shared.throttles.admit(
+        upstream.name, {static_cast<std::size_t>(request.client_id()), hash(endpoint) ^ hash(request.route.name)});
+    if (!admission.throttle) return Obstacle(Limit::throttle);
+    return admission;
+}
+
+proxy::Rejection refuse(proxy::RequestContext& request, Obstacle obstacle) {
+    using core::ProblemKind;
+    if (const auto* resource = std::get_if<async::Resource>(&obstacle)) {
+        auto refusal = request.refuse(*resource);
+        if (*resource != async::Resource::storage) return refusal;
+        // A full store has one error type, whichever check finds it.
+        return proxy::rejection(ProblemKind::store_unavailable,
+                                "The store has no space for new idempotency keys of this client. The request was not "
+                                "processed. Retry later with the same key.");
+    }
+    if (std::get<Limit>(obstacle) == Limit::scope) {
+        request.warn("limit on route",
+                     fmt::format("a caller reached max_in_flight_per_scope; key_hash {}", request.info.key_hash));
+        return proxy::rejection(
+            ProblemKind::overloaded,
+            "The caller has too many requests in progress. The request was not processed. Retry with the same key.",
+            429);
+    }
+    ++request.metrics().throttled;
+    request.warn(
+        "throttle on route",
+        "refusing some new keys, because recent attempts ended with an unknown outcome; see oncegate keys list "
+        "--state unknown");
+    return proxy::rejection(
+        ProblemKind::overloaded,
+        "The service is overloaded or failing. The request was not processed. Retry later with the same key.");
+}
+
+}  // namespace oncegate::idempotency
