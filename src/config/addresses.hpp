@@ -2,7 +2,6 @@
 // Parses and validates the addresses, URLs and JSON pointers in configuration values. The checks are purely syntactic:
 // they do not resolve host names or open sockets.
 
-#include <cstdint>
 #include <string>
 #include <string_view>
 

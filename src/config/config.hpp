@@ -63,8 +63,6 @@ struct Limits {
     std::size_t connections = 10'000;
     std::size_t in_flight = 10'000;
     std::uint64_t min_body_rate = 256;  ///< Minimum bytes per second of a request body. 0 disables the limit.
-
-    friend bool operator==(const Limits&, const Limits&) = default;
 };
 
 struct Timeouts {
@@ -72,8 +70,6 @@ struct Timeouts {
     milliseconds body_idle{30'000};
     milliseconds keep_alive{75'000};
     milliseconds drain{30'000};
-
-    friend bool operator==(const Timeouts&, const Timeouts&) = default;
 };
 
 struct Server {
@@ -83,15 +79,11 @@ struct Server {
     bool trust_unix_peers = false;            ///< `trusted_proxies` contains `unix`.
     Limits limits;
     Timeouts timeouts;
-
-    friend bool operator==(const Server&, const Server&) = default;
 };
 
 struct Admin {
     std::string bind = "127.0.0.1:9901";
     std::string token;  ///< The admin API's bearer token, read from `admin.token_file`. Empty if none is required.
-
-    friend bool operator==(const Admin&, const Admin&) = default;
 };
 
 struct Store {
@@ -115,7 +107,6 @@ struct Store {
 
     /// Returns true if there is no database. No route then has an active policy, and the proxy only observes.
     bool is_none() const { return url == std::string_view("none"); }
-    friend bool operator==(const Store&, const Store&) = default;
 };
 
 /// Active health checks: sends GET `path` to each server every `interval`. A 2xx or 3xx response is a success.
@@ -219,8 +210,6 @@ struct Cors {
     /// Response headers that browser scripts may read, in addition to the headers that the proxy adds.
     std::vector<std::string> expose_headers;
     bool allow_credentials = false;
-
-    friend bool operator==(const Cors&, const Cors&) = default;
 };
 
 struct Route {

@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <boost/json/object.hpp>
 
-#include "config/addresses.hpp"
 #include "config/coverage.hpp"
 #include "config/format.hpp"
+#include "config/load/sections.hpp"
 #include "config/units.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/key/canonical.hpp"
@@ -31,6 +31,20 @@ std::string table(std::string_view title, const Rows& rows, std::size_t width = 
     auto out = fmt::format("{}\n", title);
     for (const auto& [name, value] : rows) out += fmt::format("  {:{}}  {}\n", name, width, value);
     return out;
+}
+
+/// Returns a row for each setting that its table can format. An unset value is described as in the reference.
+template <class Object>
+Rows setting_rows(Table<Object> settings, const Object& object) {
+    Rows rows;
+    for (const auto& row : settings) {
+        if (row.show == nullptr) continue;
+        const auto value = row.show(row.type, object);
+        const bool is_unset = row.if_absent.kind == Default::Kind::described &&
+                              (value.empty() || value == "[]" || value == yaml_text(""));
+        rows.emplace_back(row.key, is_unset ? row.if_absent.text : value);
+    }
+    return rows;
 }
 
 std::string list_or(const std::vector<std::string>& items, const std::string& fallback) {
@@ -64,19 +78,6 @@ std::string authorize_text(const Upstream& upstream, const Authorize& authorize)
     return table("authorize:", rows, 10);
 }
 
-std::string jwt_text(const Jwt& jwt) {
-    Rows rows{{"keys", list_or(jwt.keys, "from each issuer, by OpenID Connect Discovery")},
-              {"issuer", list_or(jwt.issuer, "any")},
-              {"audience", list_or(jwt.audience, "any")},
-              {"algorithms", list_or(jwt.algorithms, "any that the keys support")},
-              {"header", jwt.header}};
-    if (jwt.keys.empty() || std::ranges::any_of(jwt.keys, has_http_scheme)) {
-        rows.push_back({"ca", jwt.ca.empty() ? "the system trust store" : jwt.ca});
-        rows.push_back({"refresh", duration_text(jwt.refresh)});
-    }
-    return table("jwt:", rows);
-}
-
 std::string signature_text(const Route& route) {
     const auto& rule = *route.signature;
     Rows rows{{"scheme", rule.scheme},
@@ -104,31 +105,6 @@ std::string edits_text(const http::HeaderEdits& edits) {
     return parts.empty() ? "none" : fmt::format("{{ {} }}", fmt::join(parts, ", "));
 }
 
-std::string cors_text(const Cors& cors) {
-    return fmt::format("{{ allow_origins: {}, allow_headers: {}, expose_headers: {}, allow_credentials: {} }}",
-                       yaml_text(cors.allow_origins), yaml_text(cors.allow_headers), yaml_text(cors.expose_headers),
-                       cors.allow_credentials);
-}
-
-std::string health_text(const Upstream& upstream) {
-    if (!upstream.health) return "none";
-    const Health& health = *upstream.health;
-    return fmt::format("{{ path: {}, interval: {} }}", yaml_text(health.path), duration_text(health.interval));
-}
-
-std::string ejection_text(const base::Ejection& ejection) {
-    if (ejection.failures == 0) return "disabled";
-    return fmt::format("{{ failures: {} }}", ejection.failures);
-}
-
-std::string tls_text(const UpstreamTls& tls) {
-    std::string out = tls.verify ? "verified against " + (tls.ca.empty() ? "the system trust store" : yaml_text(tls.ca))
-                                 : "not verified";
-    if (!tls.server_name.empty()) out += ", server name " + tls.server_name;
-    if (!tls.certificate.empty()) out += ", client certificate " + yaml_text(tls.certificate);
-    return out;
-}
-
 std::string forwarding_text(const Config& config, const Route& route, const http::RequestHead& head) {
     const auto& upstream = config.upstreams[route.upstream];
     const auto* keyword = route.host.kind == HostRule::Kind::preserve ? "preserve" : "upstream";
@@ -149,22 +125,14 @@ std::string forwarding_text(const Config& config, const Route& route, const http
                               route.rewrite.apply(route.policy->ask.get).value_or(route.policy->ask.get));
     }
     if (!route.forwarding_headers) rows.emplace_back("forwarding_headers", "false");
-    if (route.cors) rows.emplace_back("cors", cors_text(*route.cors));
+    if (route.cors) rows.emplace_back("cors", show_block<cors_table>(route.cors));
     return table("forwarding:", rows);
 }
 
-std::string protocol_text(const Upstream& upstream) {
-    if (upstream.protocol == base::Protocol::http1) return "http1";
-    return fmt::format("{}, with at most {} keyed streams per connection",
-                       upstream.protocol == base::Protocol::http2 ? "http2" : "auto", upstream.max_keyed_streams);
-}
-
 std::string upstream_text(const Upstream& upstream) {
-    Rows rows{{"servers", fmt::format("[{}]", comma_separated(upstream.servers, server_text))},
-              {"protocol", protocol_text(upstream)},
-              {"health", health_text(upstream)},
-              {"ejection", ejection_text(upstream.ejection)}};
-    if (upstream.has_https()) rows.emplace_back("tls", tls_text(upstream.tls));
+    auto rows = setting_rows(upstream_table, upstream);
+    rows.insert(rows.begin(), {"servers", fmt::format("[{}]", comma_separated(upstream.servers, server_text))});
+    if (!upstream.has_https()) std::erase_if(rows, [](const auto& row) { return row.first == "tls"; });
     return table("upstream: " + upstream.name, rows);
 }
 
@@ -324,15 +292,15 @@ std::string fingerprint_text(const core::FingerprintRule& rule, const http::Requ
 std::string explain(const Config& config, const http::RequestHead& head) {
     std::string out = fmt::format("listeners: {}\nrequest: {} {}\n",
                                   comma_separated(config.server.listeners, listener_text), head.method, head.target);
-    const auto table = make_route_table(config);
-    if (const auto intended = http::find_miscased_method(head.method, table.methods()); !intended.empty()) {
+    const auto routes = make_route_table(config);
+    if (const auto intended = http::find_miscased_method(head.method, routes.methods()); !intended.empty()) {
         return fmt::format("{}rejected (400 bad-request): methods are case-sensitive; use {}\n", out, intended);
     }
-    if (const auto preflight = preflight_route(table, config, head)) {
+    if (const auto preflight = preflight_route(routes, config, head)) {
         return fmt::format("{}{}preflight: handled by the proxy using this route's cors settings\n", out,
                            route_text(config, *preflight));
     }
-    const auto [found, bypass] = select_route(config, table, head);
+    const auto [found, bypass] = select_route(config, routes, head);
     if (!found) {
         if (found.error() == http::RouteTable::Miss::none) return out + "route: none (404 no-route)\n";
         return out +
@@ -344,7 +312,7 @@ std::string explain(const Config& config, const http::RequestHead& head) {
     out += route_text(config, *found) + forwarding_text(config, route, head) +
            upstream_text(config.upstreams[route.upstream]);
     if (route.authorize) out += authorize_text(config.upstreams[route.authorize->upstream], *route.authorize);
-    if (route.jwt) out += jwt_text(*route.jwt);
+    if (route.jwt) out += table("jwt:", setting_rows(jwt_table, *route.jwt));
     if (route.signature) out += signature_text(route);
     if (!route.policy) return out + "policy: none; the request is forwarded without idempotency protection\n";
     out += policy_text(route);

@@ -2,9 +2,7 @@
 // Builds the output of `oncegate explain`. This module does no I/O.
 
 #include <string>
-#include <vector>
 
-#include "base/result.hpp"
 #include "config/config.hpp"
 #include "http/message.hpp"
 

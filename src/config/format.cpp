@@ -1,9 +1,6 @@
 #include "config/format.hpp"
 
-#include <fmt/format.h>
-
 #include <algorithm>
-#include <array>
 
 #include "base/text/ascii.hpp"
 #include "core/policy/enum_names.hpp"
@@ -24,6 +21,10 @@ bool is_plain(std::string_view text) {
     });
 }
 
+std::string kind_and_name(const auto& part) {
+    return fmt::format("{}{}{}", core::to_string(part.kind), part.name.empty() ? "" : ":", part.name);
+}
+
 std::string format_compound_key(const std::vector<core::KeyLocation>& parts) {
     return parts.size() == 1 ? yaml_text(parts.front()) : fmt::format("{{all: {}}}", yaml_text(parts));
 }
@@ -34,11 +35,10 @@ std::string yaml_text(std::string_view text) {
     if (is_plain(text)) return std::string(text);
     std::string out = "\"";
     for (const char c : text) {
-        const auto byte = static_cast<unsigned char>(c);
         if (c == '"' || c == '\\') {
             out.append(1, '\\').append(1, c);
-        } else if (byte < 0x20 || byte == 0x7f) {
-            out += fmt::format("\\x{:02x}", byte);
+        } else if (base::is_control(c)) {
+            out += fmt::format("\\x{:02x}", static_cast<int>(c));
         } else {
             out.append(1, c);
         }
@@ -48,10 +48,7 @@ std::string yaml_text(std::string_view text) {
 
 std::string yaml_text(const core::StatusSet& statuses) { return fmt::format("[{}]", statuses.describe("\"")); }
 
-std::string yaml_text(const core::KeyLocation& location) {
-    constexpr std::array<std::string_view, 5> kinds{"header:", "query:", "json:", "form:", "signed_content"};
-    return yaml_text(std::string(kinds.at(static_cast<std::size_t>(location.kind))) + location.name);
-}
+std::string yaml_text(const core::KeyLocation& location) { return yaml_text(part_name(location)); }
 
 std::string yaml_text(const std::vector<std::vector<core::KeyLocation>>& from) {
     if (from.size() == 1) return format_compound_key(from.front());
@@ -60,15 +57,11 @@ std::string yaml_text(const std::vector<std::vector<core::KeyLocation>>& from) {
 
 std::string part_name(const core::ScopePart& part) { return core::scope_part_name(part) + (part.optional ? "?" : ""); }
 
-std::string part_name(const core::CredentialPart& part) {
-    return fmt::format("{}{}{}", core::to_string(part.kind), part.name.empty() ? "" : ":", part.name);
-}
+std::string part_name(const core::CredentialPart& part) { return kind_and_name(part); }
 
-std::string part_name(const core::FingerprintPart& part) {
-    constexpr std::array<std::string_view, 8> kinds{
-        "method", "path", "query", "header:", "body", "json:", "host", "operation"};
-    return std::string(kinds.at(static_cast<std::size_t>(part.kind))) + part.name + (part.optional ? "?" : "");
-}
+std::string part_name(const core::KeyLocation& location) { return kind_and_name(location); }
+
+std::string part_name(const core::FingerprintPart& part) { return kind_and_name(part) + (part.optional ? "?" : ""); }
 
 std::string yaml_text(const std::vector<core::LabelRule>& labels) {
     const auto entry = [](const core::LabelRule& label) {

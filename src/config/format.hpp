@@ -29,6 +29,7 @@ std::string yaml_text(const std::vector<core::LabelRule>& labels);
 std::string part_name(const core::ScopePart& part);
 std::string part_name(const core::FingerprintPart& part);
 std::string part_name(const core::CredentialPart& part);
+std::string part_name(const core::KeyLocation& location);
 inline std::string yaml_text(const core::CredentialPart& part) { return yaml_text(part_name(part)); }
 inline std::string yaml_text(const core::ScopePart& part) { return yaml_text(part_name(part)); }
 inline std::string yaml_text(const core::FingerprintPart& part) { return yaml_text(part_name(part)); }

@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <span>
 
 #include "base/text/ascii.hpp"
@@ -29,20 +28,13 @@ constexpr std::uint64_t max_duration_ms = 100ULL * 365 * 86'400'000;
 
 bool all_digits(std::string_view text) { return !text.empty() && std::ranges::all_of(text, base::is_digit); }
 
-std::optional<std::uint64_t> to_number(std::string_view digits) {
-    std::uint64_t number = 0;
-    const auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), number);
-    if (error != std::errc{} || end != digits.data() + digits.size() || digits.empty()) return std::nullopt;
-    return number;
-}
+std::optional<std::uint64_t> to_number(std::string_view digits) { return base::parse_integer<std::uint64_t>(digits); }
 
 /// Parses an integer followed by a unit, such as "5s" or "64KiB", and returns the value in milliseconds or bytes.
 /// Returns nullopt if `text` is malformed or the value exceeds `max`.
 std::optional<std::uint64_t> parse_with_unit(std::string_view text, std::span<const Unit> units, std::uint64_t max) {
-    const auto digits = static_cast<std::size_t>(std::ranges::find_if_not(text, base::is_digit) - text.begin());
-    const auto unit =
-        std::ranges::find_if(units, [&](const Unit& candidate) { return candidate.name == text.substr(digits); });
-    const auto number = to_number(text.substr(0, digits));
+    const auto number = to_number(base::take_while(text, base::is_digit));
+    const auto unit = std::ranges::find(units, text, &Unit::name);
     if (unit == units.end() || !number || *number > max / unit->factor) return std::nullopt;
     return *number * unit->factor;
 }

@@ -131,6 +131,7 @@ class RoutePair {
     RoutePair(const Config& config, const http::RouteTable& table, const Route& route, const Route& other)
         : config_(config), table_(table), route_(route), other_(other) {}
 
+    /// Returns a warning with an example request if the other route bypasses the policy, authorization or signature.
     std::optional<std::string> find_overlap() const {
         const auto& methods = route_.match.methods.empty() ? table_.methods() : route_.match.methods;
         for (const auto& method : methods) {
@@ -296,20 +297,6 @@ class RoutePair {
     const Route& other_;
 };
 
-/// Returns one warning for each pair of routes in which one route bypasses the other's policy, authorization or
-/// signature. Each warning contains an example request.
-std::vector<std::string> find_overlaps(const Config& config) {
-    const auto table = make_route_table(config);
-    std::vector<std::string> warnings;
-    for (const auto& route : config.routes) {
-        for (const auto& other : config.routes) {
-            if (auto warning = RoutePair(config, table, route, other).find_overlap())
-                warnings.push_back(std::move(*warning));
-        }
-    }
-    return warnings;
-}
-
 }  // namespace
 
 std::vector<std::string> warnings(const Config& config) {
@@ -338,7 +325,12 @@ std::vector<std::string> warnings(const Config& config) {
         warn_about_client_ip(config.server, route, messages);
         if (route.policy->unknown_outcome == core::UnknownOutcome::ask) warn_about_probe(config, route, messages);
     }
-    for (auto& overlap : find_overlaps(config)) messages.push_back(std::move(overlap));
+    const auto table = make_route_table(config);
+    for (const auto& route : config.routes) {
+        for (const auto& other : config.routes) {
+            if (auto overlap = RoutePair(config, table, route, other).find_overlap()) messages.push_back(*overlap);
+        }
+    }
     return messages;
 }
 

@@ -92,7 +92,7 @@ class Acquisition {
 
     /// Hands the attempt to background delivery (`delivery: async`).
     Task<Reply> enqueue(Attempt attempt) {
-        engine_.deliveries->enqueue({request_.route.id(), std::move(attempt), stored_request_});
+        engine_.enqueue({request_.route.id(), std::move(attempt), stored_request_});
         if (policy_.order) {
             // The arrival order is recorded in milliseconds, and the sender's next message must get a later time.
             Timer timer(engine_.executor, milliseconds(1));

@@ -1,8 +1,9 @@
 #pragma once
 // The per-thread services that keyed requests and background deliveries use.
 
+#include <functional>
+
 #include "async/counters.hpp"
-#include "base/clock.hpp"
 #include "idempotency/finalizer.hpp"
 #include "idempotency/storage_budget.hpp"
 #include "idempotency/throttles.hpp"
@@ -19,14 +20,6 @@ struct SharedState {
 
 struct QueuedRequest;
 
-class DeliveryQueue {
- public:
-    virtual ~DeliveryQueue() = default;
-    /// Starts the background delivery of a request accepted on a `delivery: async` route. If too many deliveries to the
-    /// upstream are already pending, the request stays in the store and is delivered later.
-    virtual void enqueue(QueuedRequest&& message) = 0;
-};
-
 /// The store and the background services with which one worker handles keyed requests. Not thread-safe.
 struct Engine {
     Executor executor;
@@ -36,7 +29,7 @@ struct Engine {
     async::TaskSet& tasks;  ///< Work that outlives a request. A drain waits for it.
     LeaseRenewer leases;
     Finalizer finalizer;
-    DeliveryQueue* deliveries = nullptr;
+    std::function<void(QueuedRequest&&)> enqueue = {};  ///< Calls DeliveryScheduler::enqueue().
 };
 
 }  // namespace oncegate::idempotency

@@ -9,16 +9,10 @@ namespace oncegate::idempotency {
 
 namespace {
 
-Task<void> forward_unprotected(proxy::RequestContext& request, const proxy::BufferedBody& body) {
-    if (!body.is_read()) co_return co_await proxy::passthrough(request);
-    const auto buffered = body.to_forward();
-    co_await proxy::passthrough(request, &buffered);
-}
-
 /// Responds to a request that has no attempt of its own.
 Task<void> respond_without_attempt(Engine& engine, proxy::RequestContext& request, const proxy::BufferedBody& body,
                                    Reply& reply) {
-    if (std::holds_alternative<Bypass>(reply)) return forward_unprotected(request, body);
+    if (std::holds_alternative<Bypass>(reply)) return proxy::passthrough(request, &body);
     return respond(request, engine.store, reply);
 }
 
@@ -34,7 +28,7 @@ Task<void> observe_and_forward(proxy::RequestContext& request, const proxy::Buff
         if (outcome == telemetry::Outcome::rejected) return request.reject(std::move(*error));
         observer->count_would_be(outcome);
     }
-    return forward_unprotected(request, body);
+    return proxy::passthrough(request, &body);
 }
 
 /// Returns true if the client loses nothing by missing the response, because its retry is replayed or executed.

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include "base/text/ascii.hpp"
 #include "config/coverage.hpp"
 #include "config/units.hpp"
 #include "core/key/content.hpp"

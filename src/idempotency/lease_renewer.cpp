@@ -16,18 +16,10 @@ std::chrono::milliseconds renewal_retry_delay(std::chrono::milliseconds lease) {
 LeaseRenewer::LeaseRenewer(const Executor& executor, store::Store& store, async::TaskSet& tasks)
     : store_(store), tasks_(tasks), wake_(executor, Clock::time_point::max()) {}
 
-void LeaseRenewer::Guard::drop() {
-    if (auto* renewer = std::exchange(renewer_, nullptr)) renewer->remove(id_);
-}
-
 LeaseRenewer::Guard LeaseRenewer::keep(const store::FencingToken& token, std::chrono::milliseconds lease,
                                        Clock::time_point claimed_at) {
     const auto id = ++last_id_;
-    Entry entry;
-    entry.token = token;
-    entry.lease = lease;
-    entry.started_at = claimed_at;
-    entries_.emplace(id, entry);
+    entries_.emplace(id, Entry{token, lease, claimed_at});
     schedule(id, Clock::now() + lease / 3);
     return Guard(this, id);
 }
@@ -35,7 +27,7 @@ LeaseRenewer::Guard LeaseRenewer::keep(const store::FencingToken& token, std::ch
 void LeaseRenewer::remove(std::uint64_t id) {
     const auto found = entries_.find(id);
     if (found == entries_.end()) return;
-    if (found->second.scheduled) by_due_.erase(found->second.due);
+    by_due_.erase({found->second.due, id});
     entries_.erase(found);
 }
 
@@ -48,20 +40,9 @@ bool LeaseRenewer::is_valid(std::uint64_t id) const {
 }
 
 void LeaseRenewer::schedule(std::uint64_t id, Clock::time_point due) {
-    auto& entry = entries_.at(id);
-    entry.due = by_due_.emplace(due, id);
-    entry.scheduled = true;
+    entries_.at(id).due = due;
+    by_due_.emplace(due, id);
     if (due < wake_.expiry()) wake_.cancel();
-}
-
-void LeaseRenewer::start_due() {
-    const auto now = Clock::now();
-    while (!by_due_.empty() && by_due_.begin()->first <= now) {
-        const auto id = by_due_.begin()->second;
-        by_due_.erase(by_due_.begin());
-        entries_.at(id).scheduled = false;
-        tasks_.spawn(renew_and_schedule(id));
-    }
 }
 
 Task<store::StoreResult<store::WriteResult>> LeaseRenewer::renew(std::uint64_t id) {
@@ -93,7 +74,12 @@ Task<void> LeaseRenewer::renew_and_schedule(std::uint64_t id) {
 
 Task<void> LeaseRenewer::run() {
     for (;;) {
-        start_due();
+        const auto now = Clock::now();
+        while (!by_due_.empty() && by_due_.begin()->first <= now) {
+            const auto id = by_due_.begin()->second;
+            by_due_.erase(by_due_.begin());
+            tasks_.spawn(renew_and_schedule(id));
+        }
         wake_.expires_at(by_due_.empty() ? Clock::time_point::max() : by_due_.begin()->first);
         // schedule() interrupts the wait if a renewal is due sooner. Cancelling the task makes the next wait throw.
         co_await wake_.async_wait(as_result);

@@ -5,7 +5,8 @@
 #include <chrono>
 #include <cstdint>
 #include <map>
-#include <utility>
+#include <memory>
+#include <set>
 
 #include "async/task.hpp"
 #include "async/task_set.hpp"
@@ -23,37 +24,32 @@ class LeaseRenewer {
     /// A lease is renewed for as long as its guard exists.
     class Guard {
      public:
-        Guard() = default;
-        Guard(Guard&& other) noexcept
-            : renewer_(std::exchange(other.renewer_, nullptr)), id_(std::exchange(other.id_, 0)) {}
-        Guard& operator=(Guard&& other) noexcept {
-            std::swap(renewer_, other.renewer_);
-            std::swap(id_, other.id_);
-            return *this;
-        }
-        ~Guard() { drop(); }
-
         /// Stops renewing.
-        void drop();
+        void drop() { renewer_.reset(); }
 
         /// Returns true if the lease cannot have expired yet. The check uses the local clock and measures from when the
         /// claim or the last successful renewal was submitted. Call it before sending a request: if this process was
         /// paused or could not reach the store, another instance may have taken over the key.
-        bool is_valid() const { return renewer_ != nullptr && renewer_->is_valid(id_); }
+        bool is_valid() const { return renewer_ != nullptr && renewer_->is_valid(id()); }
 
         /// Returns true if the lease has been valid continuously since the key was claimed. Ordered delivery needs this
         /// stronger check, because a newer message for the same entity can be delivered while the lease is expired.
-        bool never_expired() const { return is_valid() && !renewer_->entries_.at(id_).may_have_expired; }
+        bool never_expired() const { return is_valid() && !renewer_->entries_.at(id()).may_have_expired; }
 
         /// Renews the lease now, even if it has expired. The result is stale if another attempt has taken over the key.
         /// The guard must not have been dropped.
-        Task<store::StoreResult<store::WriteResult>> renew() { return renewer_->renew(id_); }
+        Task<store::StoreResult<store::WriteResult>> renew() { return renewer_->renew(id()); }
 
      private:
         friend class LeaseRenewer;
-        Guard(LeaseRenewer* renewer, std::uint64_t id) : renewer_(renewer), id_(id) {}
-        LeaseRenewer* renewer_ = nullptr;
-        std::uint64_t id_ = 0;
+        struct Remove {
+            std::uint64_t id;
+            void operator()(LeaseRenewer* renewer) const { renewer->remove(id); }
+        };
+
+        Guard(LeaseRenewer* renewer, std::uint64_t id) : renewer_(renewer, Remove{id}) {}
+        std::uint64_t id() const { return renewer_.get_deleter().id; }
+        std::unique_ptr<LeaseRenewer, Remove> renewer_;
     };
 
     using Clock = base::SteadyClock;
@@ -64,20 +60,16 @@ class LeaseRenewer {
     /// Runs the renewal loop until the task is cancelled.
     Task<void> run();
 
-    std::size_t size() const { return entries_.size(); }
-
  private:
     struct Entry {
         store::FencingToken token;
         std::chrono::milliseconds lease;
-        Clock::time_point started_at;  ///< When the claim or the last successful renewal was submitted.
-        std::multimap<Clock::time_point, std::uint64_t>::iterator due{};  ///< Valid only if `scheduled` is true.
-        bool scheduled = false;
+        Clock::time_point started_at;   ///< When the claim or the last successful renewal was submitted.
+        Clock::time_point due{};        ///< The entry is not in `by_due_` during its renewal.
         bool may_have_expired = false;  ///< True if a renewal completed after the lease deadline.
     };
 
     void schedule(std::uint64_t id, Clock::time_point due);
-    void start_due();
     Task<store::StoreResult<store::WriteResult>> renew(std::uint64_t id);
     Task<void> renew_and_schedule(std::uint64_t id);
     void remove(std::uint64_t id);
@@ -88,7 +80,7 @@ class LeaseRenewer {
     Timer wake_;
     std::uint64_t last_id_ = 0;
     std::map<std::uint64_t, Entry> entries_;
-    std::multimap<Clock::time_point, std::uint64_t> by_due_;
+    std::set<std::pair<Clock::time_point, std::uint64_t>> by_due_;
 };
 
 }  // namespace oncegate::idempotency

@@ -4,7 +4,6 @@
 #include <list>
 
 #include "async/child_task.hpp"
-#include "async/counters.hpp"
 #include "net/spool.hpp"
 #include "proxy/request_context.hpp"
 

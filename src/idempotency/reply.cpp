@@ -5,11 +5,11 @@
 #include <cstdlib>
 
 #include "core/record/replay_headers.hpp"
+#include "http/field_values.hpp"
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
 #include "idempotency/store_call.hpp"
-#include "proxy/date.hpp"
 #include "proxy/filters/forward_auth.hpp"
 #include "proxy/subrequest.hpp"
 
@@ -19,11 +19,8 @@ namespace {
 
 Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, const core::Record& record,
                        http::ResponseHead head, http::Fields trailers) {
-    store::GetChunk next;
-    next.id = record.id;
-    next.attempt = record.attempt;
-    next.created_ms = record.created_ms;
-    next.client = request.client_id();
+    store::GetChunk next{
+        .id = record.id, .attempt = record.attempt, .created_ms = record.created_ms, .client = request.client_id()};
     // The first chunk is read before the head is sent, so that a store error can still become a 503.
     auto chunk = co_await call_store(request, store, next);
     if (!chunk || !*chunk) co_return co_await request.reject(proxy::rejection(core::ProblemKind::store_unavailable));
@@ -51,7 +48,7 @@ Task<void> send_stored(proxy::RequestContext& request, store::Store& store, cons
 }
 
 http::Fields replay_fields(const proxy::RequestContext& request, const http::Fields& fields) {
-    return core::for_replay(fields, request.route.policy->replay, proxy::http_date_now());
+    return core::for_replay(fields, request.route.policy->replay, http::http_date_now());
 }
 
 std::optional<std::string> created_resource(const proxy::RequestContext& request, const core::StoredResponse& stored) {
@@ -85,7 +82,7 @@ Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::Re
         co_return std::nullopt;
     }
     auto& head = response->head;
-    head = http::for_client(head, proxy::http_date_now());
+    head = http::for_client(head, http::http_date_now());
     request.mark_if_private(head.fields);
     // If the GET matched a different route, apply that route's `response_headers` settings. The caller applies those of
     // the original request's route.

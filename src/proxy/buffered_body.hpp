@@ -2,7 +2,6 @@
 // Buffers the body of a request that has an idempotency key or a signature, or that may contain a method override. The
 // whole body is read before the key is claimed, so that an incomplete request is never forwarded.
 
-#include "async/counters.hpp"
 #include "core/key/fingerprint.hpp"
 #include "proxy/inspection.hpp"
 #include "proxy/upstream_request.hpp"

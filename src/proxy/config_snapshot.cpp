@@ -8,7 +8,6 @@
 #include "config/addresses.hpp"
 #include "config/coverage.hpp"
 #include "config/yaml/readers.hpp"
-#include "telemetry/health_reporter.hpp"
 
 namespace oncegate::proxy {
 
@@ -22,15 +21,13 @@ net::TlsServerOptions tls_options(const config::ListenerTls& tls) {
     return options;
 }
 
-std::string read_or_empty(const std::string& path) {
-    const auto content = config::read_file(path);
-    return content ? *content : "";
-}
-
 /// Hashes the contents of the files. An unreadable file is treated as empty; the TLS loader reports the error later.
 base::Digest hash_files(const std::vector<std::string>& paths) {
     base::Sha256 digest;
-    for (const auto& path : paths) digest.update_prefixed(read_or_empty(path));
+    for (const auto& path : paths) {
+        const auto content = config::read_file(path);
+        digest.update_prefixed(content ? *content : "");
+    }
     return digest.finish();
 }
 
@@ -40,9 +37,9 @@ base::Digest hash_tls_files(const config::ListenerTls& tls) {
     return hash_files(paths);
 }
 
-/// Returns the index of the upstream in `previous` that has the same name and settings, or nullopt.
-std::optional<std::size_t> find_identical_upstream(const config::Config& previous, const config::Upstream& upstream) {
-    const auto& list = previous.upstreams;
+/// Returns the index of the upstream in `config` that has the same name and settings, or nullopt.
+std::optional<std::size_t> find_identical_upstream(const config::Config& config, const config::Upstream& upstream) {
+    const auto& list = config.upstreams;
     const auto found = std::find(list.begin(), list.end(), upstream);
     if (found == list.end()) return std::nullopt;
     return static_cast<std::size_t>(found - list.begin());
@@ -71,7 +68,7 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
 }  // namespace
 
 ConfigSnapshot::ConfigSnapshot(config::Config config)
-    : config_(std::move(config)), routes_(config::make_route_table(config_)) {}
+    : config_(std::move(config)), table_(config::make_route_table(config_)) {}
 
 /// Loads the listener's TLS context. An unchanged context is reused, so that clients can resume their TLS sessions.
 Result<void, Error> ConfigSnapshot::read_listener_files(const config::Listener& listener,
@@ -112,81 +109,69 @@ Result<void, Error> ConfigSnapshot::read_upstream_files(const config::Upstream& 
 }
 
 const RemoteKeys* ConfigSnapshot::find_remote_keys(const RemoteKeys::Source& source) const {
-    for (const auto& providers : remote_keys_) {
-        if (const auto found = std::ranges::find(providers, source, &RemoteKeys::source); found != providers.end())
-            return &*found;
+    for (const auto& route : routes_) {
+        const auto found = std::ranges::find(route.remote_keys, source, &RemoteKeys::source);
+        if (found != route.remote_keys.end()) return &*found;
     }
     return nullptr;
 }
 
 /// Registers the route's identity providers without contacting them. Routes with the same provider share its cached
 /// keys, and a reload keeps them, because the provider may be unavailable at that time.
-Result<void, Error> ConfigSnapshot::add_remote_keys(const config::Route& route, const ConfigSnapshot* previous) {
-    auto& providers = remote_keys_.emplace_back();
-    if (!route.jwt) return {};
-    const bool discovery = route.jwt->keys.empty();
-    for (const auto& url : discovery ? route.jwt->issuer : route.jwt->keys) {
+Result<void, Error> ConfigSnapshot::add_remote_keys(const config::Jwt& jwt, const ConfigSnapshot* previous) {
+    auto& providers = routes_.back().remote_keys;
+    const bool discovery = jwt.keys.empty();
+    for (const auto& url : discovery ? jwt.issuer : jwt.keys) {
         if (!config::has_http_scheme(url)) continue;
-        const RemoteKeys::Source source{url, discovery, route.jwt->ca};
+        const RemoteKeys::Source source{url, discovery, jwt.ca};
         if (const auto* registered = find_remote_keys(source)) {
             providers.push_back(*registered);
             continue;
         }
         auto tls = net::TlsClient::load(net::TlsClientOptions{source.ca, "", "", true});
-        if (!tls) return Error{fmt::format("route {}: jwt: {}", route.name, tls.error().message)};
+        if (!tls) return tls.error();
         providers.emplace_back(source, std::move(*tls),
                                previous != nullptr ? previous->find_remote_keys(source) : nullptr);
     }
     return {};
 }
 
-/// Loads the JWT keys from all configured files, so that old and new keys are both accepted during a rotation.
-Result<void, Error> ConfigSnapshot::read_token_keys(const config::Route& route) {
-    auto& rules = token_rules_.emplace_back();
+Result<void, Error> ConfigSnapshot::read_route_files(const config::Route& route, const ConfigSnapshot* previous) {
+    const auto invalid = [&](std::string_view subject, const Error& error) {
+        return Error{fmt::format("route {}: {}: {}", route.name, subject, error.message)};
+    };
+    auto& state = routes_.emplace_back();
+    if (route.signature) {
+        const auto content = config::read_file(route.signature->secret_file);
+        auto secrets = content ? core::parse_signature_secrets(*route.signature, *content) : content.error();
+        if (!secrets) return invalid("signature.secret_file: " + route.signature->secret_file, secrets.error());
+        state.signature_secrets = std::move(*secrets);
+    }
     if (!route.jwt) return {};
-    const std::string prefix = fmt::format("route {}: jwt: ", route.name);
+    if (const auto added = add_remote_keys(*route.jwt, previous); !added) return invalid("jwt", added.error());
+    auto& rules = state.token_rules;
+    // The keys of all files are loaded, so that old and new keys are both accepted during a rotation.
     for (const auto& path : route.jwt->keys) {
         if (config::has_http_scheme(path)) continue;
         const auto content = config::read_file(path);
-        if (!content) return Error{fmt::format("{}cannot read '{}': {}", prefix, path, content.error().message)};
+        if (!content) return invalid(fmt::format("jwt: cannot read '{}'", path), content.error());
         auto keys = base::parse_token_keys(*content);
-        if (keys.has_error()) return Error{fmt::format("{}{}: {}", prefix, path, keys.error().message)};
+        if (!keys) return invalid("jwt: " + path, keys.error());
         std::move(keys->begin(), keys->end(), std::back_inserter(rules.keys));
     }
     rules.algorithms = route.jwt->algorithms;
     rules.issuers = route.jwt->issuer;
     rules.audiences = route.jwt->audience;
-    if (!remote_keys_.back().empty() || base::can_verify(rules)) return {};
-    return Error{fmt::format("{}no key matches the configured algorithms; check jwt.keys and jwt.algorithms", prefix)};
-}
-
-Result<void, Error> ConfigSnapshot::read_encryption_keys() {
-    const auto& path = config_.store.encryption_key_file;
-    if (path.empty()) return {};
-    auto keys = base::KeyRing::load(path);
-    if (keys.has_error()) return Error{fmt::format("store.encryption_key_file: {}", keys.error().message)};
-    encryption_keys_ = std::move(*keys);
-    return {};
-}
-
-Result<void, Error> ConfigSnapshot::read_signature_secrets() {
-    for (const auto& route : config_.routes) {
-        auto& secrets = signature_secrets_.emplace_back();
-        if (!route.signature) continue;
-        const auto& path = route.signature->secret_file;
-        const auto prefix = fmt::format("route {}: signature.secret_file: {}: ", route.name, path);
-        const auto content = config::read_file(path);
-        if (!content) return Error{prefix + content.error().message};
-        auto parsed = core::parse_signature_secrets(*route.signature, *content);
-        if (!parsed) return Error{prefix + parsed.error().message};
-        secrets = std::move(*parsed);
-    }
-    return {};
+    if (!state.remote_keys.empty() || base::can_verify(rules)) return {};
+    return invalid("jwt", Error{"no key matches the configured algorithms; check jwt.keys and jwt.algorithms"});
 }
 
 Result<void, Error> ConfigSnapshot::read_files(const ConfigSnapshot* previous) {
-    if (const auto result = read_encryption_keys(); !result) return result.error();
-    if (const auto result = read_signature_secrets(); !result) return result.error();
+    if (const auto& path = config_.store.encryption_key_file; !path.empty()) {
+        auto keys = base::KeyRing::load(path);
+        if (!keys) return Error{"store.encryption_key_file: " + keys.error().message};
+        encryption_keys_ = std::move(*keys);
+    }
     for (const auto& listener : config_.server.listeners) {
         if (const auto result = read_listener_files(listener, previous); !result) return result.error();
     }
@@ -194,34 +179,29 @@ Result<void, Error> ConfigSnapshot::read_files(const ConfigSnapshot* previous) {
         if (const auto result = read_upstream_files(upstream, previous); !result) return result.error();
     }
     for (const auto& route : config_.routes) {
-        if (const auto result = add_remote_keys(route, previous); !result) return result.error();
-        if (const auto result = read_token_keys(route); !result) return result.error();
+        if (const auto result = read_route_files(route, previous); !result) return result.error();
     }
     return {};
 }
 
-void ConfigSnapshot::inherit_health(const ConfigSnapshot& previous) {
-    std::vector<bool> reused(previous.upstreams_.size());
-    for (std::size_t i = 0; i < upstreams_.size(); ++i) {
-        const auto old_index = find_identical_upstream(previous.config_, config_.upstreams[i]);
-        if (!old_index) continue;
-        upstreams_[i].health = previous.upstreams_[*old_index].health;
-        upstreams_[i].reporter = previous.upstreams_[*old_index].reporter;
-        reused[*old_index] = true;
-    }
-    for (std::size_t i = 0; i < reused.size(); ++i) {
-        if (!reused[i]) previous.upstreams_[i].reporter->detach();
-    }
-}
-
+/// Registers the metrics. The upstreams that a reload did not change keep the health state of their servers.
 void ConfigSnapshot::prepare(telemetry::Metrics& metrics, telemetry::Logger& log, const ConfigSnapshot* previous) {
-    for (const auto& route : config_.routes) {
-        auto& counts = *route_metrics_.emplace_back(&metrics.route(route.name));
+    for (std::size_t i = 0; const auto& route : config_.routes) {
+        auto& counts = metrics.route(route.name);
+        routes_[i++].counts = &counts;
         if (!route.policy) continue;
         counts.export_all_outcomes = true;
         if (route.policy->mode == core::Mode::observe) counts.export_all_would_be = true;
     }
-    if (previous != nullptr) inherit_health(*previous);
+    for (std::size_t i = 0; previous != nullptr && i < previous->upstreams_.size(); ++i) {
+        const auto& old = previous->upstreams_[i];
+        if (const auto index = find_identical_upstream(config_, previous->config_.upstreams[i])) {
+            upstreams_[*index].health = old.health;
+            upstreams_[*index].reporter = old.reporter;
+        } else {
+            old.reporter->detach();  // The old state must no longer be reported in logs and metrics.
+        }
+    }
     for (std::size_t i = 0; i < upstreams_.size(); ++i) {
         const auto& upstream = config_.upstreams[i];
         upstreams_[i].counts = &metrics.upstream(upstream.name);
@@ -287,9 +267,7 @@ WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const E
 
 void WorkerConfig::retire(const WorkerConfig* next) {
     for (const auto& pool : pools_) {
-        const bool reused =
-            next != nullptr && std::find(next->pools_.begin(), next->pools_.end(), pool) != next->pools_.end();
-        if (!reused) pool->shut_down();
+        if (next == nullptr || std::ranges::count(next->pools_, pool) == 0) pool->shut_down();
     }
 }
 

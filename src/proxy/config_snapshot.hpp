@@ -13,7 +13,6 @@
 #include "base/jwt/verifier.hpp"
 #include "base/result.hpp"
 #include "config/config.hpp"
-#include "core/key/fingerprint.hpp"
 #include "http/routing/route_table.hpp"
 #include "net/tls/client_context.hpp"
 #include "net/tls/server_context.hpp"
@@ -37,6 +36,12 @@ using ClosedRoutes = std::vector<std::atomic<bool>>;
 /// configuration order.
 class ConfigSnapshot {
  public:
+    struct Route {
+        telemetry::Metrics::Route* counts = nullptr;  ///< Never null.
+        base::TokenRules token_rules;                 ///< Empty without a `jwt` block.
+        std::vector<RemoteKeys> remote_keys;          ///< The identity providers from which JWT keys are fetched.
+        std::vector<std::string> signature_secrets;   ///< The HMAC keys. Empty only without a `signature` block.
+    };
     struct Upstream {
         telemetry::Metrics::Upstream* counts = nullptr;  ///< Never null.
         std::shared_ptr<const net::TlsClient> tls;       ///< Null if no server uses HTTPS.
@@ -54,19 +59,13 @@ class ConfigSnapshot {
                                                                      std::shared_ptr<ClosedRoutes> closed = nullptr);
 
     const config::Config& config() const { return config_; }
-    const http::RouteTable& routes() const { return routes_; }
-    telemetry::Metrics::Route& route_metrics(std::size_t route) const { return *route_metrics_[route]; }
+    const http::RouteTable& routes() const { return table_; }
+    const Route& route(std::size_t index) const { return routes_[index]; }
     /// Returns the only mutable part of a snapshot. Never null.
     const std::shared_ptr<ClosedRoutes>& closed_routes() const { return closed_routes_; }
     const Upstream& upstream(std::size_t index) const { return upstreams_[index]; }
-    /// Returns the JWT verification rules of a route, which must have a `jwt` block.
-    const base::TokenRules& token_rules(std::size_t route) const { return token_rules_[route]; }
-    /// Returns the identity providers from which a route's JWT keys are fetched.
-    const std::vector<RemoteKeys>& remote_keys(std::size_t route) const { return remote_keys_[route]; }
     /// Returns the keys that encrypt records. Never null.
     const std::shared_ptr<const base::KeyRing>& encryption_keys() const { return encryption_keys_; }
-    /// Returns the HMAC keys of a route that has a `signature` block. The list is not empty.
-    const std::vector<std::string>& signature_secrets(std::size_t route) const { return signature_secrets_[route]; }
     /// Returns the options of the health checker for each upstream.
     std::vector<upstream::HealthCheckOptions> health_checks() const;
     /// Returns the listener's TLS context, or null if it does not use TLS.
@@ -79,29 +78,20 @@ class ConfigSnapshot {
 
     Result<void, Error> read_files(const ConfigSnapshot* previous);
     Result<void, Error> read_listener_files(const config::Listener& listener, const ConfigSnapshot* previous);
-    Result<void, Error> read_token_keys(const config::Route& route);
-    Result<void, Error> add_remote_keys(const config::Route& route, const ConfigSnapshot* previous);
+    Result<void, Error> read_route_files(const config::Route& route, const ConfigSnapshot* previous);
+    Result<void, Error> add_remote_keys(const config::Jwt& jwt, const ConfigSnapshot* previous);
     const RemoteKeys* find_remote_keys(const RemoteKeys::Source& source) const;
-    Result<void, Error> read_encryption_keys();
-    Result<void, Error> read_signature_secrets();
     Result<void, Error> read_upstream_files(const config::Upstream& upstream, const ConfigSnapshot* previous);
-    /// Carries over the server health state of upstreams that a reload did not change. For changed or removed
-    /// upstreams, stops the old state from being reported in logs and metrics.
-    void inherit_health(const ConfigSnapshot& previous);
     void prepare(telemetry::Metrics& metrics, telemetry::Logger& log, const ConfigSnapshot* previous);
 
     config::Config config_;
-    http::RouteTable routes_;
+    http::RouteTable table_;
     std::shared_ptr<ClosedRoutes> closed_routes_;
-    std::vector<telemetry::Metrics::Route*> route_metrics_;
+    std::vector<Route> routes_;
     std::vector<Upstream> upstreams_;
     std::shared_ptr<const base::KeyRing> encryption_keys_ = std::make_shared<const base::KeyRing>();
-    std::vector<std::vector<RemoteKeys>> remote_keys_;  ///< Indexed by route.
-    std::vector<base::TokenRules> token_rules_;         ///< Indexed by route. Empty for routes without `jwt`.
     std::vector<std::shared_ptr<const net::TlsServer>> listener_tls_;
     std::vector<base::Digest> listener_files_;  ///< Hash of each listener's TLS files.
-    /// Indexed by route. Empty for routes without `signature`.
-    std::vector<std::vector<std::string>> signature_secrets_;
 };
 
 /// The index of a worker and the total number of workers.

@@ -5,7 +5,6 @@
 #include "core/policy/grpc.hpp"
 #include "http/field_values.hpp"
 #include "http/target.hpp"
-#include "proxy/date.hpp"
 
 namespace oncegate::proxy {
 
@@ -113,7 +112,7 @@ void Downstream::set_trailers(http::Fields trailers) {
 }
 
 Task<void> Downstream::send(http::ResponseHead head, std::string_view body, http::Fields trailers) {
-    if (!head.fields.contains("Date")) head.fields.add("Date", http_date_now());
+    if (!head.fields.contains("Date")) head.fields.add("Date", http::http_date_now());
     // Do not send Content-Length: 0 with a 304. In that response, the header would state the size of the cached
     // resource (RFC 9110, section 8.6).
     const auto length = head.status == 304 ? codec::BodyLength() : body.size();

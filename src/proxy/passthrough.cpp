@@ -9,7 +9,6 @@
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
 #include "net/tls/openssl.hpp"
-#include "proxy/date.hpp"
 #include "proxy/downstream.hpp"
 
 namespace oncegate::proxy {
@@ -172,7 +171,7 @@ Task<Result<void, core::Failure>> relay_response(RequestContext& request, Upstre
     if (!part) co_return part.error();
 
     const bool upgrades = received.status == 101;
-    auto head = http::for_client(received, upgrades ? std::string_view() : http_date_now(),
+    auto head = http::for_client(received, upgrades ? std::string_view() : http::http_date_now(),
                                  request.route.upgrade ? http::Upgrade::keep : http::Upgrade::drop);
     request.edit_response(head);
     client.start_response(std::move(head), upstream.stream().declared_length());
@@ -223,25 +222,24 @@ Task<Result<void, core::Failure>> forward_once(RequestContext& request, Upstream
     co_return result;
 }
 
-/// A body that is already in a temporary file is not read again, so its write is counted but not compared.
-void observe_passthrough(const RequestContext& request, observe::Observer& observer, const RequestBody* buffered) {
-    std::string subject;
-    observer.on_passthrough(request.scope_source(subject), request.client.peer());
-    if (buffered != nullptr) return observer.on_body(buffered->first.data, buffered->first.last);
-    if (request.client.stream().declared_length() == 0U) observer.on_body("", true);
-}
-
 }  // namespace
 
-Task<void> passthrough(RequestContext& request, const RequestBody* buffered) {
+Task<void> passthrough(RequestContext& request, const BufferedBody* buffered) {
     request.info.outcome = telemetry::Outcome::passthrough;
-    if (auto* observer = request.client.observer()) observe_passthrough(request, *observer, buffered);
+    const bool is_buffered = buffered != nullptr && buffered->is_read();
     RequestBody body{request.client.stream().declared_length(), {{}, true}};
+    if (auto* observer = request.client.observer()) {
+        std::string subject;
+        observer->on_passthrough(request.scope_source(subject), request.client.peer());
+        if (!is_buffered && body.length == 0U) observer->on_body("", true);
+    }
     ForwardOptions options;
-    options.is_call = buffered == nullptr && is_streamed_call(request);
-    if (buffered == nullptr && !options.is_call) options.on_disconnect = UpstreamRequest::OnDisconnect::cancel;
-    if (buffered != nullptr) {
-        body = *buffered;
+    options.is_call = !is_buffered && is_streamed_call(request);
+    if (!is_buffered && !options.is_call) options.on_disconnect = UpstreamRequest::OnDisconnect::cancel;
+    if (is_buffered) {
+        body = buffered->to_forward();
+        // A body that is already in a temporary file is not read again, so its write is counted but not compared.
+        if (auto* observer = request.client.observer()) observer->on_body(body.first.data, body.first.last);
     } else if (body.length != 0U) {
         // A slow client must not hold an upstream connection, so a small body is read completely first.
         // A proxy that only observes delays nothing.

@@ -32,7 +32,7 @@ struct RouteContext {
     const config::Upstream& upstream() const { return config().upstreams[route.upstream]; }
     codec::Timeout response_timeout() const { return route.response_timeout.value_or(upstream().timeouts.response); }
     codec::Timeout body_idle() const { return route.body_idle.value_or(server().timeouts.body_idle); }
-    telemetry::Metrics::Route& metrics() const { return snapshot().route_metrics(route_index); }
+    telemetry::Metrics::Route& metrics() const { return *snapshot().route(route_index).counts; }
 
     /// Returns an empty account for resources that can outlive the request. It belongs to the request's client.
     async::Account new_account() const { return {process.budget, client_id()}; }

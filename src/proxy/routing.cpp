@@ -24,11 +24,6 @@ bool inherits_cors(const config::Route& route, const http::RequestHead& head) {
     return rule.required;
 }
 
-std::optional<std::size_t> keyed_preflight_route(const http::RouteTable& routes, const config::Config& config,
-                                                 const http::RequestHead& head) {
-    return config::announced_route(routes, config, head, inherits_cors);
-}
-
 config::Selection find_forwarding_route(const http::RouteTable& routes, const config::Config& config,
                                         const http::RequestHead& head, std::optional<std::size_t> announced,
                                         config::RequestDetails details, bool* needs_form) {

@@ -16,12 +16,8 @@ bool is_enforced(const config::Route& route, std::string_view method);
 /// route has neither `cors` nor `signature`, and its policy may replay or reject the request.
 bool inherits_cors(const config::Route& route, const http::RequestHead& head);
 
-/// If `head` is a preflight that announces a request for which inherits_cors() is true, returns that request's route.
-std::optional<std::size_t> keyed_preflight_route(const http::RouteTable& routes, const config::Config& config,
-                                                 const http::RequestHead& head);
-
-/// Extends config::select_route(). `announced` is the result of keyed_preflight_route(). A preflight that
-/// matches no route uses the announced one, unless that route authenticates its requests.
+/// Extends config::select_route(). `announced` is the result of config::announced_route() for inherits_cors(). A
+/// preflight that matches no route uses the announced one, unless that route authenticates its requests.
 config::Selection find_forwarding_route(const http::RouteTable& routes, const config::Config& config,
                                         const http::RequestHead& head, std::optional<std::size_t> announced,
                                         config::RequestDetails details, bool* needs_form = nullptr);

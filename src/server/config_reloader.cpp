@@ -191,7 +191,7 @@ void ConfigReloader::update_health_checks() {
 
 void ConfigReloader::refresh_remote_keys() {
     for (std::size_t index = 0; const auto& route : snapshot_->config().routes) {
-        for (const auto& provider : snapshot_->remote_keys(index++))
+        for (const auto& provider : snapshot_->route(index++).remote_keys)
             tasks_.spawn(refresh_provider(provider, route.jwt->refresh, metrics_, log_));
     }
 }

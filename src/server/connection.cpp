@@ -5,7 +5,6 @@
 #include "async/counters.hpp"
 #include "net/proxy_protocol.hpp"
 #include "net/tls/openssl.hpp"
-#include "server/descriptors.hpp"
 
 namespace oncegate::server {
 

@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "async/counters.hpp"
-#include "base/clock.hpp"
 #include "core/key/source.hpp"
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
@@ -190,7 +189,7 @@ class ActiveRequest {
     /// Sets `has_form_method` if a `_method` field in the body could select a route with more protection.
     Result<std::size_t, proxy::Rejection> find_route(bool& has_form_method) {
         if (client_.stream().declared_length() == 0U)
-            announced_route_ = proxy::keyed_preflight_route(routes(), config_, head_);
+            announced_route_ = config::announced_route(routes(), config_, head_, proxy::inherits_cors);
         auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &has_form_method;
         auto [index, bypass] =
             proxy::find_forwarding_route(routes(), config_, head_, announced_route_, details(), needs_form);
@@ -247,15 +246,10 @@ class ActiveRequest {
         if (is_signed_write || proxy::is_enforced(route, head_.method))
             return idempotency::handle(engine_, *context_, body_ ? &*body_ : nullptr);
         if (proxy::expects_deduplication(config_, head_)) context_->report_unprotected();
-        return body_ && client_.stream().declared_length() != 0U ? forward_buffered() : proxy::passthrough(*context_);
+        return proxy::passthrough(*context_, body_ && client_.stream().declared_length() != 0U ? &*body_ : nullptr);
     }
 
     proxy::BufferedBody& buffered_body() { return body_ ? *body_ : body_.emplace(*context_); }
-
-    Task<void> forward_buffered() {
-        const auto buffered = body_->to_forward();
-        co_await proxy::passthrough(*context_, &buffered);
-    }
 
     idempotency::Engine& engine_;
     proxy::ProcessContext& process_;

@@ -2,12 +2,10 @@
 
 #include <openssl/rand.h>
 
-#include <algorithm>
 #include <array>
 #include <boost/asio/post.hpp>
 #include <csignal>
 #include <cstdlib>
-#include <optional>
 
 #include <fmt/format.h>
 #include "base/clock.hpp"

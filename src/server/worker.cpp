@@ -1,19 +1,40 @@
 #include "server/worker.hpp"
 
 #include <fmt/format.h>
+#include <sys/resource.h>
 
-#include "server/descriptors.hpp"
 #include "server/task_failure.hpp"
 
 namespace oncegate::server {
 
 namespace {
 
+/// Limits for async::Budget, which admits up to 5/4 of each. Both are at least 1.
+struct DescriptorLimits {
+    std::uint64_t connections = 0;  ///< at most `server.limits.connections`
+    std::uint64_t files = 0;        ///< the number of temporary files
+};
+
+/// Divides `descriptors` open files, so that no client can take those that other work needs.
+DescriptorLimits divide_descriptors(std::uint64_t descriptors, const config::Config& config, std::size_t workers) {
+    // The fixed numbers cover logs, event loops, lookups, the admin API and the default store connections.
+    std::uint64_t reserved =
+        64 + config.store.connections + workers * (8 + config.server.listeners.size() + max_refused_connections);
+    std::uint64_t pools = 0;
+    for (const auto& upstream : config.upstreams) pools += std::max(upstream.max_connections, workers);
+    // Many large pools are rarely full together, and must not leave the clients without descriptors.
+    reserved += std::min(pools, descriptors / 2);
+    const auto shared = (descriptors - std::min(reserved, descriptors / 8 * 7)) / 5 * 4;
+    const auto connections = std::clamp<std::uint64_t>(shared / 8 * 7, 1, config.server.limits.connections);
+    return {connections, std::max(shared, connections + 1) - connections};
+}
+
 void set_limits(proxy::ProcessContext& process, const config::Config& config, proxy::WorkerIndex worker) {
     using async::Resource;
     auto& budget = process.budget;
     const auto& limits = config.server.limits;
-    const auto descriptors = descriptor_limit();
+    rlimit open_files{};
+    const std::uint64_t descriptors = ::getrlimit(RLIMIT_NOFILE, &open_files) == 0 ? open_files.rlim_cur : UINT64_MAX;
     const auto shares = divide_descriptors(descriptors, config, worker.workers);
     if (worker.index == 0 && shares.connections < limits.connections)
         process.log.warning(
@@ -42,7 +63,7 @@ Worker::Worker(Executor executor, proxy::ProcessContext& process_context, idempo
       tasks(executor, LogTaskFailure{process.log, "task"}),
       engine{executor, *store, shared, draining, tasks, {executor, *store, tasks}, {*store, tasks, process, draining}},
       deliveries(engine, process, tasks, config, index.workers) {
-    engine.deliveries = &deliveries;
+    engine.enqueue = std::bind_front(&idempotency::DeliveryScheduler::enqueue, &deliveries);
     set_limits(process, config->config(), index);
 }
 

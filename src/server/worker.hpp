@@ -7,6 +7,9 @@ namespace oncegate::server {
 
 class Connection;
 
+/// The number of refused connections per worker that may wait for their client.
+inline constexpr std::size_t max_refused_connections = 64;
+
 /// The store, configuration and tasks of one worker thread. `tasks` must be empty before destruction. Not thread-safe.
 struct Worker {
     Worker(Executor executor, proxy::ProcessContext& process_context, idempotency::SharedState& shared,

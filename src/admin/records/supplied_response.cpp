@@ -10,7 +10,6 @@
 #include "http/content_coding.hpp"
 #include "http/field_values.hpp"
 #include "http/routing/rewrite.hpp"
-#include "proxy/date.hpp"
 
 namespace oncegate::admin {
 
@@ -109,7 +108,7 @@ SuppliedResponse read_response(JsonBody& body) {
     received.status = read_status(body);
     received.reason = http::reason_phrase(received.status);
     received.fields = read_fields(body, "headers");
-    auto head = http::for_client(received, proxy::http_date_now());
+    auto head = http::for_client(received, http::http_date_now());
     auto response = std::make_shared<core::StoredResponse>();
     response->status = head.status;
     response->reason = std::move(head.reason);

@@ -132,8 +132,8 @@ std::optional<std::string> algorithm(const Node& node, Diagnostics& errors) {
 constexpr Setting<Jwt> jwt_settings[] = {
     {"keys", member<&Jwt::keys>(), single_or_list(text_value("", key_file_or_url), "file path, URL or list of them"),
      described("discovered from `jwt.issuer`"), "The keys for verifying token signatures."},
-    {"issuer", single_or_list(text_value(), "string or list"), described("any issuer"),
-     "The accepted values of `iss`."},
+    {"issuer", Access<Jwt>{nullptr, show_member<&Jwt::issuer, nullptr>}, single_or_list(text_value(), "string or list"),
+     described("any issuer"), "The accepted values of `iss`."},
     {"audience", member<&Jwt::audience>(), single_or_list(text_value("", name), "string or list"),
      described("any audience"), "The accepted values of `aud`."},
     {"algorithms", member<&Jwt::algorithms>(),
@@ -190,7 +190,7 @@ void resolve_service(const Node& node, std::vector<Upstream>& upstreams, Authori
 void check_auth(const Node& node, const Route& route, Diagnostics& errors) {
     if (const Node* forward = route.authorize ? node.find("authorize")->find("forward") : nullptr) {
         for (const auto& item : forward->items) {
-            if (find_key_header(route, item.text) == nullptr) continue;
+            if (!reads_key_from(route, item.text)) continue;
             errors.add(item, "'{}' cannot be overwritten because it contains the idempotency key", item.text);
         }
     }

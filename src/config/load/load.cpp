@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "config/load/sections.hpp"
-#include "config/yaml/parser.hpp"
 
 namespace oncegate::config {
 

@@ -7,7 +7,7 @@
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
 #include "config/load/sections.hpp"
-#include "config/policy/content.hpp"
+#include "core/credentials/names.hpp"
 #include "core/policy/presets.hpp"
 #include "http/known_fields.hpp"
 #include "http/routing/cors.hpp"
@@ -76,9 +76,8 @@ void read_match_headers(const Node& node, Diagnostics& errors, RouteMatch& match
     }
 }
 
-/// The error message lists the booleans first, unlike the reference.
 void read_exact(const Node& node, Diagnostics& errors, RouteMatch& match) {
-    if (!find_keyword(node, errors, {"false", "true", "host", "path"})) return;
+    if (!read_keyword(node, errors)) return;
     match.exact_host = node.text == "true" || node.text == "host";
     match.exact_path = node.text == "true" || node.text == "path";
 }
@@ -119,11 +118,7 @@ Result<void, Error> check_response_edit(std::string_view name) {
 
 /// Validates a header value (RFC 9110, section 5.5). Surrounding whitespace is rejected because recipients strip it.
 bool is_field_value(std::string_view value) {
-    const bool printable = std::ranges::all_of(value, [](char c) {
-        const auto byte = static_cast<unsigned char>(c);
-        return c == '\t' || (byte >= 0x20 && byte != 0x7f);
-    });
-    return printable && base::trim_ows(value).size() == value.size();
+    return std::ranges::none_of(value, base::is_invalid_in_field) && base::trim_ows(value) == value;
 }
 
 constexpr std::string_view empty_block = "must not be empty; add an entry or remove the key";
@@ -429,9 +424,9 @@ void check_against_policy(const Section& section, const Limits& limits, const Ro
     auto edited = route.request_headers.remove;
     for (const auto& [name, value] : route.request_headers.set) edited.push_back(name);
     for (const auto& name : edited) {
-        if (const auto* key = find_key_header(route, name)) {
+        if (reads_key_from(route, name)) {
             errors.add(*section.find("headers")->find("request"),
-                       "'{}' cannot be modified because it contains the idempotency key", key->name);
+                       "'{}' cannot be modified because it contains the idempotency key", name);
         }
     }
     // After a protocol upgrade the proxy only relays bytes, so it cannot enforce an idempotency policy.
@@ -495,6 +490,7 @@ bool matches_everything(const RouteMatch& match) {
 }  // namespace
 
 constinit const Table<Route> route_table = route_settings;
+constinit const Table<Cors> cors_table = cors_settings;
 
 void load_routes(const Node& node, const RouteContext& context, std::vector<Route>& routes, Diagnostics& errors) {
     std::optional<std::string> catch_all;  // Name of the first route that matches all requests.
@@ -527,14 +523,8 @@ Result<void, Error> check_request_edit(std::string_view name) {
     return {};
 }
 
-const core::KeyLocation* find_key_header(const Route& route, std::string_view name) {
-    if (!route.policy) return nullptr;
-    for (const auto& alternative : route.policy->key.from) {
-        for (const auto& source : alternative) {
-            if (source.kind == core::KeyLocation::Kind::header && base::iequals(source.name, name)) return &source;
-        }
-    }
-    return nullptr;
+bool reads_key_from(const Route& route, std::string_view name) {
+    return route.policy && core::is_key_location(route.policy->key, core::KeyLocation::Kind::header, name);
 }
 
 }  // namespace oncegate::config

@@ -42,13 +42,13 @@ struct RouteContext {
 };
 
 extern const Table<Route> route_table;
+extern const Table<Cors> cors_table;
 /// Loads the `routes` section and resolves its references to upstreams and policies.
 void load_routes(const Node& node, const RouteContext& context, std::vector<Route>& routes, Diagnostics& errors);
 /// Fails if the configuration is not allowed to set or remove this request header.
 Result<void, Error> check_request_edit(std::string_view name);
-/// Returns the entry of the route's `key.from` setting that reads the idempotency key from the header `name`, or null
-/// if there is no such entry.
-const core::KeyLocation* find_key_header(const Route& route, std::string_view name);
+/// Returns true if the route's `key.from` setting reads the idempotency key from the header `name`.
+bool reads_key_from(const Route& route, std::string_view name);
 
 // auth.cpp
 

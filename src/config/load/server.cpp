@@ -203,14 +203,6 @@ constexpr Setting<Limits> limit_settings[] = {
      "The minimum rate of a request body."},
 };
 
-/// Raises the default of `spool` to `request_body`, and reports a lower explicit value.
-void check_spool(const Section& section, Diagnostics& errors, Limits& limits) {
-    if (limits.spool >= limits.request_body) return;
-    if (const Node* spool = section.find_valid("spool"))
-        return errors.add(*spool, "must be at least limits.request_body ({})", size_text(limits.request_body));
-    limits.spool = limits.request_body;
-}
-
 /// A smaller budget leaves no room for the program itself.
 constexpr std::uint64_t memory_budget_min = 64 * mib;
 
@@ -218,7 +210,9 @@ void check_limits(const Section& section, Diagnostics& errors, Limits& limits) {
     if (const Node* memory = section.find_valid("memory");
         memory && limits.memory > 0 && limits.memory < memory_budget_min)
         errors.add(*memory, "must be at least {}, or 0 to select it automatically", size_text(memory_budget_min));
-    check_spool(section, errors, limits);
+    if (const Node* spool = section.find_valid("spool"); spool && limits.spool < limits.request_body)
+        return errors.add(*spool, "must be at least limits.request_body ({})", size_text(limits.request_body));
+    limits.spool = std::max(limits.spool, limits.request_body);  // The default follows `request_body`.
 }
 
 constexpr Setting<Timeouts> timeout_settings[] = {

@@ -1,8 +1,6 @@
 // A route's `signature` block, and the checks of how the route authenticates webhook senders. The loader checks that
 // the secret file is readable but does not parse it.
 
-#include <fmt/format.h>
-
 #include <algorithm>
 
 #include "base/text/ascii.hpp"
@@ -31,11 +29,8 @@ std::optional<std::string> signature_prefix(const Node& node, Diagnostics& error
     return node.text.empty() ? text(node, errors) : name(node, errors);
 }
 
-/// The error message lists the names in alphabetical order, unlike the reference.
 std::optional<std::string> hash_function(const Node& node, Diagnostics& errors) {
-    auto names = node.type->keyword_list();
-    std::sort(names.begin(), names.end());
-    return find_keyword(node, errors, names) ? std::optional(node.text) : std::nullopt;
+    return read_keyword(node, errors) ? std::optional(node.text) : std::nullopt;
 }
 
 std::optional<std::vector<core::PayloadPart>> read_payload(const Node& node, Diagnostics& errors) {

@@ -7,6 +7,7 @@
 #include "base/text/ascii.hpp"
 #include "config/load/load.hpp"
 #include "config/load/sections.hpp"
+#include "config/yaml/document.hpp"
 
 namespace oncegate::config {
 
@@ -32,12 +33,10 @@ bool is_unambiguous(std::string_view url) {
     if (at_sign == std::string_view::npos && url.find('@') != std::string_view::npos) return false;
     if (at_sign != std::string_view::npos) hosts.remove_prefix(at_sign + 1);
     if (hosts.find('@') != std::string_view::npos) return false;
-    for (;;) {
-        const auto comma = hosts.find(',');
-        if (!has_valid_port_syntax(hosts.substr(0, comma))) return false;
-        if (comma == std::string_view::npos) return true;
-        hosts.remove_prefix(comma + 1);
+    while (!hosts.empty()) {
+        if (!has_valid_port_syntax(base::take_until(hosts, ','))) return false;
     }
+    return true;
 }
 
 /// Reports an invalid store URL. The message does not repeat the URL, which can contain a password.
@@ -74,14 +73,11 @@ std::optional<std::string> store_url(const Node& node, Diagnostics& errors) {
     return url;
 }
 
-std::optional<std::string> store_url_file(const Node& node, Diagnostics& errors) {
-    auto url = read_secret(node, errors);
-    if (url) check_store_url(node, *url, "contain sqlite:PATH or postgresql://USER:PASSWORD@HOST/DATABASE", errors);
-    return url;
-}
-
 void read_url_file(const Node& node, Diagnostics& errors, Store& store) {
-    if (auto url = store_url_file(node, errors)) store.url = std::move(*url);
+    if (auto url = read_secret(node, errors)) {
+        check_store_url(node, *url, "contain sqlite:PATH or postgresql://USER:PASSWORD@HOST/DATABASE", errors);
+        store.url = std::move(*url);
+    }
     store.url_file = node.text;
 }
 
@@ -113,7 +109,7 @@ constexpr Setting<Store::Cache> cache_settings[] = {
 constexpr Setting<Store> store_settings[] = {
     {"url", member<&Store::url>(), store_location("URL", store_url),
      "The database in which Oncegate stores idempotency records and responses."},
-    {"url_file", Access<Store>{read_url_file}, store_location("file path", store_url_file), none,
+    {"url_file", Access<Store>{read_url_file}, store_location("file path", read_secret), none,
      "A file that contains the store URL."},
     {"schema", member<&Store::schema>(),
      store_location("string (up to 63 lowercase letters, digits and `_`; no leading digit)", schema_name),
@@ -142,11 +138,8 @@ constinit const Table<Store> store_table = store_settings;
 
 Result<Store, Error> reread_url_file(Store store) {
     if (store.url_file.empty()) return store;
-    Node node;
-    node.kind = Node::Kind::scalar;
-    node.text = store.url_file;
     Diagnostics errors;
-    read_url_file(node, errors, store);
+    read_url_file(string_value(store.url_file), errors, store);
     if (const auto found = errors.sorted(store.url_file); !found.empty()) return Error{found.front().message};
     return store;
 }

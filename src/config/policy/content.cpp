@@ -1,9 +1,10 @@
-#include "config/policy/content.hpp"
+// The defaults and checks for the key source `content`.
 
 #include <algorithm>
 #include <array>
 
 #include "base/text/ascii.hpp"
+#include "config/policy/layer.hpp"
 #include "config/units.hpp"
 #include "core/credentials/names.hpp"
 

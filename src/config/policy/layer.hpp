@@ -2,13 +2,10 @@
 // Merges policy layers into a route's effective policy and records the origin of each value. In increasing order of
 // precedence, the layers are the defaults, the preset, named policies and the route.
 
-#include <cstddef>
-#include <cstdint>
 #include <functional>
 #include <map>
 #include <optional>
 #include <string>
-#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -63,5 +60,13 @@ std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const Nam
                                              const std::function<void(ResolvedPolicy&)>& adjust, Diagnostics& errors);
 
 void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors);
+
+// The defaults and checks for the key source `content`, which are defined in content.cpp.
+
+/// Makes the key optional and selects the route's path, unless the policy sets them.
+void apply_content_defaults(const Route& route, ResolvedPolicy& resolved);
+
+/// Reports the settings with which `content` could drop a different request or execute one twice.
+void check_content_source(const Route& route, const ResolvedPolicy& resolved, Diagnostics& errors);
 
 }  // namespace oncegate::config

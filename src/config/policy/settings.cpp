@@ -28,23 +28,6 @@ using core::RecordRule;
 using core::ReplayRule;
 using core::StatusSet;
 
-/// Formats each setting of `table` as `KEY: VALUE`, separated by commas.
-template <class Object>
-std::string entries_text(std::type_identity_t<Table<Object>> table, const Object& object) {
-    std::string text;
-    for (const auto& row : table) {
-        if (const auto value = row.show(row.type, object); !value.empty())
-            text += fmt::format("{}{}: {}", text.empty() ? "" : ", ", row.key, value);
-    }
-    return text;
-}
-
-/// Formats an optional block, or returns an empty string if it is absent.
-template <const auto& table>
-std::string show_block(const std::optional<TargetOf<table>>& block) {
-    return block ? "{" + entries_text(table, *block) + "}" : "";
-}
-
 std::vector<std::string> preset_keywords() { return core::preset_names(); }
 
 std::optional<std::string> read_preset(const Node& node, Diagnostics& errors) {
@@ -143,7 +126,6 @@ std::optional<std::string> result_pointer(const Node& node, Diagnostics& errors)
 }
 
 std::string show_ask_post(const AskRule& rule) { return rule.post ? yaml_text(rule.post->text()) : ""; }
-std::string show_ask_result(const AskRule& rule) { return rule.result.empty() ? "" : yaml_text(rule.result); }
 
 constexpr ValueType status_type{.scalar = ValueType::Scalar::status};
 constexpr ValueType free_status_type{.scalar = ValueType::Scalar::free_status};
@@ -152,7 +134,7 @@ constexpr ValueType probe_statuses = single_or_list(status_type, "status or stat
 constexpr Setting<AskRule> ask_settings[] = {
     {"get", member<&AskRule::get>(), text_value("URL path with optional query", probe_path), required,
      "The upstream URL that Oncegate requests with `GET` to find out whether an earlier request executed."},
-    {"result", member<&AskRule::result, nullptr, show_ask_result>(), text_value("JSON pointer", result_pointer), none,
+    {"result", member<&AskRule::result>(), text_value("JSON pointer", result_pointer), none,
      "The place of the requested value in a response that is a list, such as `/results/*/order_id`."},
     {"release_if_empty", member<&AskRule::release_if_empty>(), boolean,
      "Declares that an empty list at `ask.result` means that the original request was not executed."},
@@ -197,7 +179,7 @@ void read_ask(const Node& node, Diagnostics& errors, AskRule& rule) {
 
 std::string show_ask(const Policy& policy) {
     if (policy.ask.get.empty() || policy.unknown_outcome != core::UnknownOutcome::ask) return {};
-    return "{" + entries_text(ask_settings, policy.ask) + "}";
+    return show_block<ask_settings>(policy.ask);
 }
 
 bool is_label_name(std::string_view name) {
@@ -328,7 +310,7 @@ void read_accepted(const Node& node, Diagnostics& errors, AcceptedResponse& resp
 std::string show_accepted(const Policy& policy) {
     if (policy.delivery != Delivery::async) return {};
     if (policy.accepted.body.empty()) return fmt::format("{{status: {}}}", policy.accepted.status);
-    return "{" + entries_text(accepted_settings, policy.accepted) + "}";
+    return show_block<accepted_settings>(policy.accepted);
 }
 
 /// Reads a value such as `json:/data/id` and returns its JSON pointer.
@@ -431,15 +413,14 @@ constexpr Setting<Policy> policy_rows[] = {
     {"after_ttl", choice<&Policy::after_ttl>(),
      "Whether a request with an expired key is forwarded as a new request (`execute`) or rejected with status 412 "
      "(`reject`)."},
-    {"completer", member<&Policy::completer, read_mapping<completer_settings>, show_block<completer_settings>>(),
-     mapping_of<completer_settings>(), none,
+    {"completer", section<&Policy::completer, completer_settings>(), none,
      "Enables background retries: if a request's outcome is unknown, Oncegate resends it to the upstream without "
      "waiting for the client to retry."},
     {"delivery", choice<&Policy::delivery>(), "Whether the client waits for the upstream's response."},
     {"accepted", member<&Policy::accepted, read_accepted, show_accepted>(), mapping_of<accepted_settings>(), none,
      "The acknowledgment that the client receives on a route with `delivery: async`."},
-    {"order", member<&Policy::order, read_mapping<order_settings>, show_block<order_settings>>(),
-     mapping_of<order_settings>(), none, "Prevents an older webhook event from overwriting a newer one."},
+    {"order", section<&Policy::order, order_settings>(), none,
+     "Prevents an older webhook event from overwriting a newer one."},
     {"errors", member<&Policy::errors, read_errors, show_errors>(),
      collection(ValueType::Shape::by_problem_type, with_keywords(mapping_of<template_settings>(), "problem"),
                 "{} or mapping"),

@@ -11,7 +11,6 @@
 #include "core/credentials/selection.hpp"
 #include "core/key/key.hpp"
 #include "core/record/probe.hpp"
-#include "core/record/scope.hpp"
 
 namespace oncegate::config {
 

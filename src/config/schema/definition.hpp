@@ -38,12 +38,10 @@ struct ValueType {
         by_name,          ///< A mapping whose keys the operator chooses.
         by_problem_type,  ///< A mapping whose keys are problem types. The keywords are alternatives to this mapping.
     };
-    /// How a key without a value is treated: as an error, as if it were absent, or as an empty string.
-    enum class Blank : std::uint8_t { invalid, absent, empty };
 
     Scalar scalar = Scalar::none;
     Shape shape = Shape::single;
-    Blank blank = Blank::invalid;
+    bool is_nullable = false;  ///< A key without a value is treated as absent instead of as an error.
     /// The setting selects the store. An empty variable in `${NAME:-default}` is then an error, because the default
     /// store would lack the records of earlier requests.
     bool selects_store = false;

@@ -142,7 +142,7 @@ Forms setting_forms(const ValueType& type) {
             forms.push_back(by_problem_type_form(type));
             break;
     }
-    if (type.blank == ValueType::Blank::invalid) return forms;
+    if (!type.is_nullable) return forms;
     forms.push_back(of_type("null"));
     // An empty variable leaves a setting blank, even if the setting is otherwise a mapping.
     if (type.scalar == Scalar::none) forms.push_back(variable());

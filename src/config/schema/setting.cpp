@@ -49,8 +49,7 @@ Section::Section(const Node& node, Diagnostics& errors) : node_(node), errors_(e
         known.emplace_back(field->key);
         const Node* value = node.find(field->key);
         const bool is_missing = value == nullptr && field->if_absent.kind == Default::Kind::required;
-        const bool is_blank =
-            value != nullptr && value->kind == Node::Kind::blank && field->type.blank == ValueType::Blank::invalid;
+        const bool is_blank = value != nullptr && value->kind == Node::Kind::blank && !field->type.is_nullable;
         if (is_missing) errors.add(node, "missing required key '{}'", field->key);
         if (is_blank) errors.add(*value, "has no value; set a value or remove the key");
         if (is_missing || is_blank) invalid_keys_.push_back(field->key);
@@ -61,11 +60,9 @@ Section::Section(const Node& node, Diagnostics& errors) : node_(node), errors_(e
 }
 
 const Node* Section::find(std::string_view key) const {
-    const Definition* definition = node_.type->find(key);
-    base::require(definition != nullptr, "a setting is missing from its table");
+    base::require(node_.type->find(key) != nullptr, "a setting is missing from its table");
     const Node* value = node_.find(key);
-    const bool is_blank = value != nullptr && value->kind == Node::Kind::blank;
-    return is_blank && definition->type.blank != ValueType::Blank::empty ? nullptr : value;
+    return value != nullptr && value->kind == Node::Kind::blank ? nullptr : value;
 }
 
 bool Section::has_errors(std::string_view key) const { return std::ranges::count(invalid_keys_, key) > 0; }

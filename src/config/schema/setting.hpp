@@ -3,8 +3,8 @@
 //
 //     {"body_idle", member<&Timeouts::body_idle>(), duration(1ms, 24h), "The maximum time between two reads."},
 //
-// The row reads the member, and supplies the type, default and summary for `oncegate schema`. A policy row also prints
-// the member for `oncegate explain`. After a change to a row, run tests/deploy/reference.py to update the reference.
+// The row reads the member, and supplies the type, default and summary for `oncegate schema`. It also prints the
+// member for `oncegate explain`. After a change to a row, run tests/deploy/reference.py to update the reference.
 
 #include <algorithm>
 #include <array>
@@ -93,8 +93,7 @@ class Section {
     }
 
     const Node& node() const { return node_; }
-    /// Returns the value of `key`, which must be defined, or null if it is absent or blank. A blank value that means an
-    /// empty string is returned.
+    /// Returns the value of `key`, which must be defined, or null if it is absent or blank.
     const Node* find(std::string_view key) const;
     /// Like find(), but also returns null if the value is invalid.
     const Node* find_valid(std::string_view key) const { return has_errors(key) ? nullptr : find(key); }
@@ -195,8 +194,8 @@ constexpr ValueType by_name(const ValueType& item, std::string_view label = "map
 }
 
 template <class Type>
-constexpr Type nullable(Type type, ValueType::Blank meaning = ValueType::Blank::absent) {
-    type.blank = meaning;
+constexpr Type nullable(Type type) {
+    type.is_nullable = true;
     return type;
 }
 
@@ -286,10 +285,28 @@ constexpr Access<Owner<pointer>> member() {
     return {read_member<pointer, read>};
 }
 
+/// Formats each setting of `table` that is not empty as `KEY: VALUE`, separated by commas.
+template <class Object>
+std::string entries_text(std::type_identity_t<Table<Object>> table, const Object& object) {
+    std::string text;
+    for (const auto& row : table) {
+        const auto value = row.show != nullptr ? row.show(row.type, object) : "";
+        if (!value.empty() && value != yaml_text(""))
+            text += fmt::format("{}{}: {}", text.empty() ? "" : ", ", row.key, value);
+    }
+    return text;
+}
+
+/// Formats an optional block, or returns an empty string if it is absent.
+template <const auto& table>
+std::string show_block(const std::optional<TargetOf<table>>& block) {
+    return block ? "{" + entries_text(table, *block) + "}" : "";
+}
+
 /// Returns the type of a mapping that is loaded into a member. See read_mapping().
 template <auto pointer, const auto& table, auto check = nullptr>
 constexpr BoundType<Owner<pointer>> section(std::string_view example = {}) {
-    return {mapping_of<table>(example), member<pointer, read_mapping<table, check>>()};
+    return {mapping_of<table>(example), member<pointer, read_mapping<table, check>, show_block<table>>()};
 }
 
 /// Returns the type of a mapping whose settings are members of the enclosing object.

@@ -1,10 +1,11 @@
 #include "config/yaml/diagnostics.hpp"
 
-#include <fmt/format.h>
 #include <fmt/ranges.h>
 
 #include <algorithm>
 #include <numeric>
+
+#include "base/text/ascii.hpp"
 
 namespace oncegate::config {
 
@@ -14,11 +15,10 @@ namespace {
 std::string escape_controls(std::string_view message) {
     std::string line;
     for (const char c : message) {
-        const auto byte = static_cast<unsigned char>(c);
         if (c == '\n') {
             line.append("\\n");
-        } else if (byte < 0x20 || byte == 0x7F) {
-            line += fmt::format("\\x{:02x}", byte);
+        } else if (base::is_control(c)) {
+            line += fmt::format("\\x{:02x}", static_cast<int>(c));
         } else {
             line.push_back(c);
         }

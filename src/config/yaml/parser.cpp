@@ -251,8 +251,7 @@ void expand_variables(Node& node, const Environment& environment, Diagnostics& e
 bool check_characters(std::string_view yaml, Diagnostics& errors) {
     SourceLocation location{1, 1};
     for (const char c : yaml) {
-        const auto byte = static_cast<unsigned char>(c);
-        if ((byte < 0x20 && c != '\t' && c != '\n' && c != '\r') || byte == 0x7f) {
+        if (base::is_control(c) && c != '\t' && c != '\n' && c != '\r') {
             errors.add(location, "invalid YAML: unexpected control character");
             return false;
         }

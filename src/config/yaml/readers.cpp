@@ -11,7 +11,6 @@
 
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
-#include "config/units.hpp"
 #include "core/policy/error_template.hpp"
 
 namespace oncegate::config {
@@ -67,11 +66,7 @@ std::optional<std::string> text(const Node& node, Diagnostics& errors) {
 std::optional<std::string> name(const Node& node, Diagnostics& errors) {
     auto input = text(node, errors);
     if (!input) return std::nullopt;
-    const bool printable = std::ranges::all_of(*input, [](char c) {
-        const auto byte = static_cast<unsigned char>(c);
-        return byte >= 0x20 && byte != 0x7f;
-    });
-    if (!input->empty() && printable) return input;
+    if (!input->empty() && std::ranges::none_of(*input, base::is_control)) return input;
     return errors.reject(node, "{}", input->empty() ? "must not be empty" : "must not contain control characters");
 }
 
@@ -166,16 +161,12 @@ std::optional<std::uint64_t> read_size(const Node& node, Diagnostics& errors) {
     return check_range(node, errors, parse_scalar(node, errors, parse_size), size_text);
 }
 
-std::optional<std::size_t> find_keyword(const Node& node, Diagnostics& errors,
-                                        const std::vector<std::string>& keywords) {
+std::optional<std::size_t> read_keyword(const Node& node, Diagnostics& errors) {
+    const auto keywords = node.type->keyword_list();
     if (!text(node, errors)) return std::nullopt;
     if (const auto found = std::ranges::find(keywords, node.text); found != keywords.end())
         return found - keywords.begin();
     return errors.reject(node, "unknown value '{}'{}", node.text, name_hint(node.text, keywords));
-}
-
-std::optional<std::size_t> read_keyword(const Node& node, Diagnostics& errors) {
-    return find_keyword(node, errors, node.type->keyword_list());
 }
 
 Result<std::string, Error> read_file(const std::string& path) {

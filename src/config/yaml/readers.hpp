@@ -2,7 +2,6 @@
 // Readers convert YAML nodes to typed values. A reader is a callable that takes (node, errors) and returns the value,
 // or reports an error and returns nullopt.
 
-#include <chrono>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -72,10 +71,7 @@ std::optional<std::uint64_t> read_integer(const Node& node, Diagnostics& errors)
 std::optional<milliseconds> read_duration(const Node& node, Diagnostics& errors);
 std::optional<std::uint64_t> read_size(const Node& node, Diagnostics& errors);
 
-/// Reads one of `keywords` and returns its index.
-std::optional<std::size_t> find_keyword(const Node& node, Diagnostics& errors,
-                                        const std::vector<std::string>& keywords);
-/// Like find_keyword(), with the keywords in the type of the node.
+/// Reads one of the keywords in the type of the node, and returns its index.
 std::optional<std::size_t> read_keyword(const Node& node, Diagnostics& errors);
 
 /// Reads a path pattern, such as `/orders/{id}`.

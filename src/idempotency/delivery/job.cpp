@@ -39,13 +39,11 @@ core::RecordId entity_of(const store::StoredRequest& request) {
 
 /// Builds a Reschedule command. If `delay` is nullopt, the command marks the request as a dead letter.
 store::Reschedule reschedule(const store::FencingToken& token, std::optional<milliseconds> delay, std::string reason) {
-    store::Reschedule command;
-    command.id = token.id;
-    command.created_ms = token.created_ms;
-    command.attempt = token.attempt;
-    command.after = delay;
-    command.reason = std::move(reason);
-    return command;
+    return {.id = token.id,
+            .created_ms = token.created_ms,
+            .after = delay,
+            .reason = std::move(reason),
+            .attempt = token.attempt};
 }
 
 /// Sets the fields of the access log that describe the response, as they would be for a client.

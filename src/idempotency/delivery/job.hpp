@@ -5,7 +5,6 @@
 #include <vector>
 
 #include "async/semaphore.hpp"
-#include "base/clock.hpp"
 #include "idempotency/delivery/message.hpp"
 #include "idempotency/exchange.hpp"
 #include "store/record_codec.hpp"

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include "base/clock.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "core/record/tokens.hpp"
 
@@ -23,7 +22,7 @@ constexpr std::uint32_t max_missing_route_count = 10;
 constexpr std::size_t scan_window = 1000;
 constexpr int max_windows_per_poll = 4;
 constexpr std::size_t max_requests_per_poll = 256;
-constexpr std::size_t max_backlog_requests = 500;
+constexpr int max_backlog_requests = 500;
 /// The estimated memory of a delivery without its stored request.
 constexpr std::uint64_t delivery_job_bytes = 16U << 10;
 constexpr const char* busy_cause = "another attempt to send this request was in progress";
@@ -59,24 +58,6 @@ Task<bool> restart_ttl(Engine& engine, core::RecordId id) {
 }
 
 }  // namespace
-
-class DeliveryScheduler::BacklogEntry {
- public:
-    BacklogEntry(Backlog& backlog, std::uint64_t bytes) : backlog_(backlog), bytes_(bytes) {
-        ++backlog_.requests;
-        backlog_.bytes += bytes_;
-    }
-    ~BacklogEntry() {
-        --backlog_.requests;
-        backlog_.bytes -= bytes_;
-    }
-    BacklogEntry(const BacklogEntry&) = delete;
-    BacklogEntry& operator=(const BacklogEntry&) = delete;
-
- private:
-    Backlog& backlog_;
-    std::uint64_t bytes_;
-};
 
 /// Returns the memory that further deliveries may use. They can wait in the store, so they get at most a quarter of the
 /// budget, and nothing that client requests are using.
@@ -172,8 +153,7 @@ Task<void> DeliveryScheduler::run_job(const proxy::WorkerConfig& config, std::si
     co_await job.run(queues_);
     if (request->entity.empty()) co_return;
     const bool is_due = co_await wake_next(engine_.store, *request);
-    if (!is_due) co_return;
-    wakeup_.notify();
+    if (is_due) wakeup_.notify();
 }
 
 /// Processes a dequeued request. After a store error, the request is due again when its visibility timeout expires.
@@ -249,15 +229,14 @@ Task<void> DeliveryScheduler::handle_missing_route(const store::DueRequest& due)
     const auto status = co_await engine_.store.execute(find);
     if (!status || !*status) co_return;
     const auto count = (*status)->missing_route_count + 1;
-    store::Reschedule command;
-    command.id = due.id;
-    command.created_ms = due.created_ms;
+    store::Reschedule command{due.id, due.created_ms, delay_without_route,
+                              fmt::format("route '{}' was removed or no longer stores requests", due.route)};
     command.missing_route_count = count;
     command.unless_dead_lettered = true;
-    bool give_up = false;
-    if (count >= max_missing_route_count) give_up = co_await restart_ttl(engine_, due.id);
-    if (!give_up) command.after = delay_without_route;
-    command.reason = fmt::format("route '{}' was removed or no longer stores requests", due.route);
+    if (count >= max_missing_route_count) {
+        const bool give_up = co_await restart_ttl(engine_, due.id);
+        if (give_up) command.after = std::nullopt;
+    }
     process_.log.warn_throttled("delivery on route " + due.route,
                                 fmt::format("cannot deliver a stored request because the route was removed or no "
                                             "longer stores requests (attempt {} of {})",

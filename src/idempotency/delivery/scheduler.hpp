@@ -10,13 +10,15 @@
 namespace oncegate::idempotency {
 
 /// Starts one worker's background deliveries and runs them in `tasks`. Not thread-safe.
-class DeliveryScheduler final : public DeliveryQueue {
+class DeliveryScheduler {
  public:
     DeliveryScheduler(Engine& engine, proxy::ProcessContext& process, async::TaskSet& tasks,
                       std::shared_ptr<proxy::WorkerConfig> config, std::size_t workers)
         : engine_(engine), process_(process), tasks_(tasks), config_(std::move(config)), workers_(workers) {}
 
-    void enqueue(QueuedRequest&& message) override { tasks_.spawn(deliver_new(std::move(message))); }
+    /// Starts the background delivery of a request accepted on a `delivery: async` route. If too many deliveries to the
+    /// upstream are already pending, the request stays in the store and is delivered later.
+    void enqueue(QueuedRequest&& message) { tasks_.spawn(deliver_new(std::move(message))); }
     /// Starts a service that polls the store for requests that are due for delivery. Polling does not start until the
     /// configuration has a route that stores requests (`completer` or `delivery: async`).
     void start(async::Services& services, std::chrono::milliseconds interval = std::chrono::seconds(1));
@@ -25,10 +27,17 @@ class DeliveryScheduler final : public DeliveryQueue {
  private:
     /// The requests that this thread holds in memory for one upstream.
     struct Backlog {
-        std::size_t requests = 0;
-        std::uint64_t bytes = 0;
+        std::atomic<int> requests = 0;
+        std::atomic<std::uint64_t> bytes = 0;
     };
-    class BacklogEntry;
+    /// Counts a request in a backlog until it is destroyed.
+    struct BacklogEntry {
+        BacklogEntry(Backlog& backlog, std::uint64_t size) : request(&backlog.requests), bytes(backlog.bytes) {
+            bytes.grow_to(size, UINT64_MAX);
+        }
+        async::CounterGuard request;
+        async::Reservation bytes;
+    };
 
     Backlog& backlog(const config::Route& route) { return backlogs_[config_->config().upstreams[route.upstream].name]; }
     bool is_full(const Backlog& backlog) const;

@@ -5,9 +5,9 @@
 #include <algorithm>
 #include <boost/json/serialize.hpp>
 
+#include "config/format.hpp"
 #include "core/policy/enum_names.hpp"
 #include "core/policy/problem.hpp"
-#include "core/record/scope.hpp"
 #include "idempotency/discovery/page.hpp"
 #include "idempotency/identity.hpp"
 
@@ -24,21 +24,22 @@ json::array to_json_array(const Items& items, Convert convert) {
     return out;
 }
 
+template <class Part>
+json::array part_names(const std::vector<Part>& parts) {
+    return to_json_array(parts, [](const Part& part) { return config::part_name(part); });
+}
+
 json::value or_null(const std::string& text) { return text.empty() ? json::value() : json::value(text); }
 
 json::object key_json(const core::KeyRule& rule) {
-    const auto name = [](const core::KeyLocation& location) {
-        return fmt::format("{}{}{}", to_string(location.kind), location.name.empty() ? "" : ":", location.name);
-    };
-    json::object out{
-        {"from", to_json_array(rule.from, [&](const auto& locations) { return to_json_array(locations, name); })},
-        {"required", rule.required},
-        {"syntax", to_string(rule.syntax)},
-        {"min_length", 1},
-        {"max_length", rule.max_length},
-        {"pattern", or_null(rule.pattern_text)},
-        {"reject_personal_data", rule.reject_personal_data},
-        {"ignore_uuid_case", rule.ignore_uuid_case}};
+    json::object out{{"from", to_json_array(rule.from, part_names<core::KeyLocation>)},
+                     {"required", rule.required},
+                     {"syntax", to_string(rule.syntax)},
+                     {"min_length", 1},
+                     {"max_length", rule.max_length},
+                     {"pattern", or_null(rule.pattern_text)},
+                     {"reject_personal_data", rule.reject_personal_data},
+                     {"ignore_uuid_case", rule.ignore_uuid_case}};
     if (rule.uses_content) {
         out["content_paths"] = to_json_array(rule.content_paths, [](const auto& path) { return path.text(); });
         out["content_window_ms"] = rule.content_window.count();
@@ -48,13 +49,9 @@ json::object key_json(const core::KeyRule& rule) {
 
 json::value fingerprint_json(const core::FingerprintRule& rule) {
     if (rule.off) return nullptr;
-    const auto name = [](const core::FingerprintPart& part) {
-        if (part.name.empty()) return std::string(to_string(part.kind));
-        return fmt::format("{}:{}{}", to_string(part.kind), part.name, part.optional ? "?" : "");
-    };
-    return json::object{{"include", to_json_array(rule.include, name)},
+    return json::object{{"include", part_names(rule.include)},
                         {"body", to_string(rule.body)},
-                        {"ignore", to_json_array(rule.ignore, [](const std::string& pointer) { return pointer; })},
+                        {"ignore", to_json_array(rule.ignore, std::identity())},
                         {"mismatch_status", rule.mismatch_status}};
 }
 
@@ -74,13 +71,11 @@ json::object route_json(const config::Route& route, std::string_view page_url, s
             {"path", route.match.path ? route.match.path->text() : "/**"},
             // The values can be secrets, such as one that a CDN adds to each request.
             {"headers", to_json_array(route.match.headers, [](http::FieldView header) { return header.name; })},
-            {"methods", to_json_array(route.enforced_methods, [](const std::string& method) { return method; })},
+            {"methods", to_json_array(route.enforced_methods, std::identity())},
             {"documentation", custom_page.empty() ? page_url : std::string_view(custom_page)},
             {"signature_header", route.signature ? json::value(route.signature->header) : json::value()},
             {"key", key_json(policy.key)},
-            {"scope",
-             to_json_array(policy.scope,
-                           [](const auto& part) { return core::scope_part_name(part) + (part.optional ? "?" : ""); })},
+            {"scope", part_names(policy.scope)},
             {"fingerprint", fingerprint_json(policy.fingerprint)},
             {"in_flight",
              {{"action", to_string(policy.in_flight.action)},

@@ -73,9 +73,7 @@ bool is_policy_page_request(const http::RequestHead& head) {
 
 Task<void> send_policy_page(proxy::Downstream& client, const config::Config& config) {
     const bool as_json = prefers_json(client.request().fields.combined("Accept").value_or(std::string()));
-    http::ResponseHead head;
-    head.status = 200;
-    head.reason = "OK";
+    auto head = http::response_head(200);
     head.fields.add("Content-Type", as_json ? "application/json" : "text/html; charset=utf-8");
     head.fields.add("Cache-Control", "max-age=60");
     head.fields.add("Vary",

@@ -14,11 +14,6 @@ namespace {
 
 constexpr std::string_view requested_headers_field = "Access-Control-Request-Headers";
 constexpr std::string_view allowed_headers_field = "Access-Control-Allow-Headers";
-constexpr std::size_t max_preflight_body = 1U << 20;
-
-http::Credentials credentials_mode(const config::Cors& cors) {
-    return cors.allow_credentials ? http::Credentials::included : http::Credentials::omitted;
-}
 
 /// Returns the value of Access-Control-Expose-Headers: the headers that scripts may read in addition to the
 /// CORS-safelisted response headers of the Fetch standard.
@@ -64,7 +59,7 @@ std::string allowed_headers(const config::Route& route) {
 
 http::CorsHeaders configured_headers(const config::Route& route, const http::RequestHead& head) {
     http::CorsHeaders headers;
-    headers.credentials = credentials_mode(*route.cors);
+    headers.credentials = route.cors->allow_credentials ? http::Credentials::included : http::Credentials::omitted;
     const auto origin = http::request_origin(head);
     if (!origin) return headers;
     headers.allow_origin =
@@ -106,10 +101,8 @@ bool allows_origin(const http::ResponseHead& response, const http::RequestHead& 
 }
 
 /// Sends a preflight to the route's upstream, and applies the route's header settings to the response.
-Task<SubrequestResult> exchange(const RequestContext& request, http::RequestHead head, telemetry::Timings& timings) {
-    const codec::FetchLimits limits{request.server().timeouts.body_idle, request.response_timeout(),
-                                    max_preflight_body};
-    auto response = co_await subrequest(request, request.route.upstream, std::move(head), limits, timings);
+Task<SubrequestResult> exchange(const RequestContext& request, http::RequestHead head) {
+    auto response = co_await subrequest(request, std::move(head));
     if (response) {
         response->head = http::for_client(response->head, {});
         request.edit_response(response->head);
@@ -119,17 +112,16 @@ Task<SubrequestResult> exchange(const RequestContext& request, http::RequestHead
 
 /// Like exchange(), for a preflight from which the key headers were removed. If it lists no header, it first asks about
 /// Content-Type, because an upstream that copies the list into its response may fail without one.
-Task<SubrequestResult> ask_upstream(const RequestContext& request, http::RequestHead head,
-                                    telemetry::Timings& timings) {
+Task<SubrequestResult> ask_upstream(const RequestContext& request, http::RequestHead head) {
     if (!head.fields.contains(requested_headers_field)) {
         auto with_list = head;
         with_list.fields.add(requested_headers_field, "content-type");
-        auto response = co_await exchange(request, std::move(with_list), timings);
+        auto response = co_await exchange(request, std::move(with_list));
         if (is_unavailable(response) || allows_origin(response->head, head)) co_return response;
         const auto allowed = base::to_lower(response->head.fields.combined(allowed_headers_field).value_or(""));
         if (allowed.find("content-type") != std::string::npos) co_return response;  // The origin was refused.
     }
-    co_return co_await exchange(request, std::move(head), timings);
+    co_return co_await exchange(request, std::move(head));
 }
 
 /// Removes the key headers from Access-Control-Request-Headers, and returns their names.
@@ -170,7 +162,7 @@ std::optional<http::CorsHeaders> cors_fields(ProcessContext& process, const Down
 Task<void> forward_preflight(RequestContext& request, const config::Route& announced) {
     auto head = request.upstream_head();
     const auto key_headers = take_key_headers(head.fields, announced.policy->key);
-    auto response = co_await ask_upstream(request, std::move(head), request.info.upstream);
+    auto response = co_await ask_upstream(request, std::move(head));
 
     auto& cache = request.process.preflights;
     const auto key = cache_key(request.client, announced);
@@ -196,11 +188,7 @@ Task<void> respond_to_preflight(Downstream& client, const config::Route& route) 
     response.cors = configured_headers(route, client.request());
     response.methods = allowed_methods(route, http::preflight_method(client.request()).value_or(std::string_view()));
     response.headers = allowed_headers(route);
-    http::ResponseHead head;
-    head.status = 204;
-    head.reason = "No Content";
-    head.fields = response.fields();
-    co_await client.send(std::move(head), std::string_view());
+    return client.send(http::response_head(204, response.fields()), {});
 }
 
 }  // namespace oncegate::proxy

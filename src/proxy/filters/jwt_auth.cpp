@@ -33,7 +33,7 @@ Rejection token_keys_unavailable() {
 std::vector<const RemoteKeys*> providers_for(const RequestContext& request, std::string_view token) {
     const auto issuer = request.route.jwt->keys.empty() ? base::claimed_issuer(token) : "";
     std::vector<const RemoteKeys*> providers;
-    for (const auto& provider : request.snapshot().remote_keys(request.route_index)) {
+    for (const auto& provider : request.snapshot().route(request.route_index).remote_keys) {
         if (!provider.source().is_issuer || provider.source().url == issuer) providers.push_back(&provider);
     }
     return providers;
@@ -42,7 +42,7 @@ std::vector<const RemoteKeys*> providers_for(const RequestContext& request, std:
 Task<JwtResult> verify_with_refresh(const RequestContext& request, std::string_view token) {
     // The first refresh may only join a fetch that started before the provider published the key.
     constexpr int max_refreshes = 2;
-    const auto& rules = request.snapshot().token_rules(request.route_index);
+    const auto& rules = request.snapshot().route(request.route_index).token_rules;
     const auto providers = providers_for(request, token);
     if (providers.empty() && rules.keys.empty())
         co_return invalid_token("The token's issuer is missing or not allowed");

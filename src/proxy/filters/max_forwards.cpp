@@ -1,6 +1,6 @@
 #include "proxy/filters/max_forwards.hpp"
 
-#include <algorithm>
+#include "base/text/ascii.hpp"
 
 namespace oncegate::proxy {
 
@@ -9,10 +9,6 @@ namespace {
 bool is_sensitive_header(std::string_view name) {
     return base::iequals(name, "Authorization") || base::iequals(name, "Proxy-Authorization") ||
            base::iequals(name, "Cookie") || base::iequals(name, "Idempotency-Key");
-}
-
-bool is_zero(std::string_view digits) {
-    return !digits.empty() && std::all_of(digits.begin(), digits.end(), [](char c) { return c == '0'; });
 }
 
 std::string trace_response_body(const http::RequestHead& head) {
@@ -29,13 +25,11 @@ std::string trace_response_body(const http::RequestHead& head) {
 
 bool max_forwards_exhausted(const http::RequestHead& head) {
     if (head.method != "OPTIONS" && head.method != "TRACE") return false;
-    return is_zero(head.fields.find("Max-Forwards").value_or(""));
+    return base::parse_integer<unsigned>(head.fields.find("Max-Forwards").value_or("")) == 0U;
 }
 
 Task<void> respond_as_final_recipient(Downstream& client) {
-    http::ResponseHead head;
-    head.status = 200;
-    head.reason = "OK";
+    auto head = http::response_head(200);
     std::string body;
     if (client.request().method == "TRACE") {
         head.fields.add("Content-Type", "message/http");

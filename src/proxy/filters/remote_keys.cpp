@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <atomic>
 #include <boost/asio/this_coro.hpp>
-#include <boost/json/value.hpp>
 #include <mutex>
 
 #include "async/counters.hpp"

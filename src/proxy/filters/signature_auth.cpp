@@ -34,7 +34,7 @@ Task<Result<void, Rejection>> authenticate_sender(RequestContext& request, Buffe
         co_return invalid_signature(request, checked.error());
     const auto read = co_await body.read();
     if (!read) co_return read.error();
-    const auto& secrets = request.snapshot().signature_secrets(request.route_index);
+    const auto& secrets = request.snapshot().route(request.route_index).signature_secrets;
     const auto now = signature_time();  // The signature must not expire while the request waits in the queue.
     Result<base::Digest, Error> verified = Error();
     const auto verify = [&](std::string_view bytes) {
@@ -59,7 +59,7 @@ Task<std::optional<http::RequestHead>> head_for_delivery(const RouteContext& req
     const auto& rule = request.route.signature;
     // The signature header is absent if the route's `headers.request.remove` lists it.
     if (!rule || scheme != scheme_of(*rule) || !head.fields.contains(rule->header)) co_return std::move(head);
-    const auto& secrets = request.snapshot().signature_secrets(request.route_index);
+    const auto& secrets = request.snapshot().route(request.route_index).signature_secrets;
     const auto sign = [&](std::string_view bytes) {
         core::renew_signature(*rule, secrets, head.fields, bytes, signature_time());
     };
