@@ -57,7 +57,7 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
     // A request for the new target cannot use the key until the redirect is in the store.
     if (finished.disposition == core::Disposition::complete && finished.write == Finished::Write::deferred &&
         result.response && result.response->outcome().redirects_elsewhere)
-        reply = proxy::rejection(core::ProblemKind::store_unavailable);
+        reply = unrecorded_redirect();
     // The new target has another content key, so its record cannot conflict with a copy of this request.
     if (!keyed.identity.is_content && is_redirect(request, reply, finished))
         reply = co_await record_redirect(engine, keyed, std::move(reply));

@@ -86,12 +86,16 @@ bool is_redirect(const proxy::RequestContext& request, const Reply& reply, const
            (finished.disposition == core::Disposition::release || finished.disposition == core::Disposition::unknown);
 }
 
+proxy::Rejection unrecorded_redirect() {
+    return proxy::rejection(core::ProblemKind::store_unavailable,
+                            "The upstream's redirect could not be recorded. Retry with the same key.");
+}
+
 Task<Reply> record_redirect(Engine& engine, const KeyedRequest& keyed, Reply reply) {
     const bool is_recorded = co_await store_redirect(engine, keyed, std::get<FirstResponse>(reply));
     if (is_recorded || keyed.request.route.policy->store_down == core::StoreDown::pass) co_return std::move(reply);
     // Without the record, a retry would be told to use a new key after the new target has executed it.
-    co_return proxy::rejection(core::ProblemKind::store_unavailable,
-                               "The upstream's redirect could not be recorded. Retry with the same key.");
+    co_return unrecorded_redirect();
 }
 
 bool may_be_redirected(const core::Policy& policy, const Comparison& comparison, const Compared& compared) {

@@ -9,6 +9,9 @@ namespace oncegate::idempotency {
 /// Returns true if `reply` is a redirect that has not become the record of the key.
 bool is_redirect(const proxy::RequestContext& request, const Reply& reply, const Finished& finished);
 
+/// Returns the error that replaces a redirect. The upstream has received the request and may have executed it.
+proxy::Rejection unrecorded_redirect();
+
 /// Stores the redirect in `reply` as a completed record. Returns `reply`, or an error if the store failed.
 ///
 /// The record has its own ID, so that the key stays free for the new target. If the new target is in another scope, the
