@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "core/record/redirect.hpp"
-#include "core/record/scope.hpp"
 #include "simulation/world.hpp"
 
 namespace oncegate::simulation {
@@ -102,43 +101,118 @@ void check_recorded_first(const Response& response, const Message& message) {
 void check_replay(const ClientRequest& request, const Response& response) {
     const auto& scenario = world().scenario;
     const auto& record = *response.attempt->record;
-    expect(record.finished_by == response.attempt && record.last_sent == response.attempt, request.key,
+    expect(record.finished_by == response.attempt && record.last_sent == response.attempt, request.id.key,
            "invariant 4: response {} was replayed, but it is not the result of the record's last attempt",
            response.index);
-    expect(scenario.kind != Kind::content || response.status < 520, request.key,
+    expect(scenario.kind != Kind::content || response.status < 520, request.id.key,
            "response {} was replayed, although its status leaves the outcome unknown", response.index);
+    expect(!response.attempt->is_refused, request.id.key, "response {} was replayed, although it refused the request",
+           response.index);
     auto valid_until = *record.finished + scenario.ttl;
     if (record.removed) valid_until = std::min(valid_until, *record.removed + scenario.cache_max_age);
     // A request can share the result of a read that another request started earlier.
     const bool was_paused = request.instance->paused_until() >= request.started;
     const auto read_time = request.instance->is_undisturbed_since(request.started) ? 10ms : scenario.store_timeout;
-    expect(was_paused || request.started <= valid_until + read_time, request.key,
+    expect(was_paused || request.started <= valid_until + read_time, request.id.key,
            "response {} was replayed after its record had expired or was released", response.index);
+}
+
+/// Counts the situations in which `request` received a replay.
+void count_replay(const Key& key, const ClientRequest& request, const Message& message) {
+    const auto& scenario = world().scenario;
+    const bool has_key = scenario.kind != Kind::content;
+    reach(Reached::replay);
+    reach(Reached::replayed_redirect, message.status() == 307);
+    reach(Reached::second_route, key.route == second_route);
+    reach(Reached::shared_key_name, has_key && key.has_namesake);
+    reach(scenario.has_random_keys() ? Reached::random_key : Reached::guessable_key, has_key);
+    reach(Reached::refreshed_token_replayed, key.versions.size() > 1 && request.version > 0);
+    reach(Reached::content_replay, !has_key);
+    reach(Reached::separated_visitor, !scenario.visitor_field.empty());
+    reach(Reached::obeyed_retry_after, request.follows_retry_after);
+    reach(Reached::refreshed_replay, message.field("idempotency-refreshed") == "true");
+    reach((request.id.payload & opaque_body) != 0 ? Reached::opaque_body : Reached::compressed_body,
+          (request.id.payload & opaque_body) != 0 || key.is_compressed);
+}
+
+/// Returns the number at `offset` in the trace ID of a record. See request_text().
+int trace_part(const core::Record& record, std::size_t offset) {
+    return std::stoi(std::string(record.trace.trace().substr(offset, 16)), nullptr, 16) - 1;
 }
 
 }  // namespace
 
 std::string Response::body() const {
+    if (!text.empty()) return text;
     // The period is not a divisor of a chunk size, so that misplaced chunks are detected.
-    auto text = fmt::format("response {:03};", index);
-    const auto size = std::max(body_bytes, text.size());
-    while (text.size() < size) text += text;
-    text.resize(size);
-    return text;
+    auto bytes = fmt::format("response {:03};", index);
+    const auto size = std::max(body_bytes, bytes.size());
+    while (bytes.size() < size) bytes += bytes;
+    bytes.resize(size);
+    return bytes;
 }
 
-Checker::Checker(Kind kind, int key_count) {
-    for (int index = 0; index < key_count; ++index) {
+void Checker::create_keys() {
+    const auto& scenario = world().scenario;
+    const bool is_content = scenario.kind == Kind::content;
+    for (int index = 0; index < scenario.keys; ++index) {
         auto& key = keys.emplace_back();
         key.index = index;
-        key.name = fmt::format("key-{}", index);
-        key.id = core::make_record_id({{"route", "pay"}}, key.name);
-        key.entity = chance(20) ? 1 : 0;
-        key.sequence = index / 2 + random_between(0, 1);
+        key.caller = is_content ? index : index % 2;
+        key.name = make_key_name(index);
+        // Callers without keys send equal bodies.
+        key.label = is_content ? "order" : fmt::format("order-{}", index);
+        key.entity = !is_content && chance(20) ? 1 : 0;
+        key.sequence = is_content ? 0 : index / 2 + random_between(0, 1);
         key.has_large_request = chance(4);
-        key.awaits_id = kind == Kind::content;
-        if (key.awaits_id) key.sequence = 0;  // Different callers then send equal bodies.
+        key.is_compressed = chance(15);
+        if (scenario.lookup == Lookup::label && chance(35)) key.label = protected_label;
+        key.needs_slash = scenario.redirect_rate > 0 && !scenario.stores_requests() && !is_content &&
+                          scenario.lookup == Lookup::key && chance(40);
+        if (scenario.kind == Kind::ordered || scenario.is_overloaded) continue;
+
+        if (index % 2 == 1 && chance(60)) {
+            auto& other = key_at(index - 1);
+            key.name = other.name;
+            key.has_namesake = other.has_namesake = true;
+            if (scenario.shares_records() || chance(30)) {
+                key.caller = other.caller;
+                key.route = second_route;
+            }
+        } else if (chance(8)) {
+            key.route = observed_route;
+        } else if (is_content && chance(40)) {
+            const auto last = static_cast<int>(unprotected_writes.size()) - 1;
+            key.unprotected = &unprotected_writes.at(static_cast<std::size_t>(random_between(0, last)));
+            // The authorization service identifies every caller.
+            if (scenario.scope == KeyScope::verified && !key.unprotected->field.empty()) key.unprotected = nullptr;
+        }
     }
+}
+
+bool Checker::pin_record() {
+    if (world().scenario.ttl != 1h || world().scenario.kind == Kind::content) return false;
+    const auto found = std::ranges::find_if(keys, [](const Key& key) {
+        return key.route == main_route && key.snapshot.is_finished() && key.operator_calls.empty();
+    });
+    if (found == keys.end() || !has_stored_routes()) return false;
+    found->is_pinned = true;
+    return true;
+}
+
+const ClientRequest& Checker::on_client_request(ClientRequest request) {
+    auto& key = key_at(request.id.key);
+    note(key.index, "client -> {}: {}{}", request.instance->name, request.id.text(),
+         request.version > 0 ? ", refreshed" : "");
+    // A request for either target of a key can meet the record of the other.
+    for (auto* each : {&key, key.next, key.previous}) {
+        if (each == nullptr) continue;
+        each->payloads.insert(request.id.payload);
+        each->callers.insert(request.id.caller);
+        each->versions.insert(request.version);
+    }
+    if (request.awaited != nullptr && request.awaited->removed) request.awaited = nullptr;
+    return requests_[request.id.text()] = request;
 }
 
 const Key* Checker::follow_redirect(int key) {
@@ -149,32 +223,50 @@ const Key* Checker::follow_redirect(int key) {
     auto& next = keys.emplace_back();
     next.index = static_cast<int>(keys.size()) - 1;
     next.name = first.name;
+    next.label = first.label;
+    next.route = first.route;
+    next.payloads = first.payloads;
+    next.callers = first.callers;
+    next.versions = first.versions;
     next.id = core::next_target_id(first.id);
     next.previous = &first;
     note(all_keys, "key-{} stands for {} at {}", next.index, first.name, new_target);
     return first.next = &next;
 }
 
-Response& Checker::add_response(int key, Attempt* attempt, int status) {
-    if (status == 307) keys[static_cast<std::size_t>(key)].is_redirected = true;
-    if (attempt != nullptr) attempt->record->status = status;
-    return responses_.emplace_back(Response{static_cast<int>(responses_.size()), key, attempt, status});
+Response& Checker::add_response(int key, int caller, int status) {
+    if (status == 307) key_at(key).is_redirected = true;
+    return responses_.emplace_back(Response{static_cast<int>(responses_.size()), key, caller, nullptr, status});
+}
+
+Response& Checker::add_response(Attempt& attempt, int status) {
+    auto& response = add_response(attempt.key, requests_.at(attempt.request_id).id.caller, status);
+    response.attempt = &attempt;
+    attempt.record->status = status;
+    return response;
 }
 
 /// Returns null for the record under which an unknown outcome stays listed after its content key was used again, and
 /// for the copy of a redirect that did not finish its key.
 Key* Checker::find_key(const core::RecordId& id) {
     if (const auto found = std::ranges::find(keys, id, &Key::id); found != keys.end()) return &*found;
-    if (world().scenario.kind != Kind::content) {
+    const auto record = read_store(id).record;
+    if (!record) return nullptr;
+    if (record->trace == http::SpanContext()) {
         expect(std::ranges::any_of(keys, &Key::is_redirected), all_keys,
                "an instance wrote a record that belongs to no key");
         return nullptr;
     }
-    const auto record = read_store(id).record;
-    auto* key = record ? &keys.at(std::stoul(std::string(record->trace.trace()), nullptr, 16) - 1) : nullptr;
-    if (key == nullptr || !std::exchange(key->awaits_id, false)) return nullptr;
-    key->id = id;
-    return key;
+    auto& key = key_at(trace_part(*record, 16));
+    expect(key.route != observed_route, key.index, "a route with mode: observe wrote a record");
+    if (key.unprotected != nullptr) return nullptr;  // A replay of this record will be reported.
+    if (key.id == core::RecordId()) {
+        key.id = id;
+        return &key;
+    }
+    expect(world().scenario.kind == Kind::content, key.index,
+           "a retry claimed a second record, so the request can be executed twice");
+    return nullptr;
 }
 
 void Checker::on_write(const core::RecordId& id, Instance& instance, std::string_view call) {
@@ -224,7 +316,7 @@ Attempt& Checker::add_attempt(Key& key, const core::Record& record, Instance& in
                    "a finished key was claimed again before its ttl and tombstone had expired");
             if (now() >= earliest_reuse(key.records.back())) reach(Reached::expiry);
         }
-        key.records.push_back({now()});
+        key.records.push_back({now(), record.trace != http::SpanContext() ? trace_part(record, 0) : key.caller});
     }
     return key.attempts.emplace_back(
         Attempt{key.index, &key.records.back(), &instance, record.owner, now(), record.attempt > 1});
@@ -254,9 +346,8 @@ void Checker::check_discard(const Key& key) const {
 }
 
 Attempt& Checker::on_request_head(Instance& instance, const Message& request) {
-    const auto name = request.field(world().scenario.kind == Kind::content ? "authorization" : "idempotency-key");
-    auto& first = keys.at(std::stoul(name.substr(name.find('-') + 1)));
-    auto& key = request.start_line.find(new_target) == std::string::npos ? first : *first.next;
+    const auto id = RequestId::of(request);
+    auto& key = key_at(id.key);
     const auto number = std::max(1UL, std::stoul("0" + request.field("idempotency-attempt")));
     note(key.index, "{} -> upstream: {}, attempt {}", instance.name, request.field("x-request-id"), number);
 
@@ -268,8 +359,9 @@ Attempt& Checker::on_request_head(Instance& instance, const Message& request) {
            "invariant 2: the request was sent without a valid lease; the store has {}", describe(snapshot));
     expect(!attempt->sent, key.index, "invariant 3: the request was sent twice under one claim");
     attempt->sent = now();
-    attempt->request_id = request.field("x-request-id");
-    attempt->payload = std::stoi(request.field("x-request-id").substr(attempt->request_id.find('p') + 1));
+    attempt->request_id = id.text();
+    attempt->payload = id.payload;
+    expect(id.caller == attempt->record->caller, key.index, "the request was sent under another caller's record");
     attempt->record->last_sent = attempt;
     return *attempt;
 }
@@ -286,7 +378,11 @@ void Checker::on_probe(int key) const {
 
 /// Invariant 3: a request that may have been executed is sent again only as the policy or an operator allows.
 void Checker::on_execution(Attempt& attempt) {
-    const auto& key = keys[static_cast<std::size_t>(attempt.key)];
+    const auto& key = key_at(attempt.key);
+    const auto& request = requests_.at(attempt.request_id);
+    expect(request.refusal.empty(), key.index, "{} was executed after it was refused with {}", attempt.request_id,
+           request.refusal);
+    check_retry_after(key, request);
     for (const auto& earlier : key.attempts) {
         if (!earlier.is_executed) continue;
         const auto& [first, second] = std::minmax(
@@ -301,7 +397,24 @@ void Checker::on_execution(Attempt& attempt) {
     }
     if (world().scenario.kind == Kind::ordered) check_order(attempt);
     if (key.previous != nullptr) reach(Reached::followed_redirect);
+    reach(Reached::corrected_path, (attempt.payload & trailing_slash) != 0);
     attempt.is_executed = true;
+}
+
+/// If an unknown outcome becomes known while a client waits for Retry-After, the client's retry must not execute. For a
+/// request without a key, this is stricter than invariant 3, because the wait is longer than the content window.
+void Checker::check_retry_after(const Key& key, const ClientRequest& request) const {
+    const auto* record = request.awaited;
+    if (record == nullptr || !record->finished || *record->finished >= request.started) return;
+    const bool is_content = world().scenario.kind == Kind::content;
+    // A copy that reads the unknown outcome after the blocking period removes the record, even if it is finished by
+    // then.
+    const auto last_sent = record->last_sent != nullptr ? *record->last_sent->sent : record->created;
+    const bool has_expired = is_content
+                                 ? !record->was_unknown || *record->finished >= last_sent + longest_lease - rounding
+                                 : now() >= earliest_reuse(*record);
+    expect(has_expired || operator_released_since(key, record->created), key.index,
+           "{} obeyed Retry-After and was executed twice", request.id.text());
 }
 
 void Checker::check_order(const Attempt& attempt) const {
@@ -341,23 +454,35 @@ void Checker::on_response_sent(const Response& response) {
 }
 
 void Checker::on_client_response(const ClientRequest& request, const Message& message) {
-    auto& key = keys[static_cast<std::size_t>(request.key)];
+    auto& key = key_at(request.id.key);
     const bool is_replay = message.field("idempotent-replayed") == "true";
-    const auto index = message.field("x-response");
+    // The element of a list has none of the list's headers.
+    const auto index = message.field("x-response") + json_member(message.body, "element");
     const auto* response = index.empty() ? nullptr : &responses_.at(std::stoul(index));
     const auto identity = response != nullptr ? "response " + index : json_member(message.body, "code");
-    note(key.index, "{} -> client: {}: {} {}{}", request.instance->name, request.id, message.status(), identity,
+    note(key.index, "{} -> client: {}: {} {}{}", request.instance->name, request.id.text(), message.status(), identity,
          is_replay ? ", replayed" : "");
 
     if (response != nullptr) check_content(request, *response, message);
     if (response == nullptr && !is_replay) check_error(request, message);
+    if (key.is_forwarded_always()) {
+        expect(!is_replay && (response == nullptr || response->request_id == request.id.text()), key.index,
+               "{} is not a copy, but it was answered with a replay", request.id.text());
+        if (response == nullptr || ++key.forwarded_writes == 1) return;
+        reach(key.unprotected == nullptr       ? Reached::observed_write
+              : key.unprotected->field.empty() ? Reached::state_setting_write
+                                               : Reached::anonymous_visitor);
+        return;
+    }
+    if (is_replay) count_replay(key, request, message);
+    // These responses are not the recorded result of the key, or have only its status and Location.
+    if (message.field("idempotency-refreshed") == "true") return;
+    if (response != nullptr ? response->corrects_path : message.status() == 307) return;
     if (message.status() == 202 && !key.acknowledged) key.acknowledged = now();
     const auto* attempt = response != nullptr ? response->attempt : nullptr;
     if (attempt != nullptr && is_replay) check_replay(request, *response);
     if (attempt != nullptr && !is_replay && response->is_result) check_recorded_first(*response, message);
 
-    if (is_replay) reach(Reached::replay);
-    if (is_replay && message.status() == 307) reach(Reached::replayed_redirect);
     if (is_replay || (attempt != nullptr && is_presented_as_recorded(*response, message))) key.results.insert(identity);
     const auto finished = std::ranges::count_if(key.records, [](const auto& record) { return bool(record.finished); });
     expect(std::ssize(key.results) <= finished, key.index,
@@ -365,9 +490,12 @@ void Checker::on_client_response(const ClientRequest& request, const Message& me
 }
 
 void Checker::check_content(const ClientRequest& request, const Response& response, const Message& message) const {
-    expect(response.key == request.key && (!response.attempt || response.attempt->payload == request.payload),
-           request.key, "the client received response {}, which belongs to a different request", response.index);
-    expect(message.status() == response.status && message.body == response.body(), request.key,
+    expect(response.caller == request.id.caller, request.id.key,
+           "the client received response {}, which belongs to another caller", response.index);
+    expect(response.key == request.id.key && (!response.attempt || response.attempt->payload == request.id.payload),
+           request.id.key, "{} is not a copy, but it received response {}, which belongs to a different request",
+           request.id.text(), response.index);
+    expect(message.status() == response.status && message.body == response.body(), request.id.key,
            "the client received a modified or incomplete copy of response {}", response.index);
     if (!message.field("transfer-encoding").empty()) reach(Reached::streamed_response);
     if (message.body.size() > 256U << 10) reach(Reached::large_response);
@@ -375,23 +503,61 @@ void Checker::check_content(const ClientRequest& request, const Response& respon
 
 /// Invariant 3: the errors that describe the outcome of a request must be true.
 void Checker::check_error(const ClientRequest& request, const Message& message) {
-    auto& key = keys[static_cast<std::size_t>(request.key)];
+    auto& key = key_at(request.id.key);
     const auto code = json_member(message.body, "code");
     if (code == R"("key-expired")") reach(Reached::tombstone);
     // An instance may still know an earlier record of the key, which was released.
     if (code == R"("key-reused")" && key.previous != nullptr)
-        expect(key.previous->records.size() > 1, key.previous->index, "{} followed a redirect and was rejected",
-               request.id);
-    if (world().scenario.stores_requests()) return;  // A background delivery can send the same request.
-    if (code == R"("upstream-unreachable")" || code == R"("overloaded")") {
-        expect(std::ranges::count(key.attempts, request.id, &Attempt::request_id) == 0, key.index,
-               "invariant 3: the client was told that {} was not sent", request.id);
+        expect(key.previous->records.size() > 1 || key.payloads.size() > 1, key.previous->index,
+               "{} followed a redirect and was rejected", request.id.text());
+    const bool reports_difference =
+        code == R"("key-reused")" || (code == R"("bad-request")" && message.status() == 400);
+    expect(!reports_difference || key.payloads.size() > 1 || key.previous != nullptr, key.index,
+           "{} was rejected, although all requests with its key are equal", request.id.text());
+    if (code == R"("credentials-mismatch")") {
+        const auto& scenario = world().scenario;
+        const bool is_refresh_compared =
+            !scenario.credentials->survives_refresh && scenario.scope != KeyScope::verified;
+        expect(key.callers.size() > 1 || (key.versions.size() > 1 && is_refresh_compared), key.index,
+               "{} was rejected, although it has the credentials of its record", request.id.text());
+        reach(key.callers.size() > 1 ? Reached::other_caller : Reached::refreshed_token_refused);
     }
+    reach(Reached::protected_label, key.label == protected_label && code == R"("outcome-unknown")");
+    check_refusal(request, message);
+    if (world().scenario.stores_requests()) return;  // A background delivery can send the same request.
     if (code == R"("outcome-unknown")") {
         const bool is_possible = std::ranges::any_of(key.attempts, [](const Attempt& attempt) {
             return (attempt.sent && !attempt.is_refused) || !attempt.instance->is_undisturbed_since(attempt.claimed);
         });
         expect(is_possible, key.index, "invariant 3: the key is held although the request cannot have been processed");
+    }
+}
+
+/// A request that an error describes as not executed has not been executed, and will not be.
+void Checker::check_refusal(const ClientRequest& request, const Message& message) {
+    const auto says = [&](std::string_view text) { return message.body.find(text) != std::string::npos; };
+    const auto& key = key_at(request.id.key);
+    const auto id = request.id.text();
+    const auto code = json_member(message.body, "code");
+    const bool is_overloaded = code == R"("overloaded")";
+    const bool is_unsent = is_overloaded || code == R"("upstream-unreachable")";
+    const bool is_store_error = code == R"("store-unavailable")";
+    reach(Reached::storage_refusal, says("no space"));
+    reach(Reached::scope_refusal, is_overloaded && message.status() == 429);
+    reach(Reached::throttle_refusal, says("overloaded or failing"));
+    reach(Reached::budget_refusal,
+          is_overloaded && message.status() == 503 && !says("overloaded or") && !says("key could"));
+    if (!is_unsent && !says("not processed") && !says("not executed") && !says("not forward") &&
+        code != R"("in-flight")" && code != R"("outcome-unknown")" && code != R"("key-reused")" &&
+        code != R"("not-replayable")")
+        return;
+    // The request can have been stored for background delivery before such an error.
+    if (world().scenario.stores_requests() && (is_unsent || is_store_error)) return;
+    requests_.at(id).refusal = code;
+    for (const auto& attempt : key.attempts) {
+        if (attempt.request_id != id) continue;
+        expect(!attempt.is_executed, key.index, "{} was executed, but it was refused with {}", id, code);
+        expect(!is_unsent, key.index, "invariant 3: the client was told that {} was not sent", id);
     }
 }
 

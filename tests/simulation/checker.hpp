@@ -11,6 +11,7 @@
 
 #include "simulation/database.hpp"
 #include "simulation/network.hpp"
+#include "simulation/requests.hpp"
 #include "simulation/scenario.hpp"
 
 namespace oncegate::simulation {
@@ -20,6 +21,7 @@ struct Attempt;
 /// A record from its creation to its removal. A key has a new record after a release or an expiry.
 struct RecordLife {
     Time created{};
+    int caller = 0;                  ///< Whose request created the record.
     std::optional<Time> finished{};  ///< When the record became completed or not replayable.
     const Attempt* finished_by = nullptr;
     std::optional<Time> removed{};  ///< When the finished record was deleted or replaced.
@@ -52,23 +54,29 @@ struct Attempt {
 struct Response {
     int index = 0;
     int key = 0;
-    Attempt* attempt = nullptr;  ///< Null for the response to a probe and for one that the operator supplied.
+    int caller = 0;              ///< The only caller who may receive the response.
+    Attempt* attempt = nullptr;  ///< Null unless the response is for a request that was sent under a claim.
     int status = 0;
     std::size_t body_bytes = 0;
     bool is_result = false;  ///< The policy finishes the record with this response.
     bool may_be_streamed = false;
     bool is_replayable = true;
     bool is_late = false;
+    bool corrects_path = false;  ///< A redirect that adds a slash and precedes any effect.
+    std::string text{};          ///< If set, it replaces the generated body.
+    std::string request_id{};    ///< Set for a write that the proxy must forward every time.
 
     std::string body() const;
 };
 
 struct ClientRequest {
-    int key = 0;
-    int payload = 0;  ///< Requests with different payloads have different fingerprints.
-    std::string id;
+    RequestId id;
+    int version = 0;  ///< Of the credentials.
     Instance* instance = nullptr;
     Time started{};
+    bool follows_retry_after = false;
+    const RecordLife* awaited = nullptr;  ///< The record whose unknown outcome was the reason for Retry-After.
+    std::string refusal{};                ///< The code of an error that said that the request was not executed.
 };
 
 /// A call of the admin API that changes a record.
@@ -80,33 +88,51 @@ struct OperatorCall {
     bool is_rejected = false;
 };
 
+/// One operation of one caller on one route. Several of them can have the same idempotency key.
 struct Key {
     int index = 0;
     std::string name;
-    core::RecordId id{};
-    bool awaits_id = false;  ///< The ID of a content key is known only after its first claim.
+    std::string label;
+    std::string_view route = main_route;
+    int caller = 0;
+    bool has_namesake = false;  ///< Another caller or route has a key with this name.
+    const UnprotectedWrite* unprotected = nullptr;
+    core::RecordId id{};  ///< Known after the first claim.
     int entity = 0;
     int sequence = 0;
     bool has_large_request = false;
+    bool is_compressed = false;
+    bool needs_slash = false;    ///< The upstream redirects a request that lacks the trailing slash.
+    bool is_pinned = false;      ///< The operator must not remove the record.
     bool is_redirected = false;  ///< The upstream has answered a request with 307.
     /// The same idempotency key at `new_target`. It has its own record, so the checker treats it as another key.
     Key* next = nullptr;
-    const Key* previous = nullptr;  ///< The inverse of `next`.
+    Key* previous = nullptr;  ///< The inverse of `next`.
 
     Snapshot snapshot;  ///< The state after the latest write.
     std::deque<RecordLife> records;
     std::deque<Attempt> attempts;
     std::deque<OperatorCall> operator_calls;
+    std::set<int> payloads, callers, versions;  ///< The values that clients have sent.
+    int forwarded_writes = 0;
     std::set<std::string> results;  ///< The different recorded responses that clients have received.
     std::optional<Time> acknowledged;
     bool is_discarded = false;
     bool has_expired_dead_letter = false;
+
+    bool is_forwarded_always() const { return unprotected != nullptr || route == observed_route; }
 };
 
 class Checker {
  public:
-    Checker(Kind kind, int key_count);
+    /// Creates the keys of the scenario. Calls the random functions.
+    void create_keys();
+    /// Returns true if the main route has a record that will remain until the end of the run, so that the route check
+    /// must refuse other record IDs. Keeps the operator from removing that record.
+    bool pin_record();
 
+    /// Called before a client sends a request. Returns a copy that remains valid.
+    const ClientRequest& on_client_request(ClientRequest request);
     /// Called after `instance` has run the store call `call` on a record.
     void on_write(const core::RecordId& id, Instance& instance, std::string_view call);
     /// Called at the write that gives the upstream the head of a keyed request. Returns the request's attempt.
@@ -123,7 +149,8 @@ class Checker {
     /// Returns the key at `new_target` if the record of `key` holds a redirect, and null otherwise.
     const Key* follow_redirect(int key);
 
-    Response& add_response(int key, Attempt* attempt, int status);
+    Response& add_response(int key, int caller, int status);
+    Response& add_response(Attempt& attempt, int status);
 
     struct Unfinished {
         int key;
@@ -131,6 +158,8 @@ class Checker {
     };
     /// Returns work that the instances or the operator have yet to finish. Reports a violation if a message was lost.
     std::optional<Unfinished> find_unfinished() const;
+
+    Key& key_at(int index) { return keys.at(static_cast<std::size_t>(index)); }
 
     std::deque<Key> keys;
 
@@ -142,8 +171,11 @@ class Checker {
     void check_discard(const Key& key) const;
     void check_content(const ClientRequest& request, const Response& response, const Message& message) const;
     void check_error(const ClientRequest& request, const Message& message);
+    void check_refusal(const ClientRequest& request, const Message& message);
+    void check_retry_after(const Key& key, const ClientRequest& request) const;
 
     std::deque<Response> responses_;
+    std::map<std::string, ClientRequest> requests_;  ///< By RequestId::text().
 };
 
 /// Returns the value of the first string or number member `name` in `json`, with its quotes, or an empty string.

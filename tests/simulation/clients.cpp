@@ -12,7 +12,10 @@ bool client_fault() { return world().injects(world().scenario.client_fault_rate)
 
 bool is_final(const Message& response) {
     const auto code = json_member(response.body, "code");
-    if (code == R"("not-replayable")" || code == R"("key-expired")" || code == R"("key-reused")") return true;
+    for (const auto* last : {"not-replayable", "key-expired", "key-reused", "credentials-mismatch"}) {
+        if (code == fmt::format("\"{}\"", last)) return true;
+    }
+    if (code == R"("bad-request")") return response.status() == 400;
     return response.field("idempotent-replayed") == "true" || response.status() < 300 || response.status() == 500;
 }
 
@@ -22,6 +25,7 @@ std::string record_path(const Key& key) { return fmt::format("/v1/records/{:02x}
 void change_record(Key& key, const std::string& record) {
     const auto state = json_member(record, "state");
     const bool is_dead_letter = state == R"("undelivered")";
+    if (key.is_pinned) return;
     auto& call = key.operator_calls.emplace_back();
     call.started = now();
     call.action = state == R"("unknown")" ? one_of({"release", "resolve"}) : "release";
@@ -33,7 +37,7 @@ void change_record(Key& key, const std::string& record) {
     if (call.action == "redeliver") call.allows_duplicate = chance(30) || !world().injects(100);
     if (call.allows_duplicate) body += R"(,"maybe_executed":true)";
     if (call.action == "resolve") {
-        const auto& response = world().checker.add_response(key.index, nullptr, 200);
+        const auto& response = world().checker.add_response(key.index, key.records.back().caller, 200);
         body += fmt::format(R"(,"status":200,"headers":{{"X-Response":"{}"}},"body_text":"{}")", response.index,
                             response.body());
     }
@@ -52,6 +56,7 @@ void change_record(Key& key, const std::string& record) {
 }
 
 void inspect_record(Key& key) {
+    if (key.records.empty()) return;
     call_admin_api("GET " + record_path(key), "", [&key](const Message* response) {
         if (response == nullptr || response->status() != 200) return;
         const auto state = json_member(response->body, "state");
@@ -66,35 +71,31 @@ void inspect_record(Key& key) {
 
 }  // namespace
 
-Client::Client(int number, const Key& key, Time start) : number_(number), key_(&key) {
-    if (!world().scenario.is_async() && world().scenario.kind != Kind::content && chance(8)) payload_ = 1;
+Client::Client(int number, const Key& key, Time start)
+    : key_(&key), id_{key.index, key.caller, number}, obeys_retry_after_(chance(world().scenario.obedience_rate)) {
+    const auto& scenario = world().scenario;
+    if (!scenario.is_async() && scenario.kind != Kind::content && chance(8)) id_.payload = other_amount;
+    // The proxy finds neither an exposed key nor a label in an opaque body.
+    const bool may_be_opaque = scenario.key_format != KeyFormat::exposed && scenario.lookup == Lookup::key &&
+                               scenario.kind != Kind::content && scenario.kind != Kind::ordered;
+    if (may_be_opaque && chance(key.index == 0 ? 30 : 2)) id_.payload = opaque_body;
+    const bool is_anonymous = key.unprotected != nullptr && !key.unprotected->field.empty();
+    if (is_anonymous || (scenario.shares_records() && chance(10))) id_.caller = 100 + number;
+    if (scenario.allows_refresh() && chance(10)) version_ = 1;
     after(start, [this] { send(); });
-}
-
-std::string Client::request_text(const ClientRequest& request) const {
-    // The proxy sends a large body from a separate coroutine.
-    const std::string padding(key_->has_large_request ? 70'000 : 0, ' ');
-    const auto body = fmt::format(R"({{"entity":"e{}","sequence":{},"amount":{}{}}})", key_->entity, key_->sequence,
-                                  request.payload, padding);
-    // The checker learns the record ID of a content key from the trace ID.
-    const auto identity = world().scenario.kind == Kind::content
-                              ? fmt::format("Authorization: Bearer {}\r\ntraceparent: 00-{:032x}-{:016x}-00",
-                                            key_->name, key_->index + 1, 1)
-                              : fmt::format("Idempotency-Key: \"{}\"", key_->name);
-    return fmt::format(
-        "POST {} HTTP/1.1\r\nHost: api.test\r\n{}\r\nX-Request-Id: {}\r\n"
-        "Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{}",
-        key_->previous != nullptr ? new_target : first_target, identity, request.id, body.size(), body);
 }
 
 void Client::send() {
     auto& instance = world().any_instance();
-    auto* link = instance.connect(Instance::Port::proxy);
+    // The proxy compares the addresses of requests without a key, and keeps its budgets and throttles by address.
+    const bool has_own_address = world().scenario.kind != Kind::content && !world().scenario.is_overloaded;
+    auto* link = instance.connect(Instance::Port::proxy, fmt::format("10.0.0.{}", has_own_address ? id_.caller : 1));
     if (link == nullptr) return retry();
-    const ClientRequest request{key_->index, payload_, fmt::format("c{}r{}p{}", number_, ++tries_, payload_), &instance,
-                                now()};
-    note(key_->index, "client -> {}: {}", instance.name, request.id);
-    auto text = request_text(request);
+    id_.key = key_->index;
+    ++id_.number;
+    const auto& request = world().checker.on_client_request(
+        {id_, version_, &instance, now(), std::exchange(has_waited_, false), std::exchange(awaited_, nullptr)});
+    auto text = request_text(*key_, id_, version_);
     Time timeout = 5s;
     if (client_fault()) {
         const int variant = random_between(1, 8);
@@ -105,30 +106,74 @@ void Client::send() {
             after(random_between(0s, 6s), [link] { link->set_window(Link::unlimited); });
         }
     }
-    exchange(*link, text, timeout, [this, request](const Message* response) {
-        if (response != nullptr) {
-            world().checker.on_client_response(request, *response);
-        } else {
-            note(key_->index, "client: {} ended without a response", request.id);
-        }
-        if (response != nullptr && response->status() == 307 && world().scenario.follows_redirects() && chance(60)) {
-            if (const auto* next = world().checker.follow_redirect(key_->index)) {
-                key_ = next;
-                return after(random_between(0ms, 5ms), [this] { send(); });
-            }
-        }
-        is_done_ = (response != nullptr && is_final(*response)) || (client_fault() && chance(20));
-        if (!is_done_) retry();
+    exchange(*link, text, timeout, [this, &request](const Message* response) {
+        if (response != nullptr) return on_response(request, *response);
+        note(key_->index, "client: {} ended without a response", request.id.text());
+        retry();
     });
 }
 
+void Client::on_response(const ClientRequest& request, const Message& response) {
+    const auto& scenario = world().scenario;
+    world().checker.on_client_response(request, response);
+    if (scenario.allows_refresh() && chance(response.field("set-cookie").empty() ? 2 : 50)) version_ = 1;
+    const bool corrects_path = response.status() == 307 && response.field("location").ends_with('/');
+    if (corrects_path && chance(80)) {
+        id_.payload |= trailing_slash;
+        return after(random_between(0ms, 5ms), [this] { send(); });
+    }
+    if (response.status() == 307 && !corrects_path && scenario.follows_redirects() && chance(60)) {
+        if (const auto* next = world().checker.follow_redirect(key_->index)) {
+            key_ = next;
+            return after(random_between(0ms, 5ms), [this] { send(); });
+        }
+    }
+    is_done_ = is_final(response);
+    if (is_done_) return;
+    const auto seconds = response.field("retry-after");
+    if (!obeys_retry_after_ || seconds.empty()) return retry();
+    has_waited_ = true;
+    if (json_member(response.body, "code") == R"("outcome-unknown")") awaited_ = &key_->records.back();
+    after(1s * std::stoi(seconds), [this] { send(); });
+}
+
 void Client::retry() {
-    after(random_between(1ms, world().scenario.retry_delay * (1 + tries_ / 30)), [this] { send(); });
+    is_done_ = client_fault() && chance(20);
+    if (is_done_) return;
+    after(random_between(1ms, world().scenario.retry_delay * (1 + id_.number / 30)), [this] { send(); });
+}
+
+void send_stray_request() {
+    struct Stray {
+        std::string_view request, field;
+        int status;
+    };
+    const auto stray = one_of<Stray>({{"GET /.well-known/idempotency", "Accept: text/html", 200},
+                                      {"GET /.well-known/idempotency", "Accept: application/json", 200},
+                                      {"POST /elsewhere", "Idempotency-Key: \"stray\"", 404},
+                                      {"POST /pay/first", "Idempotency-Key: \"stray", 400},
+                                      {"POST /pay/first", "Accept: */*", 400}});
+    const auto& scenario = world().scenario;
+    if (stray.status == 400 && (scenario.kind == Kind::content || scenario.scope == KeyScope::verified)) return;
+    auto* link = world().any_instance().connect(Instance::Port::proxy);
+    if (link == nullptr) return;
+    const auto text =
+        fmt::format("{} HTTP/1.1\r\nHost: api.test\r\n{}\r\nContent-Length: 0\r\n\r\n", stray.request, stray.field);
+    exchange(*link, text, 5s, [stray](const Message* response) {
+        const auto status = response != nullptr ? response->status() : 503;
+        expect(status == stray.status || status == 503, all_keys, "{} returned {}", stray.request, status);
+    });
 }
 
 void run_operator() {
     after(random_between(100ms, 600ms), run_operator);
     auto& keys = world().checker.keys;
+    if (world().injects(5)) {
+        call_admin_api(one_of({"GET /v1/records", "GET /v1/records?state=unknown"}), "", [](const Message* response) {
+            expect(response == nullptr || response->status() == 200 || response->status() == 503, all_keys,
+                   "the admin API cannot list the records");
+        });
+    }
     if (world().injects(100)) {
         auto& key = keys[static_cast<std::size_t>(random_between(0, static_cast<int>(keys.size()) - 1))];
         if (chance(world().scenario.operator_rate)) inspect_record(key);
@@ -136,7 +181,9 @@ void run_operator() {
     }
     for (auto& key : keys) {
         const auto snapshot = read_store(key.id);
-        const bool is_held = world().scenario.may_hold() && snapshot.request == Snapshot::Request::none;
+        // A request for the corrected path cannot take over an unknown outcome of the first path.
+        const bool is_held =
+            (world().scenario.may_hold() || key.needs_slash) && snapshot.request == Snapshot::Request::none;
         const bool needs_operator = is_held || snapshot.request == Snapshot::Request::dead_letter;
         if (snapshot.has_state(core::State::unknown) && needs_operator && chance(50)) inspect_record(key);
     }

@@ -20,15 +20,20 @@ class Client {
 
  private:
     void send();
+    void on_response(const ClientRequest& request, const Message& response);
     void retry();
-    std::string request_text(const ClientRequest& request) const;
 
-    int number_;
     const Key* key_;
-    int payload_ = 0;
-    int tries_ = 0;
+    RequestId id_;
+    int version_ = 0;  ///< Of the credentials.
+    bool obeys_retry_after_;
+    bool has_waited_ = false;              ///< The next request follows the delay that a response asked for.
+    const RecordLife* awaited_ = nullptr;  ///< The record whose unknown outcome caused that delay.
     bool is_done_ = false;
 };
+
+/// Sends a request that the proxy must answer itself, and checks the status.
+void send_stray_request();
 
 /// Inspects a key at intervals and changes its record. While faults occur, the operator makes arbitrary changes. After
 /// that, the operator handles only the records that the policy does not resolve.

@@ -1,6 +1,7 @@
 #include "simulation/database.hpp"
 
 #include <algorithm>
+#include <map>
 
 #include "async/event.hpp"
 #include "simulation/world.hpp"
@@ -64,6 +65,27 @@ bool has_takeover(const store::Batch& batch) {
     });
 }
 
+bool has_chunk(const store::Batch& batch) {
+    return std::ranges::any_of(batch, [](const store::Call& call) {
+        return std::holds_alternative<store::PutChunk>(call) || std::holds_alternative<store::GetChunk>(call);
+    });
+}
+
+/// Returns true if another transaction has locked the record that `call` would change. May start such a transaction.
+bool meets_lock(Instance& instance, const store::Call& call) {
+    static std::map<core::RecordId, Time> locked_until;
+    const auto* id = std::visit([](const auto& alternative) { return changed_record(alternative); }, call);
+    if (id == nullptr) return false;
+    auto& until = locked_until[*id];
+    if (now() >= until && world().injects(world().scenario.lock_rate))
+        until = now() + random_between(1ms, one_of<Time>({50ms, world().scenario.store_timeout * 3 / 2}));
+    if (now() >= until) return false;
+    note(all_keys, "{} -> store: {} finds its record locked", instance.name, store::call_name(call));
+    reach(Reached::locked_record);
+    instance.disturb(until - now());
+    return true;
+}
+
 Transfer plan_transfer(Instance& instance, const store::Batch& batch) {
     constexpr auto unreachable = store::StoreError::Kind::unreachable;
     const auto& scenario = world().scenario;
@@ -73,7 +95,11 @@ Transfer plan_transfer(Instance& instance, const store::Batch& batch) {
     if (now() < instance.store_down_until) {
         transfer.commit_after.reset();
         transfer.error = store::not_applied(unreachable, "connection refused");
-    } else if (world().injects(scenario.store_error_rate)) {
+    } else if (world().injects(scenario.store_error_rate) ||
+               (has_chunk(batch) && world().injects(scenario.chunk_error_rate))) {
+        reach(Reached::failed_chunk, std::ranges::any_of(batch, [](const store::Call& call) {
+                  return std::holds_alternative<store::PutChunk>(call);
+              }));
         transfer.error = store::maybe_applied(unreachable, "connection lost");
         const int variant = random_between(1, 4);
         if (variant == 1) transfer.commit_after.reset();
@@ -99,8 +125,20 @@ class SimulatedBackend final : public store::Backend {
     SimulatedBackend(Instance& instance, Executor executor) : instance_(instance), executor_(std::move(executor)) {}
 
     Task<Results> apply(store::Batch& batch) override {
-        const auto reply = submit(std::move(batch));
-        co_return co_await reply->get();
+        store::Batch unlocked;
+        std::vector<std::ptrdiff_t> locked;
+        for (auto& call : batch) {
+            if (meets_lock(instance_, call)) {
+                locked.push_back(&call - batch.data());
+            } else {
+                unlocked.push_back(std::move(call));
+            }
+        }
+        const auto reply = submit(std::move(unlocked));
+        auto results = co_await reply->get();
+        for (const auto index : locked)
+            results.insert(results.begin() + index, store::not_applied(store::StoreError::Kind::locked, "locked"));
+        co_return results;
     }
 
  private:
@@ -110,7 +148,7 @@ class SimulatedBackend final : public store::Backend {
         const auto reply = std::make_shared<async::OneShot<Results>>(executor_);
         const auto results = std::make_shared<Results>();
         if (transfer.error) results->assign(batch.size(), *transfer.error);
-        if (transfer.commit_after) {
+        if (transfer.commit_after && !batch.empty()) {
             after(*transfer.commit_after, [&instance = instance_, calls = std::move(batch), results, transfer] {
                 auto committed = commit(instance, calls, transfer.error.has_value());
                 if (!transfer.error) *results = std::move(committed);
@@ -158,6 +196,8 @@ Snapshot read_store(const core::RecordId& id) {
         snapshot.request = status->dead_lettered ? Snapshot::Request::dead_letter : Snapshot::Request::queued;
     return snapshot;
 }
+
+bool has_stored_routes() { return !read(store::ListRoutes()).empty(); }
 
 std::unique_ptr<store::Database> connect_to_store(Instance& instance) {
     return std::make_unique<SimulatedDatabase>(instance);

@@ -28,6 +28,9 @@ struct Snapshot {
 /// Reads the database directly, without delays or faults.
 Snapshot read_store(const core::RecordId& id);
 
+/// Returns true if an instance has stored the settings of its routes.
+bool has_stored_routes();
+
 /// Returns the database as `instance` sees it.
 std::unique_ptr<store::Database> connect_to_store(Instance& instance);
 

@@ -1,11 +1,68 @@
-// Replaces the production code that opens the store, connects to the upstream, starts threads and writes the logs. The
+// Replaces the production code that opens the store, connects to the upstream, writes the logs and uses threads. The
 // linker prefers these definitions to those in the libraries, so the production code needs no hooks.
+
+#include <map>
+#include <new>
 
 #include "async/work_queue.hpp"
 #include "simulation/world.hpp"
 #include "store/backend.hpp"
 #include "telemetry/async_writer.hpp"
 #include "upstream/connector.hpp"
+
+namespace oncegate::simulation {
+
+// A thread would make the trace depend on the kernel. Asio calls the first function, and std::thread the second.
+
+void create_thread() __asm__("__wrap_pthread_create");
+void create_thread() { fail_run(all_keys, "a thread was started"); }
+
+void start_thread() __asm__(
+    "__wrap__ZNSt6thread15_M_start_threadESt10unique_ptrINS_6_StateESt14default_deleteIS1_EEPFvvE");
+void start_thread() { create_thread(); }
+
+}  // namespace oncegate::simulation
+
+namespace oncegate::async {
+
+/// Replaces the constructor of BlockingThread. The object has no thread, so it never runs a call.
+void construct_without_thread(BlockingThread* object, const std::string&) __asm__(
+    "__wrap__ZN8oncegate5async14BlockingThreadC1ERKNSt7__cxx1112basic_stringIcSt11char_traitsIcESaIcEEE");
+void construct_without_thread(BlockingThread* object, const std::string&) {
+    static_assert(sizeof(BlockingThread) == sizeof(asio::thread_pool));
+    new (object) asio::thread_pool(0);
+}
+
+namespace {
+
+Task<bool> run_after_delay(std::function<void()> job, std::chrono::milliseconds timeout, ClientId client,
+                           Event* interrupt) {
+    // The queues of an instance share one turn. Their addresses cannot be keys, because memory is reused.
+    static std::map<const simulation::Instance*, Semaphore> turns;
+    const Executor executor = co_await asio::this_coro::executor;
+    auto& turn = turns.try_emplace(&simulation::Instance::running(), executor, 1).first->second;
+    const auto permit = co_await turn.acquire(timeout, interrupt, client);
+    if (!permit) co_return false;
+    simulation::reach(simulation::Reached::work_queue);
+    Timer timer(executor, simulation::random_between(simulation::Time(50), simulation::Time(3000)));
+    co_await timer.async_wait(use_task);
+    job();
+    co_return true;
+}
+
+}  // namespace
+
+/// Replaces WorkQueue::run(). The job runs on the event loop, after a delay in which other handlers can run.
+// clang-format off
+Task<bool> run_job(WorkQueue*, std::function<void()>, std::chrono::milliseconds, ClientId, Event*) __asm__(
+    "__wrap__ZN8oncegate5async9WorkQueue3runESt8functionIFvvEENSt6chrono8durationIlSt5ratioILl1ELl1000EEEENS0_8ClientIdEPNS0_5EventE");
+// clang-format on
+Task<bool> run_job(WorkQueue*, std::function<void()> job, std::chrono::milliseconds timeout, ClientId client,
+                   Event* interrupt) {
+    return run_after_delay(std::move(job), timeout, client, interrupt);
+}
+
+}  // namespace oncegate::async
 
 namespace oncegate::store {
 
@@ -16,27 +73,6 @@ std::unique_ptr<Database> open_simulated_database(const DatabaseOptions&) {
 }
 
 }  // namespace oncegate::store
-
-namespace oncegate::async {
-
-namespace {
-
-Task<bool> run_job(std::function<void()> job) {
-    job();
-    co_return true;
-}
-
-}  // namespace
-
-/// A second thread would make the trace depend on real time.
-Task<bool> run_on_event_loop(WorkQueue*, std::function<void()>, std::chrono::milliseconds, ClientId, Event*) __asm__(
-    "__wrap__ZN8oncegate5async9WorkQueue3runESt8functionIFvvEENSt6chrono8durationIlSt5ratioILl1ELl1000EEEENS0_"
-    "8ClientIdEPNS0_5EventE");
-Task<bool> run_on_event_loop(WorkQueue*, std::function<void()> job, std::chrono::milliseconds, ClientId, Event*) {
-    return run_job(std::move(job));  // GCC cannot compile a coroutine that has an assembler name.
-}
-
-}  // namespace oncegate::async
 
 namespace oncegate::upstream {
 
@@ -62,7 +98,7 @@ Task<Connector::ConnectResult> Connector::connect(const base::Endpoint&, std::ch
 
 namespace oncegate::telemetry {
 
-LogSink::LogSink(int descriptor) : descriptor_(descriptor), chunk_max_(0) {}
+LogSink::LogSink(int descriptor) : descriptor_(descriptor), max_chunk_(0) {}
 
 AsyncWriter::AsyncWriter(LogSink) {}
 
@@ -72,7 +108,9 @@ void AsyncWriter::write(std::string_view line, Priority) {
     const auto& name = simulation::Instance::running().name;
     const auto message = line.substr(0, line.size() - 1).substr(line.find(' ') + 1);  // The time is omitted.
     simulation::note(simulation::log_output, "{} logs: {}", name, message);
-    simulation::expect(!message.starts_with("error "), simulation::all_keys, "{} logged: {}", name, message);
+    // The checker verifies the decisions of the route check.
+    const bool is_error = message.starts_with("error ") && !message.starts_with("error not ready: ");
+    simulation::expect(!is_error, simulation::all_keys, "{} logged: {}", name, message);
 }
 
 void AsyncWriter::flush() {}

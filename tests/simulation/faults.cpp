@@ -4,10 +4,15 @@
 #include "simulation/faults.hpp"
 
 #include "base/text/encoding.hpp"
+#include "config/coverage.hpp"
+#include "config/record_identity.hpp"
+#include "core/credentials/binding.hpp"
 #include "core/key/content.hpp"
 #include "core/policy/presets.hpp"
+#include "core/policy/problem.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/ordering.hpp"
+#include "core/record/probe.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "store/cache/response_cache.hpp"
 #include "store/transitions.hpp"
@@ -26,6 +31,7 @@ WRAP("_ZN8oncegate4core6presetESt17basic_string_viewIcSt11char_traitsIcEE", std:
      std::string_view name) {
     auto policy = real_preset(name);
     if (policy && active_fault == "store-down-passes") policy->store_down = StoreDown::pass;
+    if (policy && active_fault == "expired-page-recorded") policy->record.free_statuses.remove({419});
     return policy;
 }
 
@@ -44,6 +50,9 @@ WRAP("_ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_13DecisionInput
 WRAP("_ZN8oncegate4core7is_copyERKNS0_6PolicyERKNS0_6RecordENSt6chrono8durationIlSt5ratioILl1ELl1000000000EEEE", bool,
      is_copy, const Policy& policy, const Record& record, std::chrono::nanoseconds age) {
     if (active_fault == "error-lets-copy-execute" && record.response && record.response->status >= 500) return false;
+    if (active_fault == "late-outcome-expires-early" && record.completed_ms &&
+        milliseconds(record.now_ms - *record.completed_ms) - age >= std::max(policy.key.content_window, policy.lease))
+        return false;
     if (active_fault != "late-outcome-lets-copy-execute" || record.state != State::completed)
         return real_is_copy(policy, record, age);
     auto punctual = record;
@@ -54,8 +63,55 @@ WRAP("_ZN8oncegate4core7is_copyERKNS0_6PolicyERKNS0_6RecordENSt6chrono8durationI
 
 WRAP("_ZN8oncegate4core11content_keyB5cxx11ERKNS0_6SenderERKSt5arrayIhLm32EE", std::string, content_key,
      const Sender& sender, const base::Digest& fingerprint) {
-    return active_fault == "callers-merged" ? "content-" + base::to_hex(fingerprint)
-                                            : real_content_key(sender, fingerprint);
+    if (active_fault == "callers-merged") return "content-" + base::to_hex(fingerprint);
+    if (active_fault != "visitors-merged") return real_content_key(sender, fingerprint);
+    auto fields = sender.fields;
+    for (const auto* name : {"User-Agent", "X-Forwarded-For"}) fields.remove(name);
+    return real_content_key({sender.policy, fields, sender.peer, sender.scope, sender.credentials}, fingerprint);
+}
+
+WRAP("_ZN8oncegate4core17identifies_callerERKNS0_6SenderE", bool, identifies_caller, const Sender& sender) {
+    return active_fault == "shared-value-qualifies" ? !sender.credentials.empty() : real_identifies_caller(sender);
+}
+
+WRAP("_ZN8oncegate4core13is_plain_postERKNS_4http11RequestHeadESt17basic_string_viewIcSt11char_traitsIcEE", bool,
+     is_plain_post, const http::RequestHead& head, std::string_view body) {
+    return active_fault == "every-method-matched" || real_is_plain_post(head, body);
+}
+
+WRAP("_ZN8oncegate4core20differing_credentialB5cxx11ERKNS0_16CredentialSourceERKNS0_6RecordEl",
+     std::optional<std::string>, differing_credential, const CredentialSource& source, const Record& record,
+     std::int64_t now_seconds) {
+    if (active_fault == "credentials-ignored") return std::nullopt;
+    // The function is called only if the digests of the unchanged headers differ.
+    if (active_fault == "mesh-certificate-compared" && source.head.fields.contains("X-Forwarded-Client-Cert"))
+        return "header:x-forwarded-client-cert";
+    return real_differing_credential(source, record, now_seconds);
+}
+
+WRAP("_ZN8oncegate4core12shared_scopeERKNS0_6PolicyERKSt6vectorINS0_10ScopeValueESaIS5_EE",
+     std::optional<std::vector<ScopeValue>>, shared_scope, const Policy& policy, const std::vector<ScopeValue>& scope) {
+    return active_fault == "refresh-gets-new-record" ? std::nullopt : real_shared_scope(policy, scope);
+}
+
+// clang-format off
+WRAP("_ZN8oncegate4core12make_problemENS0_11ProblemKindENSt7__cxx1112basic_stringIcSt11char_traitsIcESaIcEEESt8optionalIiE",
+     Problem, make_problem, ProblemKind kind, std::string detail, std::optional<int> status) {
+    // clang-format on
+    if (active_fault == "failure-reported-as-refusal" && kind == ProblemKind::upstream_failed)
+        kind = ProblemKind::upstream_unreachable;
+    return real_make_problem(kind, std::move(detail), status);
+}
+
+using ProbeElement = Result<std::string, Error>;
+// clang-format off
+WRAP("_ZN8oncegate4core19select_probe_resultB5cxx11ERKNS0_7AskRuleESt17basic_string_viewIcSt11char_traitsIcEERKNS_4http6FieldsES7_",
+     ProbeElement, select_probe_result, const AskRule& rule, std::string_view identifier, const http::Fields& fields,
+     std::string_view body) {
+    // clang-format on
+    auto changed = rule;
+    if (active_fault == "empty-list-releases-key") changed.release_if_empty = true;
+    return real_select_probe_result(changed, identifier, fields, body);
 }
 
 WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEENS0_12AttemptFactsE",
@@ -64,7 +120,13 @@ WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16
     if (active_fault == "content-classified-as-key") attempt.key_kind = KeyKind::client;
     auto changed = outcome;
     auto* response = std::get_if<UpstreamResponse>(&changed);
-    if (active_fault == "redirect-releases-key" && response != nullptr) response->redirects_elsewhere = false;
+    if (response != nullptr) {
+        if (active_fault == "redirect-releases-key" || active_fault == "async-redirect-resent")
+            response->redirects_elsewhere = false;
+        if (active_fault == "slow-503-releases-key" && response->evidence == Evidence::none)
+            response->evidence = Evidence::refusal;
+        if (active_fault == "gateway-error-lets-copy-execute" && response->status >= 520) return Disposition::release;
+    }
     const auto result = real_classify(policy, changed, attempt);
     if (active_fault == "unknown-releases-key" && result == Disposition::unknown) return Disposition::release;
     if (active_fault == "unsent-request-holds-key" && result == Disposition::release) return Disposition::unknown;
@@ -104,6 +166,27 @@ WRAP("_ZN8oncegate4core16arrival_sort_keyB5cxx11ESt17basic_string_viewIcSt11char
 }
 
 }  // namespace oncegate::core
+
+namespace oncegate::config {
+
+using simulation::active_fault;
+
+// clang-format off
+WRAP("_ZN8oncegate6config12select_routeERKNS0_6ConfigERKNS_4http10RouteTableERKNS4_11RequestHeadENS0_14RequestDetailsEPb",
+     Selection, select_route, const Config& config, const http::RouteTable& table, const http::RequestHead& head,
+     RequestDetails details, bool* needs_form) {
+    // clang-format on
+    auto selection = real_select_route(config, table, head, details, needs_form);
+    if (active_fault == "probe-skips-route-checks" && head.method == "GET") selection.bypass.reset();
+    return selection;
+}
+
+WRAP("_ZN8oncegate6config20find_identity_changeERKNS0_13RouteIdentityERKSt6vectorIS1_SaIS1_EE", IdentityChange,
+     find_change, const RouteIdentity& stored, const std::vector<RouteIdentity>& next) {
+    return active_fault == "route-change-accepted" ? IdentityChange() : real_find_change(stored, next);
+}
+
+}  // namespace oncegate::config
 
 namespace oncegate::store {
 
@@ -146,8 +229,7 @@ WRAP("_ZN8oncegate5store14decide_removalERKNS0_12StoredRecordEl", Removal, decid
 WRAP("_ZN8oncegate5store13ResponseCacheC1ERKNS1_6BoundsE", void, construct, ResponseCache* cache,
      const ResponseCache::Bounds& bounds) {
     auto changed = bounds;
-    // An entry still expires with its record, so only a deletion by another instance can reveal the bug.
-    if (active_fault == "cache-ignores-max-age") changed.max_age = std::chrono::hours(1);
+    if (active_fault == "cache-entry-kept-too-long") changed.max_age *= 10;
     real_construct(cache, changed);
 }
 

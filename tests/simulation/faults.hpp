@@ -12,38 +12,73 @@ struct Fault {
     std::string_view name;
     Kind kind;                   ///< A kind of scenario that can reveal the bug.
     std::string_view violation;  ///< Text that the checker's message must contain.
+    /// If set, the search skips the scenarios for which it returns false, because they rarely reveal the bug.
+    bool (*is_promising)(const Scenario&) = nullptr;
 };
+
+inline bool has_failures(const Scenario& scenario) { return scenario.upstream_fault_rate > 10; }
+inline bool has_interruptions(const Scenario& scenario) { return scenario.interruption_rate > 2; }
+inline bool has_redirects(const Scenario& scenario) { return scenario.redirect_rate > 0; }
+inline bool has_tombstones(const Scenario& scenario) { return scenario.rejects_expired_keys && scenario.ttl < 1h; }
+inline bool has_racing_probes(const Scenario& scenario) { return scenario.has_racing_probes; }
+inline bool has_obedient_clients(const Scenario& scenario) {
+    return has_failures(scenario) && scenario.obedience_rate > 0;
+}
+inline bool has_cache_and_operator(const Scenario& scenario) {
+    return scenario.cache_max_age > 0s && scenario.operator_rate > 20;
+}
+template <Lookup lookup>
+bool has_lookup(const Scenario& scenario) {
+    return has_failures(scenario) && scenario.lookup == lookup;
+}
 
 inline constexpr auto faults = std::to_array<Fault>({
     // A takeover succeeds even if the record has changed since it was read.
-    {"takeover-ignores-previous", Kind::ask, "executed twice"},
+    {"takeover-ignores-previous", Kind::ask, "executed twice", has_racing_probes},
     {"store-down-passes", Kind::hold, "invariant 1"},
-    {"lease-not-checked", Kind::hold, "invariant 2"},
+    {"lease-not-checked", Kind::hold, "invariant 2", has_interruptions},
     {"unknown-releases-key", Kind::hold, "executed twice"},
-    {"later-attempt-releases-key", Kind::retry, "executed twice"},
-    {"redirect-releases-key", Kind::hold, "executed twice"},
+    {"later-attempt-releases-key", Kind::retry, "executed twice", has_failures},
+    {"redirect-releases-key", Kind::hold, "executed twice", has_redirects},
     {"unsent-request-holds-key", Kind::hold, "the key is held"},
-    {"expired-lease-runs-again", Kind::hold, "executed twice"},
-    {"probe-ignores-age", Kind::ask, "executed twice"},
+    {"expired-lease-runs-again", Kind::hold, "executed twice", has_interruptions},
+    {"probe-ignores-age", Kind::ask, "executed twice", has_failures},
     {"stale-response-recorded", Kind::retry, "invariant 4"},
-    {"stale-release-applied", Kind::retry, "invariant"},
+    {"stale-release-applied", Kind::retry, "invariant", has_interruptions},
     {"response-not-written", Kind::hold, "invariant 5"},
     {"late-response-rejected", Kind::hold, "invariant 6"},
     {"lease-not-renewed", Kind::retry, "invariant"},
     {"fingerprint-ignored", Kind::fail, "different request"},
-    {"tombstone-ignored", Kind::fail, "before its ttl and tombstone"},
-    {"tombstone-removed", Kind::fail, "before its ttl and tombstone"},
-    {"checkpoint-ignored", Kind::token, "executed twice"},
-    {"cache-ignores-max-age", Kind::fail, "replayed after"},
+    {"tombstone-ignored", Kind::fail, "before its ttl and tombstone", has_tombstones},
+    {"tombstone-removed", Kind::fail, "before its ttl and tombstone", has_tombstones},
+    {"checkpoint-ignored", Kind::token, "executed twice", has_failures},
+    {"cache-entry-kept-too-long", Kind::fail, "replayed after", has_cache_and_operator},
     {"held-message-resent", Kind::async, "executed twice"},
     {"due-message-dropped", Kind::async, "message was lost"},
     {"due-request-never-sent", Kind::completer, "liveness"},
     {"sequence-ignored", Kind::ordered, "was executed after"},
-    {"probe-precedes-late-response", Kind::ask, "was awaited"},
-    {"content-classified-as-key", Kind::content, "leaves the outcome unknown"},
-    {"error-lets-copy-execute", Kind::content, "a finished record was removed"},
-    {"late-outcome-lets-copy-execute", Kind::content, "a finished record was removed"},
-    {"callers-merged", Kind::content, "different request"},
+    {"probe-precedes-late-response", Kind::ask, "was awaited", has_failures},
+    {"content-classified-as-key", Kind::content, "leaves the outcome unknown", has_failures},
+    {"error-lets-copy-execute", Kind::content, "a finished record was removed", has_failures},
+    {"late-outcome-lets-copy-execute", Kind::content, "a finished record was removed", has_failures},
+    {"callers-merged", Kind::content, "another caller"},
+    // The following bugs revert the fixes of issues 47 and 48, as do several of those above.
+    {"shared-value-qualifies", Kind::content, "another caller"},
+    {"visitors-merged", Kind::content, "another caller"},
+    {"every-method-matched", Kind::content, "is not a copy"},
+    {"late-outcome-expires-early", Kind::content, "obeyed Retry-After", has_obedient_clients},
+    {"gateway-error-lets-copy-execute", Kind::content, "executed twice", has_failures},
+    {"probe-skips-route-checks", Kind::ask, "another caller", has_lookup<Lookup::label>},
+    {"empty-list-releases-key", Kind::ask, "executed twice", has_lookup<Lookup::lagging_list>},
+    {"async-redirect-resent", Kind::async, "executed twice", has_redirects},
+    {"mesh-certificate-compared", Kind::hold, "has the credentials of its record"},
+    {"expired-page-recorded", Kind::hold, "it refused the request", has_failures},
+    // These bugs test the rules for credentials, evidence, refusals and route changes.
+    {"credentials-ignored", Kind::hold, "another caller"},
+    {"refresh-gets-new-record", Kind::hold, "executed twice"},
+    {"slow-503-releases-key", Kind::hold, "executed twice", has_failures},
+    {"failure-reported-as-refusal", Kind::hold, "but it was refused"},
+    {"route-change-accepted", Kind::hold, "executed twice"},
 });
 
 /// The name of the enabled bug, or an empty string.

@@ -30,7 +30,9 @@ void add_event(int subject, std::string_view text) {
     std::fflush(stdout);
 }
 
-void reach(Reached situation) { ++run_outcome->reached[static_cast<std::size_t>(situation)]; }
+void reach(Reached situation, bool condition) {
+    if (condition) ++run_outcome->reached[static_cast<std::size_t>(situation)];
+}
 
 void fail_run(int subject, std::string_view message) {
     note(subject, "VIOLATION: {}", message);

@@ -5,6 +5,7 @@
 #include "admin/overview.hpp"
 #include "admin/server.hpp"
 #include "config/load/load.hpp"
+#include "server/route_check.hpp"
 #include "server/store_supervisor.hpp"
 #include "server/task_failure.hpp"
 #include "simulation/world.hpp"
@@ -13,13 +14,23 @@ namespace oncegate::simulation {
 
 namespace {
 
-config::Config load_configuration(const Instance& instance) {
-    const auto text = world().scenario.configuration();
+config::Config load_configuration(const Instance& instance, Change change) {
+    const auto text = world().scenario.configuration(change);
     note(log_output, "{} loads this configuration:\n{}", instance.name, text);
     auto loaded = config::load_text(text, "simulation.yaml", [](const std::string&) { return std::nullopt; });
     if (!loaded.config) fail_run(all_keys, "invalid configuration: " + loaded.errors.front().message);
+    // The loader does not accept a budget that so few requests can exhaust.
+    const bool has_little_memory = change == Change::small_budget && chance(40);
+    loaded.config->server.limits.memory = has_little_memory ? one_of({100U << 10, 300U << 10, 1U << 20}) : 1U << 30;
     return std::move(*loaded.config);
 }
+
+Change choose_change() {
+    if (world().injects(40) && world().checker.pin_record()) return Change::other_record_ids;
+    return world().scenario.has_small_budgets && world().injects(80) ? Change::small_budget : Change::none;
+}
+
+Task<async::NextStep> wait_for_store() { co_return 50ms; }
 
 }  // namespace
 
@@ -34,7 +45,29 @@ struct Instance::Process final : admin::Status {
         // The thread is only needed to repair a schema, so it never runs a call.
         static async::BlockingThread blocking("simulation");
         supervisor.start(thread, blocking);
+        supervisor.limit_cache(thread.services(), context.budget);
+        thread.services().every("route check", 1s,
+                                [this] { return supervisor.status() ? route_check.refresh() : wait_for_store(); });
         thread.start_services();
+    }
+
+    Task<void> reload(Instance& instance) {
+        const auto change = choose_change();
+        const auto next = load_configuration(instance, change);
+        const server::RouteCheck::Apply apply = [&](std::shared_ptr<proxy::ClosedRoutes> closed) {
+            snapshot = proxy::ConfigSnapshot::make(next, metrics, log, snapshot.get(), std::move(closed)).value();
+            supervisor.apply_config(*snapshot);
+            thread.apply_config(snapshot);
+            instance.change_ = change;
+            return Result<void, Error>();
+        };
+        const auto result = co_await route_check.replace(next, apply);
+        note(all_keys, "{} reloads its configuration: {}", instance.name, result ? "done" : result.error().message);
+        reach(Reached::reload, result.has_value());
+        if (result || result.error().message.starts_with("cannot compare")) co_return;
+        reach(Reached::refused_reload);
+        expect(change == Change::other_record_ids, all_keys, "{} refused a configuration that keeps the record IDs",
+               instance.name);
     }
 
     std::vector<std::string> reasons_not_ready() const override { return {}; }
@@ -55,16 +88,19 @@ struct Instance::Process final : admin::Status {
                                 }};
     Executor executor = thread.executor();
     std::unique_ptr<store::Store> admin_store = supervisor.make_admin_store(executor);
+    server::RouteCheck route_check{executor, *admin_store, *snapshot, log};
     admin::AdminServer admin_server{
         {*this, metrics, *admin_store, log, log_ids, context.recent, history, context.writes}};
     async::TaskSet admin_connections{executor, server::LogTaskFailure{log, "admin connection"}};
 };
 
-Instance::Instance(std::string instance_name) : name(std::move(instance_name)) {
+Instance::Instance(std::string instance_name) : name(std::move(instance_name)), change_(choose_change()) {
     note(all_keys, "{} starts", name);
     wall_clock_error = one_of<Time>({0s, 0s, -90s, 90s});
     const Scope scope(*this);
-    process_ = std::make_unique<Process>(load_configuration(*this));
+    process_ = std::make_unique<Process>(load_configuration(*this, change_));
+    reach(Reached::refused_start, change_ == Change::other_record_ids);
+    revert_change();
 }
 
 Instance::~Instance() = default;
@@ -95,9 +131,10 @@ Time Instance::next_wakeup() const {
     return now() < paused_until_ ? paused_until_ : next_timer;
 }
 
-Link* Instance::connect(Port port) {
+Link* Instance::connect(Port port, std::string address) {
     if (has_stopped_ || is_draining_) return nullptr;
     auto& link = add_link();
+    link.address = std::move(address);
     asio::post(process_->executor, [&process = *process_, &link, port] {
         auto stream = link.open(process.executor);
         if (port == Port::proxy) return process.thread.accept(std::move(stream), 0);
@@ -138,15 +175,14 @@ void Instance::drain() {
 
 void Instance::reload() {
     if (has_stopped_ || is_draining_) return;
-    asio::post(process_->executor, [this, &process = *process_] {
-        note(all_keys, "{} reloads its configuration", name);
-        reach(Reached::reload);
-        const auto previous = process.snapshot;
-        process.snapshot =
-            proxy::ConfigSnapshot::make(load_configuration(*this), process.metrics, process.log, previous.get())
-                .value();
-        process.supervisor.apply_config(*process.snapshot);
-        process.thread.apply_config(process.snapshot);
+    asio::post(process_->executor, [this] { process_->admin_connections.spawn(process_->reload(*this)); });
+}
+
+void Instance::revert_change() {
+    after(random_between(1s, 4s), [this] {
+        if (!is_reliable()) return;
+        if (change_ == Change::other_record_ids || (change_ != Change::none && !world().injects(100))) reload();
+        revert_change();
     });
 }
 

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "simulation/network.hpp"
-#include "simulation/scheduler.hpp"
+#include "simulation/scenario.hpp"
 
 namespace oncegate::simulation {
 
@@ -27,7 +27,7 @@ class Instance : public EventLoop {
     Time next_wakeup() const;
 
     /// Opens a connection to the instance. Returns null if the connection is refused.
-    Link* connect(Port port);
+    Link* connect(Port port, std::string address = "127.0.0.1");
     /// Returns a new connection, which is closed if the instance stops.
     Link& add_link() { return links_.emplace_back(); }
 
@@ -35,6 +35,7 @@ class Instance : public EventLoop {
     void pause(Time duration);
     /// Starts a graceful shutdown.
     void drain();
+    /// Loads a new configuration, unless the route check refuses it.
     void reload();
     /// Called at an important step of a request. May schedule a crash or a pause after one of the next few handlers.
     void maybe_interrupt();
@@ -55,7 +56,10 @@ class Instance : public EventLoop {
  private:
     struct Process;
     void stop();
+    /// Reloads the configuration after some time, until it has no temporary change.
+    void revert_change();
 
+    Change change_;  ///< Of the active configuration.
     std::unique_ptr<Process> process_;
     std::deque<Link> links_;
     Time paused_until_{};

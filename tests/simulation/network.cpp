@@ -118,7 +118,7 @@ class Link::Stream final : public net::Stream, private net::PeerSocket {
     Link& link_;
     Timer changed_;
     net::Deadline deadline_;
-    std::string address_ = "127.0.0.1";
+    std::string address_ = link_.address;
     std::uint64_t written_ = 0;
     std::uint64_t cancellations_ = 0;
     bool is_open_ = true;

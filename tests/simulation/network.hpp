@@ -39,7 +39,8 @@ class Link {
     std::function<void()> on_disconnect = [] {};
     /// Set if the instance can inspect the peer's socket. The peer reads its input from this time on.
     std::optional<Time> reads_from;
-    bool is_busy = false;  ///< The peer is handling a request.
+    std::string address = "127.0.0.1";  ///< Of the peer.
+    bool is_busy = false;               ///< The peer is handling a request.
 
  private:
     class Stream;

@@ -23,21 +23,44 @@ std::string_view choose_unknown_outcome(Kind kind) {
     return one_of({"hold", "retry"});
 }
 
-std::string policy_settings(const Scenario& scenario) {
+std::string_view ask_settings(Lookup lookup) {
+    switch (lookup) {
+        case Lookup::key: return "get: '/status/{key}'";
+        case Lookup::label: return "get: '/status/{order}', post: '/{route}/first', not_done: 404";
+        case Lookup::list:
+            return "get: '/status/?order={order}', post: '/{route}/first', result: /items/*/order, "
+                   "release_if_empty: true";
+        case Lookup::lagging_list: break;
+    }
+    return "get: '/status/?order={order}', post: '/{route}/first', result: /items/*/order";
+}
+
+std::string policy_settings(const Scenario& scenario, Change change, bool changes_scope) {
     std::string text;
     const auto set = [&text](std::string_view name, std::string_view value) {
         text += fmt::format("      {}: {}\n", name, value);
     };
     const auto unknown_outcome = scenario.mixes_policies ? one_of({"hold", "ask", "fail"}) : scenario.unknown_outcome;
-    set("scope", "[route]");
+    constexpr std::array scopes{"", ", 'caller?', host", ", 'auth:X-User'"};
+    set("scope", fmt::format("[route{}{}{}]", scopes.at(static_cast<std::size_t>(scenario.scope)), scenario.extra_scope,
+                             changes_scope ? ", method" : ""));
     set("lease", yaml(scenario.kind == Kind::content ? longest_lease : one_of<Time>({1s, longest_lease})));
     set("ttl", yaml(scenario.ttl));
     set("tombstone", yaml(scenario.tombstone));
     set("after_ttl", scenario.rejects_expired_keys ? "reject" : "execute");
-    set("record", fmt::format("{{ body_limit: {}KiB, respect_no_store: true }}", body_limit >> 10));
+    set("record", fmt::format("{{ body_limit: {}KiB, respect_no_store: true, upstream_decides: {}, labels: {} }}",
+                              body_limit >> 10, scenario.upstream_decides, "{ order: 'json:/order' }"));
+    if (change == Change::small_budget && !scenario.is_async() && chance(70)) set("max_in_flight_per_scope", "1");
+    // A content key and the record of a redirect are found by the fingerprint.
+    if (scenario.kind != Kind::content && scenario.redirect_rate == 0 && chance(30))
+        set("fingerprint", one_of({"{ body: bytes }", "{ body: json, ignore: [/sent_at] }"}));
+    if (!scenario.is_async() && chance(30))
+        set("replay", one_of({"{ mode: refresh }", "{ exclude_headers: [X-Debug] }"}));
+    if (chance(20)) set("credentials", "{ include: ['header:X-Pin'], ignore: ['header:X-Debug-Tenant-*'] }");
     set("unknown_outcome", unknown_outcome);
     if (unknown_outcome == "ask")
-        set("ask", fmt::format("{{ get: '/status/{{key}}', not_done_after: {} }}", yaml(scenario.not_done_after)));
+        set("ask",
+            fmt::format("{{ {}, not_done_after: {} }}", ask_settings(scenario.lookup), yaml(scenario.not_done_after)));
     if (!scenario.is_async() && chance(50))
         set("in_flight", fmt::format("{{ action: wait, wait: {} }}", yaml(one_of<Time>({200ms, 1500ms}))));
     if (scenario.stores_requests()) {
@@ -50,6 +73,23 @@ std::string policy_settings(const Scenario& scenario) {
     if (scenario.kind == Kind::content)
         set("key", fmt::format("{{ from: content, content_window: {} }}", yaml(scenario.content_window)));
     return text;
+}
+
+std::string route_settings(const Scenario& scenario, std::string_view name, Change change) {
+    const bool changes_id = change == Change::other_record_ids && chance(50);
+    auto text = fmt::format(
+        R"(  - name: {name}
+    id: {name}{suffix}
+    match: {{ methods: [POST, PUT], path: /{name}/{path} }}
+    upstream: app
+    timeouts: {{ response: {timeout}, body_idle: {timeout} }}
+)",
+        fmt::arg("name", name), fmt::arg("suffix", changes_id ? "-renamed" : ""),
+        fmt::arg("path", scenario.kind == Kind::content ? first_target : "**"),
+        fmt::arg("timeout", yaml(scenario.response_timeout)));
+    if (scenario.scope == KeyScope::verified) text += "    authorize: { url: 'http://127.0.0.1:3000/check' }\n";
+    return text + "    idempotency:\n" +
+           policy_settings(scenario, change, change == Change::other_record_ids && !changes_id);
 }
 
 }  // namespace
@@ -82,22 +122,58 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
     client_fault_rate = one_of({0, 10, 40});
     operator_rate = one_of({0, 20, 70});
     incidents = one_of({0, 2, 6});
-    // Background delivery takes every 307 as a refusal.
-    if (!is_async()) redirect_rate = one_of({0, 0, 50});
+    redirect_rate = one_of({0, 0, 50});
+    large_response_rate = one_of({6, 6, 6, 40});
+    lock_rate = one_of({0, 0, 0, 4});
+    chunk_error_rate = one_of({0, 50});
+    obedience_rate = one_of({0, 0, kind == Kind::content ? 70 : 0, 30});
+    has_small_budgets = chance(25);
+    upstream_decides = chance(30);
+
+    const int styles = kind == Kind::content ? content_styles : static_cast<int>(credential_styles.size());
+    credentials = &credential_styles.at(static_cast<std::size_t>(random_between(0, chance(30) ? 1 : styles - 1)));
+    key_format = one_of({KeyFormat::guessable, KeyFormat::guessable, KeyFormat::uuid, KeyFormat::uuid, KeyFormat::ulid,
+                         KeyFormat::exposed});
+    // The order of messages is defined only within a scope.
+    if (kind != Kind::ordered)
+        scope = one_of({KeyScope::route, KeyScope::caller, KeyScope::caller, KeyScope::verified});
+    if (kind == Kind::content && scope != KeyScope::verified)
+        visitor_field = one_of({"", "User-Agent", "X-Forwarded-For"});
+    if (kind == Kind::ask) lookup = one_of({Lookup::key, Lookup::label, Lookup::list, Lookup::lagging_list});
+    extra_scope = one_of({"", "", ", 'header:X-Region?'", ", 'cookie:region?'"});
+    // The new target of a redirect would be in another scope.
+    if (redirect_rate == 0 && chance(20)) extra_scope = ", path";
+    sequence_format = one_of({"{}", "{}.5e1", R"("{}")", R"("2027-01-15T08:00:{:02}.5+01:00")",
+                              R"("2027-01-15T08:00:{:02}Z")", R"("2027-01-15 {:02}")"});
+    is_overloaded = (kind == Kind::hold || kind == Kind::fail) && chance(20);
+    if (is_overloaded) keys = 24;
+    has_racing_probes = kind == Kind::ask && lookup != Lookup::lagging_list && chance(20);
+    if (!has_racing_probes) return;
+    instances = 3;
+    keys = 3;
+    retry_delay = 100ms;
+    not_done_after = 500ms;
+    slow_takeover_rate = 50;
+    upstream_fault_rate = 100;
+    obedience_rate = operator_rate = client_fault_rate = 0;
 }
 
-std::string Scenario::configuration() const {
+std::string Scenario::configuration(Change change) const {
     // The order in which function arguments are evaluated differs between compilers.
     const auto* handoff = one_of({"auto", "auto", "fresh", "reuse"});
-    const auto policy = policy_settings(*this);
+    const int small_budget = change == Change::small_budget ? random_between(1, 3) : 0;
+    auto routes = route_settings(*this, main_route, change);
+    routes += route_settings(*this, second_route, Change::none);
     return fmt::format(
         R"(server:
   listeners: [{{ bind: '127.0.0.1:8080' }}]
+  limits: {{ in_flight: {} }}
 log: {{ format: text }}
 store:
   url: sqlite:simulated
   connections: 2
   timeout: {}
+  max_size: {}
   cache: {}
   encryption_key_file: {}
 upstreams:
@@ -106,17 +182,20 @@ upstreams:
     handoff: {}
     timeouts: {{ connect: 1500ms }}
 routes:
-  - {{ name: status, match: {{ methods: [GET], path: /status/** }}, upstream: app }}
-  - name: pay
-    match: {{ methods: [POST], path: {path} }}
+  - name: export
+    match: {{ methods: [GET], path: /status/export }}
     upstream: app
-    timeouts: {{ response: {timeout}, body_idle: {timeout} }}
-    idempotency:
-{policy})",
-        yaml(store_timeout), cache_max_age > 0s ? fmt::format("{{ max_age: {} }}", yaml(cache_max_age)) : "{ size: 0 }",
+    authorize: {{ url: 'http://127.0.0.1:3000/deny' }}
+  - {{ name: status, match: {{ methods: [GET], path: /status/** }}, upstream: app }}
+  - name: {observed}
+    match: {{ methods: [POST], path: /{observed}/** }}
+    upstream: app
+    idempotency: {{ mode: observe, scope: [route, 'caller?'] }}
+{routes})",
+        small_budget == 1 ? 2 : 1000, yaml(store_timeout), small_budget == 2 ? "8KiB" : "0",
+        cache_max_age > 0s ? fmt::format("{{ max_age: {} }}", yaml(cache_max_age)) : "{ size: 0 }",
         is_encrypted ? "'" ONCEGATE_TEST_DATA "/simulation-keys.txt'" : "null", handoff,
-        fmt::arg("path", kind == Kind::content ? first_target : "/pay/**"), fmt::arg("timeout", yaml(response_timeout)),
-        fmt::arg("policy", policy));
+        fmt::arg("observed", observed_route), fmt::arg("routes", routes));
 }
 
 }  // namespace oncegate::simulation

@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "simulation/requests.hpp"
 #include "simulation/scheduler.hpp"
 
 namespace oncegate::simulation {
@@ -22,22 +23,48 @@ inline Kind kind_of(std::uint64_t seed) { return static_cast<Kind>(seed % kind_c
 
 inline constexpr Time longest_lease = 2s;
 inline constexpr std::size_t body_limit = 320U << 10;
-/// The path that clients use first, and the path to which the upstream redirects them.
-inline constexpr std::string_view first_target = "/pay/first";
-inline constexpr std::string_view new_target = "/pay/next";
+/// The last segment of the path that clients use first, and of the path to which the upstream redirects them.
+inline constexpr std::string_view first_target = "first";
+inline constexpr std::string_view new_target = "next";
+/// The name of a route is also the first segment of its paths.
+inline constexpr std::string_view main_route = "pay";
+inline constexpr std::string_view second_route = "refund";
+inline constexpr std::string_view observed_route = "watch";
+/// With this label, a lookup in the path reaches the upstream's export, which no client may read.
+inline constexpr std::string_view protected_label = "EXPORT";
+
+enum class KeyFormat : std::uint8_t { guessable, uuid, ulid, exposed };
+/// What separates the keys of a route: nothing, the claimed caller, or the user that an authorization service returns.
+enum class KeyScope : std::uint8_t { route, caller, verified };
+/// How an outcome probe finds an operation. An empty list proves nothing with `lagging_list`.
+enum class Lookup : std::uint8_t { key, label, list, lagging_list };
+/// Settings that an instance has only for some time, until the operator reloads it.
+enum class Change : std::uint8_t { none, small_budget, other_record_ids };
 
 struct Scenario {
     /// Calls the random functions, which must have been seeded.
     explicit Scenario(Kind selected);
 
     /// Returns a configuration file. Each call chooses new values for the settings that a reload may change.
-    std::string configuration() const;
+    std::string configuration(Change change) const;
 
     bool is_async() const { return kind == Kind::async || kind == Kind::ordered; }
     bool stores_requests() const { return is_async() || kind == Kind::completer; }
     bool allows_duplicates() const { return unknown_outcome == "retry"; }
     /// Returns true if an unknown outcome may need an operator.
-    bool may_hold() const { return unknown_outcome == "hold" || mixes_policies; }
+    bool may_hold() const {
+        return unknown_outcome == "hold" || mixes_policies || lookup == Lookup::label || lookup == Lookup::lagging_list;
+    }
+    bool has_random_keys() const { return key_format == KeyFormat::uuid || key_format == KeyFormat::ulid; }
+    /// Returns true if callers who use the same key on a route compete for one record.
+    bool shares_records() const {
+        if (kind == Kind::content || scope == KeyScope::verified) return false;
+        return scope == KeyScope::route || has_random_keys() || !credentials->is_authorization();
+    }
+    /// Returns true if the manual promises that a retry with refreshed credentials finds its record.
+    bool allows_refresh() const {
+        return kind != Kind::content && (scope == KeyScope::verified || credentials->names_caller || shares_records());
+    }
     /// Returns true if clients may follow a redirect. The checker needs a redirect that does not expire, and a probe
     /// would not show which of the key's two records it is for.
     bool follows_redirects() const {
@@ -50,6 +77,14 @@ struct Scenario {
     Time ttl, tombstone;
     bool rejects_expired_keys = false;
     Time content_window{};  ///< Set for Kind::content, in which each "key" is a caller who sends no key.
+    KeyFormat key_format = KeyFormat::guessable;
+    KeyScope scope = KeyScope::route;
+    const CredentialStyle* credentials = nullptr;
+    std::string_view visitor_field;  ///< If set, the callers share their credential and differ only in this header.
+    Lookup lookup = Lookup::key;
+    bool upstream_decides = false;
+    std::string_view extra_scope;      ///< Further scope components, which are equal for all requests of a key.
+    std::string_view sequence_format;  ///< The JSON text of a sequence value.
     Time response_timeout;
     Time not_done_after;  ///< The upstream executes a request within this time or never.
     Time store_timeout;
@@ -59,8 +94,13 @@ struct Scenario {
     int instances = 0;
     int keys = 0;
     int redirect_rate = 0;  ///< The percentage of executed requests that the upstream answers with 307.
-    Time retry_delay;       ///< The longest delay before a client's first retries.
-    Time fault_period;      ///< Faults start only during this first part of the run.
+    int large_response_rate = 0;
+    int obedience_rate = 0;          ///< The percentage of clients that wait for as long as Retry-After says.
+    bool is_overloaded = false;      ///< There are many keys, and the upstream fails most requests while faults occur.
+    bool has_racing_probes = false;  ///< Many clients retry unknown outcomes quickly, and takeovers are slow.
+    bool has_small_budgets = false;
+    Time retry_delay;   ///< The longest delay before a client's first retries.
+    Time fault_period;  ///< Faults start only during this first part of the run.
 
     // The percentage of the opportunities at which each kind of fault occurs. Many runs have a rate of zero, because
     // frequent faults of one kind would hide the effects of the others.
@@ -68,6 +108,8 @@ struct Scenario {
     int store_error_rate = 0;
     int store_delay_rate = 0;
     int slow_takeover_rate = 0;  ///< The delay separates a decision from the write that depends on it.
+    int lock_rate = 0;
+    int chunk_error_rate = 0;
     int upstream_fault_rate = 0;
     int client_fault_rate = 0;
     int operator_rate = 0;

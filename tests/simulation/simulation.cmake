@@ -5,13 +5,12 @@ oncegate_test(simulation oncegate_server)
 foreach(file edges.cpp faults.cpp scheduler.cpp)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/${file})
   file(READ ${CMAKE_CURRENT_LIST_DIR}/${file} source)
-  string(REGEX REPLACE "\"\n +\"" "" source "${source}")  # A long symbol consists of several string literals.
   string(REGEX MATCHALL "(\"__wrap_|WRAP\\([ \n]*\")[A-Za-z0-9_]+" symbols "${source}")
   list(TRANSFORM symbols REPLACE "^[^\"]*\"(__wrap_)?" "LINKER:--wrap=")
   target_link_options(simulation_tests PRIVATE ${symbols})
 endforeach()
 
-# The number of fixed seeds keeps the default tests well below 30 seconds in each build.
+# The number of fixed seeds keeps the default tests below 60 seconds in each build. Each seed runs twice.
 set(seeds 24)
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT ONCEGATE_SANITIZE)
   set(seeds 200)

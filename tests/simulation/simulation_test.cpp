@@ -14,8 +14,9 @@ std::string setting(const char* name, std::string_view fallback) {
 }
 
 /// Runs seeds from `first` for as long as `continues` accepts the number of finished seeds. Fails at the first
-/// violation, and if the seeds did not reach the required situations.
-void run_campaign(std::uint64_t first, const auto& continues) {
+/// violation, and if the seeds did not reach the required situations. With `runs_twice`, also fails if a seed has
+/// two different traces.
+void run_campaign(std::uint64_t first, const auto& continues, bool runs_twice = false) {
     Outcome total;
     std::uint64_t count = 0;
     for (; continues(count); ++count) {
@@ -25,6 +26,8 @@ void run_campaign(std::uint64_t first, const auto& continues) {
             run_seed(seed, {}, {true, outcome.subject});
             FAIL(fmt::format("seed {}: {}", seed, outcome.violation.data()));
         }
+        if (runs_twice && run_seed(seed).trace_hash != outcome.trace_hash)
+            FAIL("seed " << seed << " has several traces");
         for (std::size_t index = 0; index < total.reached.size(); ++index)
             total.reached[index] += outcome.reached[index];
     }
@@ -39,13 +42,18 @@ void run_campaign(std::uint64_t first, const auto& continues) {
 /// Searches the seeds from 1 for `fault`, and prints the first one that reveals it. Other kinds of scenario are
 /// skipped.
 void find_fault(const Fault& fault) {
-    constexpr std::uint64_t max_seed = 40'000;
-    for (std::uint64_t seed = 1; seed <= max_seed; ++seed) {
+    constexpr std::uint64_t max_seed = 100'000;
+    constexpr int max_runs = 3'000;
+    int runs = 0;
+    for (std::uint64_t seed = 1; seed <= max_seed && runs < max_runs; ++seed) {
         if (kind_of(seed) != fault.kind) continue;
+        seed_random(seed);
+        if (fault.is_promising != nullptr && !fault.is_promising(Scenario(fault.kind))) continue;
+        ++runs;
         const auto outcome = run_seed(seed, fault.name);
         const std::string_view violation = outcome.violation.data();
         if (outcome.passed() || violation.find(fault.violation) == std::string_view::npos) continue;
-        fmt::print("{:28} seed {:<5} {}\n", fault.name, seed, violation);
+        fmt::print("{:32} seed {:<5} {}\n", fault.name, seed, violation);
         std::fflush(stdout);
         INFO("seed " << seed << " must pass without " << fault.name);
         CHECK(run_seed(seed).passed());
@@ -54,17 +62,10 @@ void find_fault(const Fault& fault) {
     FAIL_CHECK(fault.name << " was not found");
 }
 
-TEST_CASE("the invariants hold and all work is finished for fixed seeds") {
-    run_campaign(1, [](std::uint64_t count) { return count < ONCEGATE_SIMULATION_SEEDS; });
-}
-
-TEST_CASE("a seed determines the trace") {
-    for (std::uint64_t seed = 1; seed <= ONCEGATE_SIMULATION_SEEDS / 8; ++seed) {
-        INFO("seed " << seed);
-        const auto hash = run_seed(seed).trace_hash;
-        CHECK(run_seed(seed).trace_hash == hash);
-        if (seed == 1) CHECK(run_seed(0).trace_hash != hash);
-    }
+TEST_CASE("fixed seeds satisfy the invariants, finish all work and determine the trace") {
+    run_campaign(
+        1, [](std::uint64_t count) { return count < ONCEGATE_SIMULATION_SEEDS; }, true);
+    CHECK(run_seed(0).trace_hash != run_seed(1).trace_hash);
 }
 
 TEST_CASE("faults", "[.]") {
@@ -81,6 +82,15 @@ TEST_CASE("campaign", "[.]") {
     const auto end =
         std::chrono::steady_clock::now() + std::chrono::seconds(std::stoi(setting("ONCEGATE_SECONDS", "600")));
     run_campaign(first, [end](std::uint64_t) { return std::chrono::steady_clock::now() < end; });
+}
+
+// Prints every violation of ONCEGATE_SEEDS seeds, which shows how common each one is.
+TEST_CASE("survey", "[.]") {
+    const auto first = std::stoull(setting("ONCEGATE_SEED", "1"));
+    for (auto seed = first; seed < first + std::stoull(setting("ONCEGATE_SEEDS", "200")); ++seed) {
+        const auto outcome = run_seed(seed, setting("ONCEGATE_FAULT", ""));
+        if (!outcome.passed()) fmt::print("seed {}, key-{}: {}\n", seed, outcome.subject, outcome.violation.data());
+    }
 }
 
 TEST_CASE("history", "[.]") {

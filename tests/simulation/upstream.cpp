@@ -13,7 +13,34 @@ struct Transmission {
     bool is_chunked = false;
     bool is_truncated = false;
     std::string fields{};
+    int status = 0;      ///< If set, it replaces the status of the response, which is the one that the client must get.
+    std::string body{};  ///< If set, it replaces the body in the same way.
 };
+
+/// An error response, and whether the request can have been executed before it.
+struct ErrorResponse {
+    int status;
+    bool may_be_executed;
+    std::string_view fields = {};
+    std::string_view body = {};
+    Time delay{};
+};
+
+constexpr auto error_responses = std::to_array<ErrorResponse>({
+    {502, true},
+    {504, true},
+    {503, true, {}, {}, 270ms},
+    {503, true, "Server: Varnish\r\n"},
+    {503, true, "Server: envoy\r\n"},
+    {503, true, {}, "upstream connect error or disconnect/reset before headers. reset reason: connection termination"},
+    {503, true, "Proxy-Status: gateway; error=connection_terminated\r\n"},
+    {502, false, "Proxy-Status: gateway; error=connection_refused; attempts=0\r\n"},
+    {503, false, {}, "<html><body><h1>503 Service Unavailable</h1>\nNo server is available to handle this request.\n"},
+    {419, false},
+    // The last entries need `record.upstream_decides`.
+    {500, true, "Idempotency-Outcome: unknown\r\n"},
+    {500, false, "Idempotency-Outcome: free\r\n"},
+});
 
 bool upstream_fault() { return world().injects(world().scenario.upstream_fault_rate); }
 
@@ -22,13 +49,14 @@ void close_if_idle(Link& link) {
 }
 
 void transmit(Link& link, const Response& response, const Transmission& how) {
-    const auto body = response.body();
+    const auto body = how.body.empty() ? response.body() : how.body;
     const auto frame = [&how](std::string_view part) {
         return how.is_chunked ? fmt::format("{:x}\r\n{}\r\n", part.size(), part) : std::string(part);
     };
     const auto framing = how.is_chunked ? "Transfer-Encoding: chunked" : fmt::format("Content-Length: {}", body.size());
-    auto first = fmt::format("HTTP/1.1 {} Status\r\nX-Response: {}\r\n{}{}\r\n\r\n{}", response.status, response.index,
-                             how.fields, framing, frame(body.substr(0, body.size() / 2)));
+    auto first = fmt::format("HTTP/1.1 {} Status\r\nX-Response: {}\r\n{}{}\r\n\r\n{}",
+                             how.status != 0 ? how.status : response.status, response.index, how.fields, framing,
+                             frame(body.substr(0, body.size() / 2)));
     auto second = frame(body.substr(body.size() / 2)) + (how.is_chunked ? "0\r\n\r\n" : "");
     after(how.delay, [&link, bytes = std::move(first)] { link.send(bytes); });
     after(how.delay + how.gap, [&link, &response, how, bytes = std::move(second)] {
@@ -49,8 +77,8 @@ void transmit(Link& link, const Response& response, const Transmission& how) {
 
 /// Chooses the status of the response to an executed request.
 int choose_status(const Attempt& attempt) {
-    const bool is_at_new_target = world().checker.keys[static_cast<std::size_t>(attempt.key)].previous != nullptr;
-    if (!is_at_new_target && chance(world().scenario.redirect_rate)) return 307;
+    const auto& key = world().checker.key_at(attempt.key);
+    if (key.previous == nullptr && !key.needs_slash && chance(world().scenario.redirect_rate)) return 307;
     return upstream_fault() && chance(20) ? 500 : 201;
 }
 
@@ -61,14 +89,17 @@ Transmission choose_transmission(Response& response) {
     how.delay = random_between(1ms, chance(25) ? timeout * 3 / 4 : 30ms);
     how.is_chunked = chance(30);
     if (chance(30)) how.gap = random_between(0ms, 200ms);
-    if (chance(6)) response.body_bytes = one_of<std::size_t>({70'000, 300'000, 300'000, body_limit + 1});
+    if (chance(world().scenario.large_response_rate))
+        response.body_bytes = one_of<std::size_t>({70'000, 300'000, 300'000, body_limit + 1});
     if (chance(4)) how.fields = "Cache-Control: no-store\r\n";
     response.is_replayable = how.fields.empty() && response.body_bytes <= body_limit;
     if (response.status == 307) {
-        // A redirect that cannot be stored releases the key, so the upstream must not send one after an execution.
-        if (!std::exchange(response.is_replayable, true)) response.body_bytes = 0;
-        how.fields = fmt::format("Location: {}\r\n", new_target);
+        reach(Reached::unstorable_redirect, !response.is_replayable);
+        reach(Reached::async_redirect, world().scenario.is_async());
+        how.fields += fmt::format("Location: /{}/{}\r\n", world().checker.key_at(response.key).route, new_target);
     }
+    if (response.status == 201) how.fields += "Location: /status/current\r\n";
+    how.fields += session_cookie(response.caller);
     if (upstream_fault()) {
         const int variant = random_between(1, 4);
         if (variant == 1) how.is_truncated = true;
@@ -80,9 +111,31 @@ Transmission choose_transmission(Response& response) {
     return how;
 }
 
+/// Redirects a request to its path with a trailing slash, without executing it.
+void correct_path(Link& link, Attempt& attempt) {
+    attempt.is_refused = true;
+    auto& response = world().checker.add_response(attempt, 307);
+    response.corrects_path = true;
+    Transmission how;
+    how.delay = random_between(1ms, 30ms);
+    how.fields = fmt::format("Location: {}/{}/{}/\r\n", chance(50) ? "http://api.test" : "",
+                             world().checker.key_at(attempt.key).route, first_target);
+    if (chance(20)) how.fields += "Cache-Control: no-store\r\n";
+    transmit(link, response, how);
+}
+
+/// Executes a write that the proxy must forward every time.
+void answer_unprotected(Link& link, const RequestId& id) {
+    auto& response = world().checker.add_response(id.key, id.caller, 201);
+    response.request_id = id.text();
+    Transmission how;
+    how.delay = random_between(1ms, 30ms);
+    transmit(link, response, how);
+}
+
 /// Saves a response with the attempt's token, as an upstream does with `expose_token`.
 void commit_response(Attempt& attempt, const std::string& token) {
-    auto& response = world().checker.add_response(attempt.key, &attempt, 201);
+    auto& response = world().checker.add_response(attempt, 201);
     response.is_result = true;
     const auto body = fmt::format(R"({{"status":201,"headers":{{"X-Response":"{}"}},"body_text":"{}"}})",
                                   response.index, response.body());
@@ -114,8 +167,9 @@ void Upstream::receive(Connection& connection, std::string_view bytes) {
     const auto& request = connection.reader.message;
     connection.reader.add(bytes);
     if (!connection.reader.has_head()) return;
-    const bool is_probe = request.start_line.starts_with("GET ");
-    if (!is_probe && connection.attempt == nullptr) {
+    const bool is_get = request.start_line.starts_with("GET ");
+    const auto id = RequestId::of(request);
+    if (!is_get && !world().checker.key_at(id.key).is_forwarded_always() && connection.attempt == nullptr) {
         connection.attempt = &world().checker.on_request_head(connection.instance, request);
         connection.instance.maybe_interrupt();
     }
@@ -125,38 +179,81 @@ void Upstream::receive(Connection& connection, std::string_view bytes) {
     if (attempt != nullptr && now() > *attempt->sent + 50ms) link.close();
     if (link.is_closed()) return;
     link.is_busy = true;
-    if (is_probe) {
-        answer_probe(link, std::stoi(request.start_line.substr(request.start_line.find('-') + 1)));
+    if (is_get) {
+        answer_get(link, request);
+    } else if (attempt == nullptr) {
+        answer_unprotected(link, id);
     } else {
         handle(link, *attempt, request.field("idempotency-token"));
     }
     connection.reader = {};
 }
 
-void Upstream::answer_probe(Link& link, int key) {
+void Upstream::answer_get(Link& link, const Message& request) {
+    constexpr int administrator = -1;
+    const auto id = RequestId::of(request);
+    const auto target = request.start_line.substr(4, request.start_line.rfind(' ') - 4);
+    Transmission how;
+    how.delay = random_between(100us, 2ms);
+    auto& checker = world().checker;
+    if (target == "/check") {
+        how.fields = fmt::format("X-User: {}\r\n", id.caller);
+        return transmit(link, checker.add_response(id.key, administrator, 200), how);
+    }
+    if (target == "/deny") return transmit(link, checker.add_response(id.key, id.caller, 403), how);
+    // Like many frameworks, the upstream ignores the case of a path.
+    if (target.ends_with(protected_label)) return transmit(link, checker.add_response(id.key, administrator, 200), how);
+    if (target != "/status/current") return answer_probe(link, id, target);
+    how.status = upstream_fault() && chance(20) ? 500 : 200;
+    transmit(link, checker.add_response(id.key, id.caller, 201), how);
+}
+
+void Upstream::answer_probe(Link& link, const RequestId& id, std::string_view target) {
+    auto& checker = world().checker;
+    const auto& key = checker.key_at(id.key);
+    const auto lookup = world().scenario.lookup;
+    note(id.key, "upstream: receives the outcome probe {}", target);
     reach(Reached::outcome_probe);
-    const auto executed = executed_at_.find(key);
-    auto status = executed != executed_at_.end() && executed->second <= now() ? 200 : 404;
-    if (upstream_fault() && chance(20)) status = 500;
-    note(key, "upstream: receives an outcome probe");
-    world().checker.on_probe(key);
+    reach(Reached::label_lookup, lookup != Lookup::key);
+    expect(target.ends_with(lookup == Lookup::key ? key.name : key.label), id.key, "the probe names another operation");
+    checker.on_probe(id.key);
+    const auto executed = executed_at_.find(id.key);
+    bool is_found = executed != executed_at_.end() && executed->second <= now();
+    if (lookup == Lookup::lagging_list && chance(30)) is_found = false;
+    auto& response = checker.add_response(id.key, id.caller, is_found ? 200 : 404);
     Transmission how;
     how.delay = random_between(1ms, upstream_fault() && chance(20) ? 1s : 10ms);
-    transmit(link, world().checker.add_response(key, nullptr, status), how);
+    if (lookup == Lookup::list || lookup == Lookup::lagging_list) {
+        // A server that ignores the filter returns the orders of other callers.
+        const bool ignores_filter = upstream_fault() && chance(20);
+        if (ignores_filter) response.caller = -1;
+        response.status = 200;
+        response.text =
+            fmt::format(R"({{"element":{},"order":"{}"}})", response.index, ignores_filter ? "x" : key.label);
+        auto items = is_found || ignores_filter ? response.text : "";
+        if (ignores_filter && chance(50)) items += "," + items;
+        how.body = fmt::format(R"({{"items":[{}],"next_page_url":null}})", items);
+    }
+    if (upstream_fault() && chance(20)) how.status = 500;
+    transmit(link, response, how);
 }
 
 void Upstream::handle(Link& link, Attempt& attempt, const std::string& token) {
     attempt.is_open = true;
+    const auto& key = world().checker.key_at(attempt.key);
+    if (key.needs_slash && (attempt.payload & trailing_slash) == 0 && !(upstream_fault() && chance(20)))
+        return correct_path(link, attempt);
+    if (world().scenario.is_overloaded && world().injects(90)) return fail_with(link, attempt, chance(50) ? 0 : 2);
     if (!token.empty() && upstream_fault() && chance(30)) return fail_after_checkpoint(link, attempt, token);
     const bool commits = !token.empty() && chance(50);
     if (commits)
         after(random_between(0ms, chance(20) ? 1s : 10ms), [&attempt, token] { commit_response(attempt, token); });
     if (!commits && upstream_fault() && chance(70)) return fail(link, attempt);
     const bool is_async = world().scenario.is_async();
-    auto& response = world().checker.add_response(attempt.key, &attempt, choose_status(attempt));
+    auto& response = world().checker.add_response(attempt, choose_status(attempt));
     response.is_result = response.status == 201 || !is_async;
     // An earlier attempt leaves the outcome unknown after a redirect.
-    if (response.status == 307) response.is_result = !attempt.is_takeover;
+    if (response.status == 307) response.is_result = !attempt.is_takeover && !is_async;
     const auto how = choose_transmission(response);
     // The outcome of a request without a key stays unknown after an error that cannot be stored.
     if (world().scenario.kind == Kind::content && response.status == 500) response.is_result = response.is_replayable;
@@ -169,23 +266,37 @@ void Upstream::fail(Link& link, Attempt& attempt) {
     const auto& scenario = world().scenario;
     Transmission how;
     how.delay = random_between(1ms, 30ms);
-    if (chance(30)) {
+    if (!scenario.has_racing_probes && chance(30)) {
         attempt.is_refused = true;
         how.fields = "Retry-After: 0\r\n";
         const auto status = one_of({429, 503, scenario.is_async() ? 400 : 409});
-        return transmit(link, world().checker.add_response(attempt.key, &attempt, status), how);
+        return transmit(link, world().checker.add_response(attempt, status), how);
     }
+    const int last_error = static_cast<int>(error_responses.size()) - (scenario.upstream_decides ? 1 : 3);
+    if (!scenario.has_racing_probes && chance(35)) return fail_with(link, attempt, random_between(0, last_error));
     // The handler can continue after its connection has failed.
     const Time longest_delay = scenario.not_done_after - 60ms;
     if (chance(50)) execute(attempt, chance(50) ? longest_delay : random_between(0ms, longest_delay));
-    const int gateway_status = scenario.kind == Kind::content ? one_of({502, 524}) : 502;
-    if (chance(20)) return transmit(link, world().checker.add_response(attempt.key, &attempt, gateway_status), how);
     if (chance(20)) how.delay = scenario.response_timeout + random_between(0s, 2s);
+    if (scenario.kind == Kind::content && chance(30))
+        return transmit(link, world().checker.add_response(attempt, 524), how);
     after(how.delay, [&link, &attempt] {
         note(attempt.key, "upstream: closes the connection of {}", attempt.request_id);
         attempt.is_open = false;
         chance(50) ? link.reset() : link.close();
     });
+}
+
+void Upstream::fail_with(Link& link, Attempt& attempt, int index) {
+    const auto& error = error_responses.at(static_cast<std::size_t>(index));
+    attempt.is_refused = !error.may_be_executed;
+    if (error.may_be_executed && chance(50)) execute(attempt, random_between(0ms, 200ms));
+    auto& response = world().checker.add_response(attempt, error.status);
+    response.text = error.body;
+    Transmission how;
+    how.delay = error.delay + random_between(1ms, 20ms);
+    how.fields = error.fields;
+    transmit(link, response, how);
 }
 
 /// Does part of the work and then returns a status that would otherwise release the key.
@@ -197,7 +308,7 @@ void Upstream::fail_after_checkpoint(Link& link, Attempt& attempt, const std::st
                 reach(Reached::checkpoint);
                 execute(attempt, 0s);
             }
-            transmit(link, world().checker.add_response(attempt.key, &attempt, is_saved ? 429 : 502), {});
+            transmit(link, world().checker.add_response(attempt, is_saved ? 429 : 502), {});
         });
     });
 }

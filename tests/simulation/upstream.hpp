@@ -27,9 +27,12 @@ class Upstream {
     };
 
     void receive(Connection& connection, std::string_view bytes);
-    void answer_probe(Link& link, int key);
+    void answer_get(Link& link, const Message& request);
+    void answer_probe(Link& link, const RequestId& id, std::string_view target);
     void handle(Link& link, Attempt& attempt, const std::string& token);
     void fail(Link& link, Attempt& attempt);
+    /// Sends the error response with `index` in the table of upstream.cpp.
+    void fail_with(Link& link, Attempt& attempt, int index);
     void fail_after_checkpoint(Link& link, Attempt& attempt, const std::string& token);
     void execute(Attempt& attempt, Time delay);
 

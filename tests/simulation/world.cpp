@@ -8,7 +8,7 @@ namespace {
 
 /// The time in which all work must be finished after the last fault. An operator's claim lasts 30 seconds, and a
 /// message can wait for 30 seconds for each earlier one.
-constexpr Time recovery_time = 180s;
+constexpr Time recovery_time = 300s;
 constexpr int max_handlers_without_delay = 100'000;
 
 World* current_world = nullptr;
@@ -17,12 +17,16 @@ World* current_world = nullptr;
 
 World& world() { return *current_world; }
 
-World::World(Kind kind) : scenario(kind), checker(kind, scenario.keys) { current_world = this; }
+World::World(Kind kind) : scenario(kind) {
+    current_world = this;
+    checker.create_keys();
+}
 
 void World::run() {
     for (std::size_t slot = 0; std::cmp_less(slot, scenario.instances); ++slot) slots_.push_back(&start_instance(slot));
     start_clients();
     run_operator();
+    after(random_between(0s, scenario.fault_period), send_stray_request);
     for (int count = 0; count < scenario.incidents; ++count)
         after(random_between(0s, scenario.fault_period), [this] { start_incident(); });
     run_until(scenario.fault_period);
@@ -56,10 +60,11 @@ Instance& World::start_instance(std::size_t slot) {
 /// Most duplicates are concurrent. Some arrive much later, possibly after the key has expired.
 void World::start_clients() {
     const auto period = scenario.fault_period;
-    const auto interval = one_of<Time>({5ms, 200ms, period / scenario.keys});
+    const auto interval = scenario.is_overloaded ? 100ms : one_of<Time>({5ms, 200ms, period / scenario.keys});
     for (const auto& key : checker.keys) {
-        const auto first_use = interval * key.index + random_between(0s, interval);
-        for (int count = random_between(1, 5); count > 0; --count) {
+        const auto first_use = 20ms + interval * key.index + random_between(0s, interval);
+        for (int count = random_between(scenario.has_racing_probes ? 5 : 1, scenario.is_overloaded ? 2 : 5); count > 0;
+             --count) {
             const auto delay = random_between(0s, one_of<Time>({3ms, 300ms, 2s, period}));
             clients_.emplace_back(static_cast<int>(clients_.size()), key, std::min(first_use + delay, period));
         }

@@ -1,0 +1,98 @@
+#include "simulation/requests.hpp"
+
+#include <zlib.h>
+
+#include <cstdio>
+
+#include "base/text/encoding.hpp"
+#include "simulation/world.hpp"
+
+namespace oncegate::simulation {
+
+namespace {
+
+std::string random_text(int length, std::string_view alphabet) {
+    std::string text;
+    // The period of the offset prevents a dominant character, with which a key would not count as random.
+    for (std::size_t offset = 0; length-- > 0; offset = (offset + 4) % 16)
+        text += alphabet[offset + static_cast<std::size_t>(random_between(0, 3))];
+    return text;
+}
+
+std::string deflated(std::string_view text) {
+    auto size = ::compressBound(text.size());
+    std::string bytes(size, '\0');
+    ::compress(reinterpret_cast<Bytef*>(bytes.data()), &size, reinterpret_cast<const Bytef*>(text.data()), text.size());
+    bytes.resize(size);
+    return bytes;
+}
+
+std::string credential_field(const Key& key, int caller, int version) {
+    if (key.unprotected != nullptr && !key.unprotected->field.empty()) return std::string(key.unprotected->field);
+    const auto& scenario = world().scenario;
+    // These visitors share a cookie that the proxy takes for a session, so only one other header separates them.
+    if (!scenario.visitor_field.empty())
+        return fmt::format("Cookie: session=true\r\n{}: 192.0.2.{}", scenario.visitor_field, caller);
+    const auto claims = fmt::format(R"({{"iss":"test","sub":"{}","jti":{}}})", caller, version);
+    const auto jwt = fmt::format("e30.{}.c2ln", base::encode_base64(claims, base::Base64::url));
+    return fmt::format(fmt::runtime(scenario.credentials->field), fmt::arg("caller", caller),
+                       fmt::arg("version", version), fmt::arg("jwt", jwt));
+}
+
+}  // namespace
+
+RequestId RequestId::of(const Message& request) {
+    RequestId id;
+    const auto count = std::sscanf(request.field("x-request-id").c_str(), "k%du%dc%dr%dp%d", &id.key, &id.caller,
+                                   &id.client, &id.number, &id.payload);
+    expect(count == 5, all_keys, "the upstream received a request that no client sent: {}", request.start_line);
+    return id;
+}
+
+std::string RequestId::text() const { return fmt::format("k{}u{}c{}r{}p{}", key, caller, client, number, payload); }
+
+std::string make_key_name(int number) {
+    const auto hex = random_text(30, "0123456789abcdef");
+    switch (world().scenario.key_format) {
+        case KeyFormat::guessable: return fmt::format("key-{}", number);
+        case KeyFormat::ulid: return "pay_01" + random_text(24, "0123ABCDEFGHJKMN");
+        case KeyFormat::uuid:
+        case KeyFormat::exposed: break;
+    }
+    return fmt::format("{}-{}-4{}-a{}-{}", hex.substr(0, 8), hex.substr(8, 4), hex.substr(12, 3), hex.substr(15, 3),
+                       hex.substr(18));
+}
+
+std::string request_text(const Key& key, const RequestId& id, int version) {
+    const auto& scenario = world().scenario;
+    const bool has_key = scenario.kind != Kind::content || key.route == observed_route;
+    // The proxy sends a large body from a separate coroutine, and reads it in the work queue.
+    const std::string padding(key.has_large_request ? 70'000 : 0, ' ');
+    auto body = fmt::format(R"({{{}"entity":"e{}","sequence":{},"order":"{}","note":"{}","amount":{}{}}})",
+                            key.unprotected != nullptr ? key.unprotected->member : "", key.entity,
+                            fmt::format(fmt::runtime(scenario.sequence_format), key.sequence), key.label,
+                            scenario.key_format == KeyFormat::exposed && has_key ? key.name : "",
+                            id.payload & ~trailing_slash, padding);
+    auto fields = credential_field(key, id.caller, version) + "\r\n";
+    if (has_key) fields += fmt::format("Idempotency-Key: \"{}\"\r\n", key.name);
+    if ((id.payload & opaque_body) != 0) {
+        fields += "Content-Encoding: br\r\n";
+    } else if (key.is_compressed) {
+        fields += "Content-Encoding: deflate\r\n";
+        body = deflated(body);
+    }
+    // The checker learns the key and the caller of a new record from the trace ID.
+    return fmt::format(
+        "{} /{}/{}{} HTTP/1.1\r\nHost: api.test\r\n{}X-Request-Id: {}\r\ntraceparent: 00-{:016x}{:016x}-{:016x}-00\r\n"
+        "Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{}",
+        key.unprotected != nullptr ? key.unprotected->method : "POST", key.route,
+        key.previous != nullptr ? new_target : first_target, (id.payload & trailing_slash) != 0 ? "/" : "", fields,
+        id.text(), id.caller + 1, key.index + 1, 1, body.size(), body);
+}
+
+std::string session_cookie(int caller) {
+    if (!world().scenario.credentials->is_cookie()) return {};
+    return fmt::format("Set-Cookie: sessionid=session-of-{}-version-1\r\n", caller);
+}
+
+}  // namespace oncegate::simulation
