@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints a CycloneDX software bill of materials for a built program. It lists the version and licences of each Debian
+# Prints a CycloneDX software bill of materials for a built program. It lists the version and licenses of each Debian
 # package that provides a shared, header-only or embedded library. The output is reproducible.
 set -euo pipefail
 
@@ -24,9 +24,9 @@ quoted() {
     printf '"%s"' "${text//\"/\\\"}"
 }
 
-# Prints the licences in a package's copyright file, using Debian's names ("Expat" is the MIT licence). The file also
-# covers build scripts and tests, so some of the licences may not apply to the library.
-list_licences() {
+# Prints the licenses in a package's copyright file, using Debian's names ("Expat" is the MIT license). The file also
+# covers build scripts and tests, so some of the licenses may not apply to the library.
+list_licenses() {
     local file=/usr/share/doc/${1%%:*}/copyright name separator=""
     if ! grep -q '^License: *[^ ]' "$file" 2>/dev/null; then
         printf '{"license": {"name": %s}}' "$(quoted "see $file")"
@@ -42,7 +42,7 @@ component() {
     local package=$1 name version architecture
     read -r name version architecture < <(dpkg-query --show --showformat '${Package} ${Version} ${Architecture}\n' "$package")
     printf '    {"type": "library", "name": %s, "version": %s,\n     "purl": %s,\n     "licenses": [%s]}' "$(quoted "$name")" "$(quoted "$version")" \
-        "$(quoted "pkg:deb/debian/$name@${version//+/%2B}?arch=$architecture")" "$(list_licences "$package")"
+        "$(quoted "pkg:deb/debian/$name@${version//+/%2B}?arch=$architecture")" "$(list_licenses "$package")"
 }
 
 cat <<TEXT

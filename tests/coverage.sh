@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures line coverage in a separate, unoptimised build.
+# Measures line coverage in a separate, unoptimized build.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh

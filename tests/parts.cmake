@@ -3,7 +3,7 @@
 find_package(Catch2 REQUIRED)
 include(Catch)
 
-# Test code is not optimised, because that would multiply the build time. The code under test keeps its own flags.
+# Test code is not optimized, because that would multiply the build time. The code under test keeps its own flags.
 add_library(test_options INTERFACE)
 target_compile_options(test_options INTERFACE -O0)
 target_compile_definitions(test_options INTERFACE

@@ -17,18 +17,18 @@
 namespace oncegate::admin {
 
 enum class Access : std::uint8_t {
-    anyone,     ///< no authentication; the endpoint exposes nothing sensitive
-    observers,  ///< requires the admin token, if one is configured
-    operators,  ///< requires the admin token; if none is configured, Host must be an IP address or localhost
-    attempts,   ///< requires only the attempt token in the path, so upstreams do not need admin rights
+    anyone,     ///< No authentication; the endpoint exposes nothing sensitive.
+    observers,  ///< Requires the admin token, if one is configured.
+    operators,  ///< Requires the admin token; if none is configured, Host must be an IP address or localhost.
+    attempts,   ///< Requires only the attempt token in the path, so upstreams do not need admin rights.
 };
 
 /// Returns true for GET and HEAD.
 inline bool is_read(std::string_view method) { return method == "GET" || method == "HEAD"; }
 
 struct Endpoint {
-    std::string_view method;  ///< GET also matches HEAD
-    std::string_view path;    ///< `{}` matches one segment, which is passed as Request::path_parameter
+    std::string_view method;  ///< GET also matches HEAD.
+    std::string_view path;    ///< `{}` matches one segment, which is passed as Request::path_parameter.
     Access access;
     /// Called after the access check, with the complete body. A shutdown does not cancel the handler, so its running
     /// time must be bounded.
@@ -37,7 +37,7 @@ struct Endpoint {
 
 struct RouteMatch {
     const Endpoint* endpoint;
-    std::string_view path_parameter;  ///< a view into the head's target
+    std::string_view path_parameter;  ///< A view into the head's target.
 };
 
 /// Finds the endpoint for a request and checks access to it. Returns the error response if either step fails.

@@ -25,13 +25,13 @@ constexpr int starts_per_slice = 64;
 /// The interval of shedding while a limit is exceeded or a consumer waits for a permit.
 constexpr auto shedding_interval = 10ms;
 /// The time for which a consumer waits for a permit before a stalled holder is shed for it.
-constexpr auto permit_wait_max = 25ms;
+constexpr auto max_permit_wait = 25ms;
 /// A holder that has begun a transfer may pause this long, because its client may be distant.
-constexpr auto transfer_pause_max = 500ms;
+constexpr auto max_transfer_pause = 500ms;
 /// Limits the search for the most stalled consumer, which runs for each admission during an attack.
 constexpr int displacement_candidates = 64;
 /// A smaller transfer does not count as progress.
-constexpr std::uint64_t progress_bytes_min = 1024;
+constexpr std::uint64_t min_progress_bytes = 1024;
 
 }  // namespace
 
@@ -71,7 +71,7 @@ class OverloadManager::State {
         for (auto& other : consumers) {
             if (other.account().client() != newcomer.account().client() || &other == &newcomer || other.was_shed_ ||
                 other.account().held(resource) < amount || !other.has_request() || !other.can_shed() ||
-                stall_time(other, now) < permit_wait_max)
+                stall_time(other, now) < max_permit_wait)
                 continue;
             // The last progress decides, because the oldest consumer may be a long upload that has only paused.
             if (selected == nullptr || other.progress_at_ < selected->progress_at_) selected = &other;
@@ -132,7 +132,7 @@ class OverloadManager::State {
     /// Returns the time since the consumer's last progress. It is sampled here, so that transfers do no bookkeeping.
     static base::SteadyClock::duration stall_time(Consumer& consumer, SteadyTime now) {
         if (const auto bytes = consumer.bytes_transferred();
-            bytes - consumer.bytes_at_progress_ >= progress_bytes_min) {
+            bytes - consumer.bytes_at_progress_ >= min_progress_bytes) {
             consumer.progress_at_ = now;
             consumer.bytes_at_progress_ = bytes;
         }
@@ -180,7 +180,7 @@ class OverloadManager::State {
 
     static bool has_stalled(Consumer& holder, SteadyTime now) {
         const auto stalled = stall_time(holder, now);
-        return stalled >= (holder.bytes_at_progress_ > 0 ? transfer_pause_max : permit_wait_max);
+        return stalled >= (holder.bytes_at_progress_ > 0 ? max_transfer_pause : max_permit_wait);
     }
 
     /// Sheds a stalled holder for each consumer that has waited too long for a permit, if the holder's client would
@@ -198,7 +198,7 @@ class OverloadManager::State {
             if (consumer.semaphore_ == nullptr) continue;
             auto& share = semaphores[consumer.semaphore_][consumer.account().client()];
             has_waiter = has_waiter || !consumer.has_permit_;
-            if (!consumer.has_permit_ && now - consumer.waiting_since_ >= permit_wait_max) ++share.overdue;
+            if (!consumer.has_permit_ && now - consumer.waiting_since_ >= max_permit_wait) ++share.overdue;
             if (consumer.has_permit_) ++share.permits;
             if (consumer.has_permit_ && has_stalled(consumer, now) && consumer.can_shed())
                 share.sheddable.push_back(&consumer);

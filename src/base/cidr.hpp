@@ -17,7 +17,7 @@ std::optional<std::string> canonical_address(std::string_view text);
 /// An IP network. IPv4 networks are stored in IPv4-mapped IPv6 form, so one comparison works for both families.
 struct Cidr {
     std::array<std::uint8_t, 16> address{};
-    unsigned bits = 0;  ///< prefix length within the 128-bit address
+    unsigned bits = 0;  ///< Prefix length within the 128-bit address.
 
     /// Parses a network ("10.0.0.0/8", "fd00::/8") or a single address. Returns nullopt if `text` is invalid.
     static std::optional<Cidr> parse(std::string_view text);

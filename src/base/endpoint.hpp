@@ -8,12 +8,12 @@
 namespace oncegate::base {
 
 struct Endpoint {
-    std::string host;  ///< name or address; IPv6 without brackets
+    std::string host;  ///< Name or address; IPv6 without brackets.
     std::uint16_t port = 80;
-    std::string authority;  ///< value for the Host header
+    std::string authority;  ///< Value for the Host header.
     enum class Scheme : std::uint8_t { http, https };
     Scheme scheme = Scheme::http;
-    std::string unix_path;  ///< path of a unix socket, or empty for TCP
+    std::string unix_path;  ///< Path of a unix socket, or empty for TCP.
 
     bool is_https() const { return scheme == Scheme::https; }
     friend bool operator==(const Endpoint&, const Endpoint&) = default;

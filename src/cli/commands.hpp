@@ -41,11 +41,11 @@ int run_explain(const std::string& file, const std::string& method, const std::s
                 const std::vector<std::string>& headers);
 
 struct MigrateOptions {
-    std::string config_file;  ///< if empty, `store` and `name` select the store as for `oncegate proxy`
+    std::string config_file;  ///< If empty, `store` and `name` select the store as for `oncegate proxy`.
     std::optional<std::string> store;
     std::optional<std::string> name;
-    std::optional<std::string> from;  ///< the URL of the store to copy
-    std::string from_schema;          ///< if empty, the schema of the configured store
+    std::optional<std::string> from;  ///< The URL of the store to copy.
+    std::string from_schema;          ///< If empty, the schema of the configured store.
     bool print_only = false;
 };
 
@@ -60,9 +60,9 @@ Result<http::RequestHead, Error> make_explain_request(const std::string& method,
 // health.cpp
 
 struct HealthOptions {
-    std::string config_file;  ///< if set, the admin address is read from this file instead of `admin`
-    std::string admin;        ///< see admin_endpoint()
-    bool live = false;        ///< check liveness instead of readiness
+    std::string config_file;  ///< If set, the admin address is read from this file instead of `admin`.
+    std::string admin;        ///< See admin_endpoint().
+    bool live = false;        ///< Check liveness instead of readiness.
 };
 
 /// Returns 0 if the instance is healthy and 1 otherwise. Container health checks support no other exit code.

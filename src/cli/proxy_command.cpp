@@ -98,9 +98,9 @@ struct ProxyOptions {
     std::optional<std::string> name;
     std::optional<std::string> store;
     std::optional<std::string> token_file;
-    std::vector<std::string> labels;    ///< each in the form NAME=SOURCE
-    std::vector<std::string> settings;  ///< each in the form PATH=VALUE
-    std::vector<std::string> dedupe;    ///< path patterns
+    std::vector<std::string> labels;    ///< Each in the form NAME=SOURCE.
+    std::vector<std::string> settings;  ///< Each in the form PATH=VALUE.
+    std::vector<std::string> dedupe;    ///< Path patterns.
     std::optional<std::string> window;
     bool outgoing = false;
     bool observe = false;

@@ -120,9 +120,9 @@ class BypassCheck {
         if (!has_literals(route, is_rewritten)) return std::nullopt;
         if (!skips_protection(route, method, false) && !skips_protection(route, method, true)) return std::nullopt;
         if (!route.match.matches_host(host_) && !reaches_application(route, true)) return std::nullopt;
-        Readings normalised;
-        if (route.match.exact_path) normalised.emplace(1, http::normalise_path(path(is_rewritten)));
-        const auto& paths = normalised ? normalised : readings(is_rewritten);
+        Readings normalized;
+        if (route.match.exact_path) normalized.emplace(1, http::normalize_path(path(is_rewritten)));
+        const auto& paths = normalized ? normalized : readings(is_rewritten);
         if (!paths) {
             if (!bypass_host(route, method, path_pattern(route).text(), false, rewrites)) return std::nullopt;
             return "The path has too many possible interpretations. Send it in its simplest form.";
@@ -353,7 +353,7 @@ Selection select_route(const Config& config, const http::RouteTable& table, cons
     if (!index) return selection;
     const auto& route = config.routes[*index];
     if (route.match.exact_path || !route.deduplicates(head.method) ||
-        path_pattern(route).matches(http::normalise_path(path)) ||
+        path_pattern(route).matches(http::normalize_path(path)) ||
         find_bypass(config, table, *index, head, details, needs_form))
         return selection;
     return {index};

@@ -23,7 +23,7 @@ bool has_zlib_header(std::string_view body) {
 Result<void, DecodeError> decode_zlib(bool gzip, std::string_view body, std::string& out) {
     std::array<Bytef, 16U << 10> block;
     // Empty blocks take time without producing output, so the input needs its own limit.
-    if (body.size() / 2 > readable_content_max + block.size()) return DecodeError::too_large;
+    if (body.size() / 2 > max_readable_content + block.size()) return DecodeError::too_large;
     // zlib selects the wrapper by the range of the window size.
     const int window_bits = gzip ? MAX_WBITS + 16 : has_zlib_header(body) ? MAX_WBITS : -MAX_WBITS;
     z_stream stream{};
@@ -37,7 +37,7 @@ Result<void, DecodeError> decode_zlib(bool gzip, std::string_view body, std::str
         const int status = inflate(&stream, Z_NO_FLUSH);
         if (status != Z_OK && status != Z_STREAM_END) return DecodeError::malformed;
         out.append(reinterpret_cast<const char*>(block.data()), block.size() - stream.avail_out);
-        if (out.size() > readable_content_max) return DecodeError::too_large;
+        if (out.size() > max_readable_content) return DecodeError::too_large;
         if (status == Z_OK) continue;
         if (stream.avail_in == 0) return {};
         if (!gzip) return DecodeError::malformed;

@@ -22,7 +22,7 @@ enum class DecodeError : std::uint8_t {
 std::string content_coding(const Fields& fields);
 
 /// The maximum size of the decompressed data that readable_content() returns.
-inline constexpr std::size_t readable_content_max = 1U << 20;
+inline constexpr std::size_t max_readable_content = 1U << 20;
 
 /// Returns the content from which JSON members and form fields are read. The result is `body` itself if the body is not
 /// compressed, and otherwise refers to `buffer`. All gzip members are decoded. Throws std::bad_alloc if the decoder

@@ -10,8 +10,8 @@
 namespace oncegate::http {
 
 struct Cookie {
-    std::string_view name;   ///< empty if the cookie has no "="
-    std::string_view value;  ///< as received, including any quotes
+    std::string_view name;   ///< Empty if the cookie has no "=".
+    std::string_view value;  ///< As received, including any quotes.
 };
 
 /// Returns the cookies of all Cookie headers in the order received. The result points into `fields`.

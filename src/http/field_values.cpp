@@ -41,7 +41,7 @@ std::optional<ParameterizedValue> parse_parameters(std::string_view field_value)
     if (result.value.empty()) return std::nullopt;
     for (auto rest = field_value.substr(head.size()); !rest.empty();) {
         const auto begin = field_value.size() - rest.size();
-        if (result.parameters.size() == parameters_max || !base::consume(rest, ';')) return std::nullopt;
+        if (result.parameters.size() == max_parameters || !base::consume(rest, ';')) return std::nullopt;
         base::skip_ows(rest);
         if (rest.empty()) break;  // Accept a trailing semicolon, because many clients send one.
         auto name = base::to_lower(base::take_while(rest, base::is_tchar));

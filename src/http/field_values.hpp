@@ -28,14 +28,14 @@ void for_each_element(std::string_view value, Visit visit) {
 }
 
 struct FieldParameter {
-    std::string name;       ///< the parameter's name, in lower case
-    std::string value;      ///< the parameter's value, with quotes and escapes removed
-    std::size_t begin = 0;  ///< offset of the parameter's leading semicolon in the field value
-    std::size_t end = 0;    ///< offset of the first byte after the parameter
+    std::string name;       ///< The parameter's name, in lower case.
+    std::string value;      ///< The parameter's value, with quotes and escapes removed.
+    std::size_t begin = 0;  ///< Offset of the parameter's leading semicolon in the field value.
+    std::size_t end = 0;    ///< Offset of the first byte after the parameter.
 };
 
 struct ParameterizedValue {
-    std::string value;  ///< the text before the parameters, in lower case
+    std::string value;  ///< The text before the parameters, in lower case.
     std::vector<FieldParameter> parameters;
 
     /// Returns the parameter called `name`, or null. `name` must be in lower case.
@@ -44,7 +44,7 @@ struct ParameterizedValue {
 
 /// The maximum number of parameters in one header value. A limit is needed because the check for duplicate names takes
 /// quadratic time.
-inline constexpr std::size_t parameters_max = 32;
+inline constexpr std::size_t max_parameters = 32;
 
 /// Parses a header value with parameters, such as `text/plain; charset=utf-8`. Returns nullopt if the value is
 /// malformed or repeats a parameter, because the proxy and the upstream could then interpret it differently.

@@ -12,7 +12,7 @@ namespace {
 using enum FieldTrait;
 
 struct Row {
-    std::string_view name;  ///< the header name, in lower case
+    std::string_view name;  ///< The header name, in lower case.
     KnownField field;
 };
 

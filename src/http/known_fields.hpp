@@ -45,11 +45,11 @@ enum class FieldId : std::uint8_t {
 
 enum class FieldTrait : std::uint8_t {
     none = 0,
-    hop_by_hop = 1,  ///< applies to one connection and is not forwarded
-    framing = 2,     ///< determines the body length and is regenerated for each hop
-    proxy_only = 4,  ///< a request field that only this proxy may send
-    end_to_end = 8,  ///< forwarded even if it is listed in Connection
-    head_only = 16,  ///< not allowed in trailers (RFC 9110, section 6.5.1)
+    hop_by_hop = 1,  ///< Applies to one connection and is not forwarded.
+    framing = 2,     ///< Determines the body length and is regenerated for each hop.
+    proxy_only = 4,  ///< A request field that only this proxy may send.
+    end_to_end = 8,  ///< Forwarded even if it is listed in Connection.
+    head_only = 16,  ///< Not allowed in trailers (RFC 9110, section 6.5.1).
 };
 
 constexpr FieldTrait operator|(FieldTrait a, FieldTrait b) {

@@ -16,7 +16,7 @@ namespace oncegate::http {
 /// A view of one field line. Modifying the owning Fields object invalidates it.
 struct FieldView {
     std::string_view name;
-    std::string_view value;  ///< the value as received, including non-ASCII bytes, without surrounding white space
+    std::string_view value;  ///< The value as received, including non-ASCII bytes, without surrounding white space.
 
     friend bool operator==(const FieldView&, const FieldView&) = default;
 };
@@ -132,7 +132,7 @@ constexpr std::string_view version_number(HttpVersion version) {
 
 struct RequestHead {
     std::string method;
-    std::string target;  ///< the request target (usually the path and query), exactly as received
+    std::string target;  ///< The request target (usually the path and query), exactly as received.
     HttpVersion version = HttpVersion::http11;
     Fields fields;
 };

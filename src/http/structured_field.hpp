@@ -17,7 +17,7 @@ struct Token {
     friend bool operator==(const Token&, const Token&) = default;
 };
 struct Bytes {
-    std::string data;  ///< the bytes after base64 decoding
+    std::string data;  ///< The bytes after base64 decoding.
     friend bool operator==(const Bytes&, const Bytes&) = default;
 };
 /// A decimal number, stored exactly as a count of thousandths (1.5 is 1500). The count has at most 15 digits.
@@ -45,8 +45,8 @@ struct Item {
 };
 
 struct Failure {
-    std::size_t position = 0;  ///< byte offset in the input where parsing stopped
-    std::string reason;        ///< error message, which never includes the input
+    std::size_t position = 0;  ///< Byte offset in the input where parsing stopped.
+    std::string reason;        ///< Error message, which never includes the input.
 };
 
 /// Parses a complete field value as an Item. Surrounding spaces are ignored; any other extra input is an error.

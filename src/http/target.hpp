@@ -38,7 +38,7 @@ std::string_view effective_host(const RequestHead& head);
 
 struct TargetParts {
     std::string_view path;
-    std::string_view query;  ///< includes the leading '?'; empty if the target has no query
+    std::string_view query;  ///< Includes the leading '?'; empty if the target has no query.
 };
 /// Splits a request target into its path and query, without decoding percent escapes.
 TargetParts split_target(std::string_view target);

@@ -102,7 +102,7 @@ std::string encode_request_summary(const KeyedRequest& keyed, std::string_view b
 /// One of the IDs that the record of a request can have.
 struct RecordPlace {
     core::RecordId id{};
-    std::optional<core::ScopePrefix> owner;  ///< set if the ID is in core::shared_scope()
+    std::optional<core::ScopePrefix> owner;  ///< Set if the ID is in core::shared_scope().
 };
 
 /// Lists the IDs under which an earlier request with this key may be recorded. A new record gets the last one.
@@ -203,7 +203,7 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
         co_return proxy::rejection(core::ProblemKind::body_too_large, detail);
     }
     const auto& key = (*identity)->key;
-    const bool is_searched = body.size() <= http::readable_content_max && core::has_random_part(key);
+    const bool is_searched = body.size() <= http::max_readable_content && core::has_random_part(key);
     const bool is_content = (*identity)->is_content;
     bool overrides_method = false;
     core::Fingerprint fingerprint;
@@ -268,7 +268,7 @@ proxy::Rejection KeyedRequest::rejection(core::ProblemKind kind) const {
 
 bool needs_description(const KeyedRequest& keyed) {
     const auto& policy = *keyed.request.route.policy;
-    const bool has_labels = core::reads_body(policy.record.labels) && keyed.body.size() <= core::label_body_bytes_max;
+    const bool has_labels = core::reads_body(policy.record.labels) && keyed.body.size() <= core::max_label_body_bytes;
     return !keyed.description && (policy.order || has_labels);
 }
 

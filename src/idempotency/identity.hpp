@@ -14,13 +14,13 @@ namespace oncegate::idempotency {
 inline constexpr std::uint64_t max_stored_request_bytes = 8ULL << 20;
 
 struct RequestIdentity {
-    core::RecordId id{};  ///< set by identify()
+    core::RecordId id{};  ///< Set by identify().
     std::string key;
     std::vector<core::ScopeValue> scope;
-    std::string client_cert;                    ///< the result of http::certificate_identity(), or empty
-    std::optional<boost::json::object> claims;  ///< the verified JWT claims, if any
-    bool has_record = false;                    ///< identify() has read a record with this ID
-    bool is_content = false;  ///< the request has no key, and identify() derives `key` from its content
+    std::string client_cert;                    ///< The result of http::certificate_identity(), or empty.
+    std::optional<boost::json::object> claims;  ///< The verified JWT claims, if any.
+    bool has_record = false;                    ///< identify() has read a record with this ID.
+    bool is_content = false;  ///< The request has no key, and identify() derives `key` from its content.
 
     /// The result refers to this object and `request`.
     core::CredentialSource credentials(const proxy::RequestContext& request) const {
@@ -31,7 +31,7 @@ struct RequestIdentity {
 /// The values from a request's body that are stored with its claim.
 struct BodyDescription {
     std::string summary;
-    Result<core::SequenceKey, Error> sequence = Error();  ///< set if the policy has `order`
+    Result<core::SequenceKey, Error> sequence = Error();  ///< Set if the policy has `order`.
 };
 
 /// A request with an idempotency key and a complete body. It refers to the arguments of identify().
@@ -40,7 +40,7 @@ struct KeyedRequest {
     const proxy::BufferedBody& body;
     RequestIdentity identity;
     core::Fingerprint fingerprint;
-    std::optional<BodyDescription> description = {};  ///< set by describe_body()
+    std::optional<BodyDescription> description = {};  ///< Set by describe_body().
 
     /// Returns the head to send to the upstream, without the headers that depend on the attempt.
     http::RequestHead upstream_head() const;

@@ -54,7 +54,7 @@ bool repeats_request(const http::RequestHead& request, const http::ResponseHead&
     const std::vector hosts{std::string(http::target_authority(location).value_or(""))};
     const auto target = http::local_target(location, path, hosts).value_or(std::string(path));
     const auto new_path = http::split_target(target).path;
-    const auto with_slash = [](std::string_view text) { return http::normalise_path(std::string(text).append("/")); };
+    const auto with_slash = [](std::string_view text) { return http::normalize_path(std::string(text).append("/")); };
     return new_path != path && with_slash(new_path) == with_slash(path);
 }
 

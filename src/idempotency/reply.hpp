@@ -24,7 +24,7 @@ struct Replayed {
 struct Committed {
     RecordPtr record;
 };
-/// The acknowledgement of a message that is delivered in the background.
+/// The acknowledgment of a message that is delivered in the background.
 struct Acknowledged {};
 /// Tells the caller to forward the request without duplicate protection and without recording the response.
 struct Bypass {};

@@ -73,7 +73,7 @@ class StorageBudget {
     using Holdings = std::unordered_map<async::ClientId, std::uint64_t>;
     struct Measurement {
         TimePoint time;
-        std::int64_t offset = 0;  ///< the measured size minus `written_` at that time
+        std::int64_t offset = 0;  ///< The measured size minus `written_` at that time.
     };
 
     void update_total();
@@ -84,8 +84,8 @@ class StorageBudget {
     Holdings held_;
     /// The times are rounded, so each TTL has at most nine elements, and the number of client IDs is fixed.
     std::map<TimePoint, Holdings> expiring_;
-    std::int64_t written_ = 0;  ///< all bytes that were added and not removed
-    std::int64_t offset_ = 0;   ///< the total minus `written_`
+    std::int64_t written_ = 0;  ///< All bytes that were added and not removed.
+    std::int64_t offset_ = 0;   ///< The total minus `written_`.
     std::deque<Measurement> measurements_;
 };
 

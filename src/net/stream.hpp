@@ -26,7 +26,7 @@ using Socket = asio::basic_stream_socket<asio::generic::stream_protocol, Executo
 using TcpAcceptor = asio::basic_socket_acceptor<asio::ip::tcp, Executor>;
 
 struct IoResult {
-    error_code error;  ///< asio::error::eof at the end of input, or asio::error::timed_out if the deadline expired.
+    error_code error;  ///< Asio::error::eof at the end of input, or asio::error::timed_out if the deadline expired.
     std::size_t bytes = 0;
 };
 

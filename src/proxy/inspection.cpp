@@ -33,8 +33,8 @@ Task<Result<void, Rejection>> inspect_body(const RouteContext& request, const ne
     if (is_small_body(fields, size) && call_with_body(spool, bytes, function)) co_return Result<void, Rejection>();
 
     // A parsed JSON document takes up to 16 times its size, and the pages of a mapped file are resident.
-    const std::uint64_t content = fields.contains("Content-Encoding") ? http::readable_content_max : size;
-    const auto needed = 16 * std::min<std::uint64_t>(content, base::json_bytes_max) +
+    const std::uint64_t content = fields.contains("Content-Encoding") ? http::max_readable_content : size;
+    const auto needed = 16 * std::min<std::uint64_t>(content, base::max_json_bytes) +
                         (spool != nullptr && !spool->in_memory() ? size : 0);
     auto account = request.new_account();
     bool has_memory = false;

@@ -49,8 +49,8 @@ bool leaves_scope(const config::Config& config, const http::RouteTable& table, c
     const auto& scope = route.policy->scope;
     if (core::has_kind(scope, core::ScopePart::Kind::route) && route.id() != other.id()) return true;
     return core::has_kind(scope, core::ScopePart::Kind::path) &&
-           route.match.canonical_path(http::normalise_path(path)) !=
-               other.match.canonical_path(http::normalise_path(http::split_target(next.target).path));
+           route.match.canonical_path(http::normalize_path(path)) !=
+               other.match.canonical_path(http::normalize_path(http::split_target(next.target).path));
 }
 
 bool has_key_header(const http::RequestHead& head) {

@@ -40,10 +40,10 @@ class RouteCheck {
  private:
     /// The result of comparing a configuration with the store.
     struct Verdict {
-        std::string refusal;                      ///< the message for the operator, or empty if there is no conflict
-        std::set<std::size_t> refused;            ///< the indexes of the routes that have a conflict
-        std::vector<std::string> warnings;        ///< to log if the configuration is applied
-        std::map<std::string, std::string> rows;  ///< to store if the configuration is applied
+        std::string refusal;                      ///< The message for the operator, or empty if there is no conflict.
+        std::set<std::size_t> refused;            ///< The indexes of the routes that have a conflict.
+        std::vector<std::string> warnings;        ///< To log if the configuration is applied.
+        std::map<std::string, std::string> rows;  ///< To store if the configuration is applied.
     };
 
     Task<Result<Verdict, Error>> compare(const config::Config& next);
@@ -52,7 +52,7 @@ class RouteCheck {
 
     store::Store& store_;
     telemetry::Logger& log_;
-    async::Semaphore lock_;  ///< serializes the public coroutines
+    async::Semaphore lock_;  ///< Serializes the public coroutines.
     config::Config config_;
     std::shared_ptr<proxy::ClosedRoutes> closed_;
     store::PutRoutes unsaved_;

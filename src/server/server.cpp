@@ -29,7 +29,7 @@ constexpr milliseconds final_export_timeout{2'000};
 constexpr milliseconds duplicate_signal_window{1'000};
 /// The pause after an exception in the handling of a signal. Signals that arrive in the meantime are queued.
 constexpr milliseconds signal_retry_delay{100};
-constexpr std::size_t admin_connections_max = 1000;
+constexpr std::size_t max_admin_connections = 1000;
 
 using Subject = StartupError::Subject;
 
@@ -173,7 +173,7 @@ bool Server::run() {
         std::_Exit(2);
     }
     const auto accept = [this](std::unique_ptr<net::Stream> stream) {
-        if (admin_connections_.size() < admin_connections_max)
+        if (admin_connections_.size() < max_admin_connections)
             admin_connections_.spawn(admin_->serve(std::move(stream)));
     };
     services_.require("admin listener", admin_listener_->run(accept));

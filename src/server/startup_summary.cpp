@@ -15,7 +15,7 @@ namespace oncegate::server {
 namespace {
 
 /// A generated configuration can have hundreds of routes.
-constexpr std::size_t summary_routes_max = 20;
+constexpr std::size_t max_summary_routes = 20;
 
 std::string route_summary(const config::Config& config, const config::Route& route) {
     const auto& policy = *route.policy;
@@ -54,7 +54,7 @@ std::vector<std::string> startup_summary(const config::Config& config, std::uint
     std::vector<std::string> lines;
     std::size_t routes = 0;
     for (const auto& route : config.routes) {
-        if (route.enforced_methods.empty() || ++routes > summary_routes_max) continue;
+        if (route.enforced_methods.empty() || ++routes > max_summary_routes) continue;
         lines.push_back(route_summary(config, route));
         if (const auto& key = route.policy->key; key.uses_content) {
             const auto paths = config::comma_separated(key.content_paths, [](const auto& path) { return path.text(); });
@@ -64,7 +64,7 @@ std::vector<std::string> startup_summary(const config::Config& config, std::uint
         }
     }
     if (routes == 0) lines.emplace_back("no route has an idempotency policy, so no request is protected");
-    if (routes > summary_routes_max)
+    if (routes > max_summary_routes)
         lines.push_back(fmt::format("/.well-known/idempotency lists all {} routes that have a policy", routes));
     if (config.store.is_none()) {
         lines.emplace_back("observing without a database; `oncegate report` and the console show repeated writes");

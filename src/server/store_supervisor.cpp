@@ -31,7 +31,7 @@ constexpr auto record_counts_max_age = 2min;
 constexpr auto owner_search_limit = 250ms;
 constexpr auto disk_warning_interval = 10min;
 /// Above this free space, a disk is not nearly full, whatever its size. The OncegateStoreDiskLow alert has this value.
-constexpr std::int64_t disk_warning_bytes_max = 1 << 30;
+constexpr std::int64_t max_disk_warning_bytes = 1 << 30;
 /// A failed expiry step may have burdened the database until it timed out, so it is not repeated soon. The delay also
 /// keeps these errors below the rate that triggers the OncegateStoreDown alert.
 constexpr auto reap_retry_delay = 15s;
@@ -41,7 +41,7 @@ constexpr std::int64_t records_per_expiry_step = 100;
 /// The default maximum of connections per process, to one server or to each node of a cluster.
 constexpr std::size_t default_connections = 8;
 /// By default, each worker thread has a connection for commands and retries besides the one for new operations.
-constexpr std::size_t connections_per_thread_min = 2;
+constexpr std::size_t min_connections_per_thread = 2;
 
 /// The step of a service that has nothing to do while the store is unavailable.
 Task<async::NextStep> skip_step() { co_return std::nullopt; }
@@ -133,7 +133,7 @@ std::unique_ptr<store::Store> StoreSupervisor::make_worker_store(const Executor&
     if (config_.connections > 0) {
         limits.connections = share(config_.connections);
     } else if (database_->has_concurrent_writers()) {
-        limits.connections = std::max(share(default_connections), connections_per_thread_min);
+        limits.connections = std::max(share(default_connections), min_connections_per_thread);
     }
     limits.result_bytes = [&budget = budget_, batches = limits.connections * worker.workers] {
         const auto limit = budget.limit(async::Resource::memory);
@@ -319,7 +319,7 @@ void StoreSupervisor::update_storage() {
 
 /// Warns when the disk of an SQLite store becomes nearly full or full, and repeats the warning while it is.
 void StoreSupervisor::report_disk_space(const store::RecordCounts& counts) {
-    if (counts.free_bytes >= std::min<std::int64_t>(counts.disk_bytes / 10, disk_warning_bytes_max)) return;
+    if (counts.free_bytes >= std::min<std::int64_t>(counts.disk_bytes / 10, max_disk_warning_bytes)) return;
     const bool is_full = counts.free_bytes == 0;
     auto& warned_at = disk_warned_at_[is_full ? 1 : 0];
     if (warned_at && Clock::now() - *warned_at < disk_warning_interval) return;

@@ -85,26 +85,26 @@ class StoreSupervisor {
     telemetry::Logger& log_;
     async::Budget& budget_;
     idempotency::StorageBudget& storage_;
-    async::Account reported_storage_{budget_, async::ClientId()};  ///< shows the total of `storage_` in `budget_`
+    async::Account reported_storage_{budget_, async::ClientId()};  ///< Shows the total of `storage_` in `budget_`.
     std::atomic<std::uint64_t> max_size_;
-    std::uint64_t disk_capacity_ = UINT64_MAX;                             ///< used only by the periodic work
-    std::optional<std::chrono::steady_clock::time_point> size_warned_at_;  ///< used only by update_storage()
+    std::uint64_t disk_capacity_ = UINT64_MAX;                             ///< Used only by the periodic work.
+    std::optional<std::chrono::steady_clock::time_point> size_warned_at_;  ///< Used only by update_storage().
     core::LogIdCodec& log_ids_;
     base::CurrentKeys keys_;
     std::unique_ptr<store::Database> database_;
-    std::unique_ptr<store::ResponseCache> cache_;  ///< null if the cache is disabled
+    std::unique_ptr<store::ResponseCache> cache_;  ///< Null if the cache is disabled.
     std::atomic<std::chrono::milliseconds> reap_grace_;
-    std::optional<std::chrono::steady_clock::time_point> counted_at_;  ///< used only by the periodic work
-    std::chrono::steady_clock::time_point expired_at_;                 ///< used only by expire_records()
-    std::map<std::string, store::NodeAccess> node_access_;             ///< as last logged, by node name
-    bool has_count_failed_ = false;                                    ///< used only by count_records()
-    Result<void, Error> schema_status_;                                ///< used only by monitor()
-    bool has_used_schema_ = false;                                     ///< used only by prepare_schema()
+    std::optional<std::chrono::steady_clock::time_point> counted_at_;  ///< Used only by the periodic work.
+    std::chrono::steady_clock::time_point expired_at_;                 ///< Used only by expire_records().
+    std::map<std::string, store::NodeAccess> node_access_;             ///< As last logged, by node name.
+    bool has_count_failed_ = false;                                    ///< Used only by count_records().
+    Result<void, Error> schema_status_;                                ///< Used only by monitor().
+    bool has_used_schema_ = false;                                     ///< Used only by prepare_schema().
     /// The times of the last warnings about a nearly full and a full disk. Only report_disk_space() uses them.
     std::array<std::optional<std::chrono::steady_clock::time_point>, 2> disk_warned_at_;
-    std::set<core::OwnerToken> previous_owners_;  ///< constant after the workers have started
-    std::set<core::OwnerToken> expired_owners_;   ///< as last logged by count_records()
-    std::uint64_t unknown_count_ = 0;             ///< used only by count_records()
+    std::set<core::OwnerToken> previous_owners_;  ///< Constant after the workers have started.
+    std::set<core::OwnerToken> expired_owners_;   ///< As last logged by count_records().
+    std::uint64_t unknown_count_ = 0;             ///< Used only by count_records().
     Result<void, Error> startup_status_;
     mutable std::mutex status_mutex_;
     Result<void, Error> status_ = Error{"not connected yet"};

@@ -11,8 +11,8 @@ namespace {
 
 /// Limits for async::Budget, which admits up to 5/4 of each. Both are at least 1.
 struct DescriptorLimits {
-    std::uint64_t connections = 0;  ///< at most `server.limits.connections`
-    std::uint64_t files = 0;        ///< the number of temporary files
+    std::uint64_t connections = 0;  ///< At most `server.limits.connections`.
+    std::uint64_t files = 0;        ///< The number of temporary files.
 };
 
 /// Divides `descriptors` open files, so that no client can take those that other work needs.

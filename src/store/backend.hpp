@@ -29,7 +29,7 @@ using Batch = std::vector<Call>;
 /// Counters of the database work that a backend has performed since its creation.
 struct BackendWork {
     std::uint64_t statements = 0;
-    std::uint64_t round_trips = 0;  ///< a pipeline of statements counts as one round trip
+    std::uint64_t round_trips = 0;  ///< A pipeline of statements counts as one round trip.
 };
 
 /// A database connection that belongs to one io_context. Call it only from that context's thread.
@@ -122,9 +122,9 @@ class Database {
 };
 
 struct DatabaseOptions {
-    std::string url;                  ///< sqlite:PATH or postgresql://...
-    std::string schema = "oncegate";  ///< PostgreSQL only
-    milliseconds timeout{2000};       ///< the time limit for one batch
+    std::string url;                  ///< Sqlite:PATH or postgresql://...
+    std::string schema = "oncegate";  ///< PostgreSQL only.
+    milliseconds timeout{2000};       ///< The time limit for one batch.
 };
 
 /// Returns the path in a URL such as sqlite:oncegate.db, sqlite:/var/lib/oncegate.db or sqlite:///var/lib/oncegate.db.

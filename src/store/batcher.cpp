@@ -15,7 +15,7 @@ using Slot = ConnectionPool::Slot;
 
 /// After a batch, queued commands run for as long as that batch took, but at least this long. A command is never
 /// interrupted, so the last one may exceed the time.
-constexpr milliseconds command_time_min{5};
+constexpr milliseconds min_command_time{5};
 
 async::ClientId client_of(const Call& call) {
     const auto client = []<class C>([[maybe_unused]] const C& alternative) {
@@ -187,7 +187,7 @@ class Batcher {
                 pool_.end_batch(items.size(), slot);
                 now = Clock::now();
             }
-            const auto until = now + std::max<Clock::duration>(now - start, command_time_min);
+            const auto until = now + std::max<Clock::duration>(now - start, min_command_time);
             for (; pool_.is_usable(slot) && now < until && next_background_at() <= now; now = Clock::now()) {
                 const auto items = queue_.take_background(now);
                 pool_.start_background();

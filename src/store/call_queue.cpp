@@ -7,12 +7,12 @@ namespace {
 
 /// The delay before a locked call is retried is twice the age of the call, up to this limit. The database logs each
 /// try.
-constexpr milliseconds retry_delay_max{500};
+constexpr milliseconds max_retry_delay{500};
 
 /// Any read can return a body of 256 KiB, which the driver and the result each hold once.
-constexpr std::uint64_t read_result_bytes_max = 512U << 10;
+constexpr std::uint64_t max_read_result_bytes = 512U << 10;
 /// Smaller batches would make the queue, and with it the memory of the waiting requests, grow.
-constexpr std::uint64_t reduced_batch_operations_min = 16;
+constexpr std::uint64_t min_reduced_batch_operations = 16;
 
 }  // namespace
 
@@ -62,7 +62,7 @@ void CallQueue::refill_operations(std::size_t count) {
 PendingCalls CallQueue::take_operations() {
     BatchBounds bounds{limits_.batch_operations, limits_.batch_bytes};
     if (limits_.result_bytes) {
-        const auto fitting = std::max(limits_.result_bytes() / read_result_bytes_max, reduced_batch_operations_min);
+        const auto fitting = std::max(limits_.result_bytes() / max_read_result_bytes, min_reduced_batch_operations);
         bounds.operations = std::min<std::uint64_t>(bounds.operations, fitting);
     }
     refill_operations(bounds.operations);
@@ -118,7 +118,7 @@ bool CallQueue::retry_later(const std::shared_ptr<Pending>& item, Call& call, In
     if (item->is_batched) {
         for (const auto& queued : operations_) queued->met_lock = queued->met_lock || queued->id == item->id;
     }
-    const auto retry_at = now + std::min<Instant::duration>(2 * (now - item->queued_at), retry_delay_max);
+    const auto retry_at = now + std::min<Instant::duration>(2 * (now - item->queued_at), max_retry_delay);
     if (retry_at >= item->queued_at + limits_.operation_timeout) return false;
     if (std::exchange(item->is_retry, true)) --running_retries_;
     item->call = std::move(call);

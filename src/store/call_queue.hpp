@@ -13,12 +13,12 @@
 namespace oncegate::store {
 
 struct BatcherLimits {
-    std::size_t batch_operations = 128;     ///< maximum operations per batch
-    std::size_t batch_bytes = 4U << 20;     ///< maximum estimated bytes per batch
-    std::size_t queue_operations = 10'000;  ///< maximum queued operations and commands; more fail as `overloaded`
-    std::size_t queue_bytes = 64U << 20;    ///< maximum queued bytes; more fail as `overloaded`
-    milliseconds operation_timeout{2000};   ///< store.timeout, which includes time in the queue
-    std::size_t connections = 1;            ///< the maximum number of backends; at least 1
+    std::size_t batch_operations = 128;     ///< Maximum operations per batch.
+    std::size_t batch_bytes = 4U << 20;     ///< Maximum estimated bytes per batch.
+    std::size_t queue_operations = 10'000;  ///< Maximum queued operations and commands; more fail as `overloaded`.
+    std::size_t queue_bytes = 64U << 20;    ///< Maximum queued bytes; more fail as `overloaded`.
+    milliseconds operation_timeout{2000};   ///< store.timeout, which includes time in the queue.
+    std::size_t connections = 1;            ///< The maximum number of backends; at least 1.
     /// If set, returns the bytes that the results of the next batch may use. A low value reduces the batch size.
     std::function<std::uint64_t()> result_bytes{};
 };
@@ -38,19 +38,19 @@ struct Pending {
           bytes(estimated_size(call)),
           finished(executor, Timer::time_point::max()) {}
 
-    Call call;                     ///< its contents are moved to the backend when it starts
-    const Batch* batch = nullptr;  ///< has the call at `position` while it runs, unless the backend has moved it
+    Call call;                     ///< Its contents are moved to the backend when it starts.
+    const Batch* batch = nullptr;  ///< Has the call at `position` while it runs, unless the backend has moved it.
     std::size_t position = 0;
     bool is_batched;
-    RecordId id;  ///< set only if the call is batched
+    RecordId id;  ///< Set only if the call is batched.
     std::size_t bytes;
     Instant queued_at;
     std::optional<Backlog::Position> backlog_position;
     bool is_running = false;
     bool is_retry = false;
-    bool met_lock = false;  ///< another transaction has blocked this call, or an earlier one for the same record
+    bool met_lock = false;  ///< Another transaction has blocked this call, or an earlier one for the same record.
     std::optional<CallResult> result;
-    Timer finished;  ///< cancelled when `result` is set
+    Timer finished;  ///< Cancelled when `result` is set.
 };
 
 using PendingCalls = std::vector<std::shared_ptr<Pending>>;

@@ -24,9 +24,9 @@ using Partition = std::optional<std::size_t>;
 /// A stored request that is due for delivery.
 struct DueRequest {
     RecordId id{};
-    std::int64_t created_ms = 0;  ///< the record's creation time, which distinguishes reuses of the same key
+    std::int64_t created_ms = 0;  ///< The record's creation time, which distinguishes reuses of the same key.
     std::string route;
-    std::uint32_t tries = 0;  ///< how often the request has been dequeued, including this time
+    std::uint32_t tries = 0;  ///< How often the request has been dequeued, including this time.
     StoredRequest request;
 };
 
@@ -38,8 +38,8 @@ struct DequeueDue {
     /// Routes whose requests are skipped. Skipped rows are still scanned, so when this list is not empty, use
     /// FindScanBound to limit the number of requests between `from_ms` and `until_ms`.
     std::vector<std::string> excluded_routes{};
-    std::int64_t from_ms = 0;                ///< the earliest due time, inclusive
-    std::optional<std::int64_t> until_ms{};  ///< the latest due time, inclusive
+    std::int64_t from_ms = 0;                ///< The earliest due time, inclusive.
+    std::optional<std::int64_t> until_ms{};  ///< The latest due time, inclusive.
     Partition partition{};
     using Output = std::vector<DueRequest>;
     static constexpr std::string_view name = "dequeue_due";
@@ -62,9 +62,9 @@ struct FindScanBound {
 struct Reschedule {
     enum class RetryCount : std::uint8_t { keep, reset };
     RecordId id{};
-    std::int64_t created_ms = 0;  ///< the record's creation time, or 0 to match any
+    std::int64_t created_ms = 0;  ///< The record's creation time, or 0 to match any.
     std::optional<milliseconds> after;
-    std::string reason;  ///< a human-readable result of the last delivery attempt
+    std::string reason;  ///< A human-readable result of the last delivery attempt.
     RetryCount tries = RetryCount::keep;
     /// The command applies only if this is still the record's attempt number. 0 disables the check.
     std::uint32_t attempt = 0;
@@ -96,10 +96,10 @@ struct DeliveryStatus {
     std::string route;
     std::uint32_t tries = 0;
     bool dead_lettered = false;
-    std::int64_t due_ms = 0;  ///< the time of the next delivery attempt, or the expiry time of a dead letter
+    std::int64_t due_ms = 0;  ///< The time of the next delivery attempt, or the expiry time of a dead letter.
     std::string reason;
-    bool maybe_executed = false;            ///< set by the last Reschedule
-    std::uint32_t missing_route_count = 0;  ///< set by the last Reschedule
+    bool maybe_executed = false;            ///< Set by the last Reschedule.
+    std::uint32_t missing_route_count = 0;  ///< Set by the last Reschedule.
 };
 
 struct FindRequest {
@@ -135,14 +135,14 @@ struct LockEntity {
     RecordId entity{};
     /// The message's sort key within its entity. Keys are compared byte by byte (see core/record/ordering).
     std::string sequence;
-    RecordId id{};  ///< the in-flight record that requests the lock
+    RecordId id{};  ///< The in-flight record that requests the lock.
     milliseconds retention{86'400'000};
-    std::vector<RecordId> waiting{};  ///< records that cannot proceed before `id` does
+    std::vector<RecordId> waiting{};  ///< Records that cannot proceed before `id` does.
     enum class Status : std::uint8_t {
         acquired,
-        busy,        ///< another record holds the lock
-        deadlock,    ///< a record in `waiting` holds the lock
-        superseded,  ///< the lock is free, and a newer message may have been delivered
+        busy,        ///< Another record holds the lock.
+        deadlock,    ///< A record in `waiting` holds the lock.
+        superseded,  ///< The lock is free, and a newer message may have been delivered.
     };
     using Output = Status;
     static constexpr std::string_view name = "lock_entity";
@@ -164,7 +164,7 @@ struct AdvanceSequence {
 /// The progress of an attempt, as reported by the upstream.
 struct Checkpoint {
     std::string name;
-    std::string state;  ///< JSON
+    std::string state;  ///< JSON.
 };
 
 /// Replaces the record's checkpoint, the progress that the upstream last reported. Returns WriteResult::stale if the
@@ -187,16 +187,16 @@ struct GetCheckpoint {
 /// is not a snapshot, so a record that changes between pages may be missed or repeated. Each call scans a limited
 /// number of records, so even an empty page can be followed by another.
 struct ListRecords {
-    std::vector<core::State> states;  ///< empty matches any state
-    std::string route;                ///< empty matches any route
+    std::vector<core::State> states;  ///< Empty matches any state.
+    std::string route;                ///< Empty matches any route.
     /// Lists only records whose ID starts with these bytes: a core::ScopePrefix, or the prefix decoded from a log ID.
     std::vector<std::uint8_t> id_prefix;
-    std::string cursor;  ///< Page::next of the previous page, or empty for the first page
+    std::string cursor;  ///< Page::next of the previous page, or empty for the first page.
     std::size_t limit = 100;
     bool with_response_heads = true;   ///< If false, Record::response is null, so nothing needs to be decrypted.
     bool with_expired = false;         ///< Lists expired records that are not yet deleted, as tombstones.
-    std::int64_t created_from_ms = 0;  ///< the earliest creation time, inclusive
-    std::int64_t created_until_ms = std::numeric_limits<std::int64_t>::max();  ///< the end of the range, exclusive
+    std::int64_t created_from_ms = 0;  ///< The earliest creation time, inclusive.
+    std::int64_t created_until_ms = std::numeric_limits<std::int64_t>::max();  ///< The end of the range, exclusive.
 
     /// Returns the state under which a record is listed, or nullopt. `effective` is nullopt for an expired record.
     std::optional<core::State> listed_state(std::optional<core::State> effective, std::string_view record_route,
@@ -219,7 +219,7 @@ struct ListRecords {
 
     struct Page {
         std::vector<Record> records;
-        std::string next;  ///< the cursor for the next page, or empty on the last page
+        std::string next;  ///< The cursor for the next page, or empty on the last page.
     };
     Partition partition{};
     using Output = Page;
@@ -229,16 +229,16 @@ struct ListRecords {
 /// Limits on what one Reap deletes: the number of body chunks, and the total bytes of bodies that are not split into
 /// chunks. The last body may exceed the byte limit. On SQLite, claims wait for a Reap, so it must end within
 /// store.timeout even on a slow database.
-inline constexpr std::size_t reap_chunks_max = 64;
-inline constexpr std::size_t reap_bytes_max = 16U << 20;
+inline constexpr std::size_t max_reap_chunks = 64;
+inline constexpr std::size_t max_reap_bytes = 16U << 20;
 
 /// The result of one Reap. A step may delete only chunks and therefore report no records.
 struct Reaped {
-    std::size_t records = 0;  ///< records deleted or converted to tombstones
-    bool more = false;        ///< more work remains, so the caller should run the next step soon
+    std::size_t records = 0;  ///< Records deleted or converted to tombstones.
+    bool more = false;        ///< More work remains, so the caller should run the next step soon.
 };
 
-/// Deletes up to `limit` expired records, subject to reap_chunks_max and reap_bytes_max, and the invalidations that are
+/// Deletes up to `limit` expired records, subject to max_reap_chunks and max_reap_bytes, and the invalidations that are
 /// older than invalidation_window. In-flight records, and `unknown` records within their TTL, are never deleted.
 ///
 /// A record with a tombstone period is first reduced to a tombstone (a marker that its key was used), which counts
@@ -255,7 +255,7 @@ struct Reap {
 
 /// The number of records in each effective state. A record whose stored request awaits delivery counts as in flight.
 /// In-flight and `unknown` records are counted exactly, because even one may need an operator's attention. The other
-/// numbers may be estimated from samples. Above exact_count_max open records, all numbers are estimates on PostgreSQL
+/// numbers may be estimated from samples. Above max_exact_count open records, all numbers are estimates on PostgreSQL
 /// and lower bounds on SQLite.
 struct RecordCounts {
     std::uint64_t in_flight = 0;
@@ -263,18 +263,18 @@ struct RecordCounts {
     std::uint64_t completed = 0;
     std::uint64_t not_replayable = 0;
     std::uint64_t tombstones = 0;
-    std::uint64_t queued = 0;        ///< the in-flight records that have a stored request to deliver
-    std::uint64_t dead_letters = 0;  ///< the `unknown` records whose stored request is a dead letter
-    bool open_only = false;          ///< `completed`, `not_replayable` and `tombstones` were not counted
-    std::int64_t disk_bytes = 0;     ///< the size of the file system of an SQLite store, or 0
-    std::int64_t free_bytes = 0;     ///< the part of `disk_bytes` that new keys can still use
+    std::uint64_t queued = 0;        ///< The in-flight records that have a stored request to deliver.
+    std::uint64_t dead_letters = 0;  ///< The `unknown` records whose stored request is a dead letter.
+    bool open_only = false;          ///< `completed`, `not_replayable` and `tombstones` were not counted.
+    std::int64_t disk_bytes = 0;     ///< The size of the file system of an SQLite store, or 0.
+    std::int64_t free_bytes = 0;     ///< The part of `disk_bytes` that new keys can still use.
     /// The size of the data without reusable space, or 0 if it is unknown. It is an estimate on PostgreSQL.
     std::int64_t used_bytes = 0;
-    milliseconds used_bytes_lag{0};  ///< how long a write can be missing from `used_bytes`
+    milliseconds used_bytes_lag{0};  ///< How long a write can be missing from `used_bytes`.
 };
 
 /// Counting more open records than this would delay claims.
-inline constexpr std::uint64_t exact_count_max = 50'000;
+inline constexpr std::uint64_t max_exact_count = 50'000;
 
 /// Counts the records in each state. Returns nullopt if the backend does not support counting.
 struct CountRecords {
@@ -286,7 +286,7 @@ struct CountRecords {
 /// The settings from which the routes with one ID derive their record IDs.
 struct StoredRoute {
     std::string id;
-    std::string settings;  ///< a JSON array (see config/record_identity)
+    std::string settings;  ///< A JSON array (see config/record_identity).
     friend bool operator==(const StoredRoute&, const StoredRoute&) = default;
 };
 

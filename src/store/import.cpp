@@ -48,10 +48,10 @@ using ImportRowVisitor = std::function<void(ImportRow)>;
 struct ImportTable {
     std::string_view name;
     std::string_view key;
-    std::string_view sqlite_rows;                 ///< the FROM clause in SQLite
-    std::array<std::string_view, 2> ids{};        ///< the columns that PostgreSQL stores as short IDs
-    std::array<std::string_view, 2> deadlines{};  ///< the times that are adjusted to the target's clock
-    std::string_view merge{};                     ///< how a row changes an existing one, which is named `t`
+    std::string_view sqlite_rows;                 ///< The FROM clause in SQLite.
+    std::array<std::string_view, 2> ids{};        ///< The columns that PostgreSQL stores as short IDs.
+    std::array<std::string_view, 2> deadlines{};  ///< The times that are adjusted to the target's clock.
+    std::string_view merge{};                     ///< How a row changes an existing one, which is named `t`.
 };
 
 /// `records` precedes the tables that refer to it.
@@ -255,8 +255,8 @@ class PgImportTransaction final : public ImportTransaction {
 
  private:
     BlockingPg connection_;
-    std::string schema_;                   ///< quoted
-    std::vector<std::string> partitions_;  ///< quoted
+    std::string schema_;                   ///< Quoted.
+    std::vector<std::string> partitions_;  ///< Quoted.
 };
 
 /// Opens the source and prevents all other writes to it.
@@ -507,7 +507,7 @@ class Import {
     const bool is_sqlite_;
     PgImportTransaction target_;
     std::ostream& out_;
-    std::string marker_;  ///< the name of the source's row with moved_schema_version
+    std::string marker_;  ///< The name of the source's row with moved_schema_version.
     std::string source_secret_;
     std::string target_secret_;
     std::int64_t now_ms_ = 0;

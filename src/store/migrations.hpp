@@ -14,7 +14,7 @@
 namespace oncegate::store {
 
 struct Migration {
-    int version;  ///< consecutive; numbers below the first migration belong to development builds
+    int version;  ///< Consecutive; numbers below the first migration belong to development builds.
     std::string_view name;
     std::string_view sql;
 };
@@ -29,7 +29,7 @@ std::span<const Migration> sqlite_migrations();
 /// identify an Oncegate store, because other applications also use the first name.
 struct FoundSchema {
     bool has_tables = false;
-    int version = 0;  ///< the highest number in `schema_migrations`, or 0 if this is not an Oncegate store
+    int version = 0;  ///< The highest number in `schema_migrations`, or 0 if this is not an Oncegate store.
 };
 
 /// Returns whether the database is empty or has an earlier version that `migrations` can upgrade.

@@ -61,10 +61,10 @@ inline EndedAttempt ended_attempt(const Record& record) {
 /// The failure of a store operation. If `certainty` is `uncertain`, the operation may have been applied.
 struct StoreError {
     enum class Kind : std::uint8_t {
-        unreachable,  ///< the connection could not be established or was lost
-        timeout,      ///< store.timeout expired, including time in the queue
-        overloaded,   ///< the queue is full, so the operation was not attempted
-        rejected,     ///< the database rejected this operation, for example because of a size limit
+        unreachable,  ///< The connection could not be established or was lost.
+        timeout,      ///< store.timeout expired, including time in the queue.
+        overloaded,   ///< The queue is full, so the operation was not attempted.
+        rejected,     ///< The database rejected this operation, for example because of a size limit.
         /// The record exists but is corrupt or cannot be decrypted. The store is available, and the request must not be
         /// forwarded again.
         unreadable,
@@ -78,7 +78,7 @@ struct StoreError {
     enum class Certainty : std::uint8_t { not_applied, uncertain };
     Kind kind = Kind::unreachable;
     Certainty certainty = Certainty::uncertain;
-    std::string detail;  ///< for the log; never sent to a client
+    std::string detail;  ///< For the log; never sent to a client.
     /// The call found a record or a lock before it failed. The key may be in use, so the request must not be forwarded.
     bool saw_record = false;
     /// The store works, but its disk or its queue is full. Clients can cause this, so the request must not be
@@ -103,21 +103,21 @@ inline StoreError maybe_applied(StoreError::Kind kind, std::string detail) {
 /// asynchronous delivery (`delivery: async`) or background retries (`completer`). The copy is written in the same
 /// transaction as the claim and kept until the outcome is known.
 struct StoredRequest {
-    std::string head;  ///< the upstream request head from encode_request_head(), without per-attempt headers
+    std::string head;  ///< The upstream request head from encode_request_head(), without per-attempt headers.
     std::string body;
-    milliseconds after{60'000};  ///< the delay between the claim and the time that the request becomes due
-    std::string entity;          ///< the 32-byte entity ID if the policy sets `order`, otherwise empty
-    std::string sequence;        ///< the sort key among the entity's messages, compared byte by byte
+    milliseconds after{60'000};  ///< The delay between the claim and the time that the request becomes due.
+    std::string entity;          ///< The 32-byte entity ID if the policy sets `order`, otherwise empty.
+    std::string sequence;        ///< The sort key among the entity's messages, compared byte by byte.
     /// Whether the proxy has told the client that the request was accepted for later delivery. That client will not
     /// retry, so the record does not expire while the request awaits delivery.
     bool acknowledged = false;
 };
 
 struct Claimed {
-    std::uint32_t attempt = 1;    ///< 1 for a new record; each takeover increments it
-    bool took_over = false;       ///< the claim replaced an attempt with an unknown outcome
-    bool after_expiry = false;    ///< the claim replaced an expired record
-    std::int64_t created_ms = 0;  ///< the record's creation time, which a takeover does not change
+    std::uint32_t attempt = 1;    ///< 1 for a new record; each takeover increments it.
+    bool took_over = false;       ///< The claim replaced an attempt with an unknown outcome.
+    bool after_expiry = false;    ///< The claim replaced an expired record.
+    std::int64_t created_ms = 0;  ///< The record's creation time, which a takeover does not change.
 };
 
 /// A successful claim, or the existing record with its effective state at the time of the claim.
@@ -136,7 +136,7 @@ struct Claim {
     core::Fingerprint fingerprint;
     milliseconds lease{60'000};
     milliseconds ttl{86'400'000};
-    milliseconds tombstone{0};  ///< how long the key is retained as a tombstone after the TTL
+    milliseconds tombstone{0};  ///< How long the key is retained as a tombstone after the TTL.
     bool reject_tombstone = false;
     bool take_over_unknown = false;
     /// If set, `take_over_unknown` applies only if this is still the record's latest attempt. A caller that decides
@@ -150,7 +150,7 @@ struct Claim {
     /// An optional copy of the request for background delivery. It is stored if this claim starts the record's first
     /// attempt. A takeover stores it only if it is `acknowledged`, and keeps the delivery status of any earlier copy.
     std::shared_ptr<const StoredRequest> request;
-    bool saw_record = false;  ///< set by the backend while the call runs; see StoreError::saw_record
+    bool saw_record = false;  ///< Set by the backend while the call runs; see StoreError::saw_record.
     /// If set, the call takes turns with those of other clients while the queue is long. Later calls may overtake it.
     async::ClientId client{};
     using Output = ClaimOutcome;
@@ -158,18 +158,18 @@ struct Claim {
 };
 
 enum class WriteResult : std::uint8_t {
-    applied,    ///< the write succeeded, or an identical earlier write had already been applied
-    stale,      ///< the record was taken over, completed by another attempt, released or deleted
-    committed,  ///< the upstream already committed a response for this attempt, which takes precedence
+    applied,    ///< The write succeeded, or an identical earlier write had already been applied.
+    stale,      ///< The record was taken over, completed by another attempt, released or deleted.
+    committed,  ///< The upstream already committed a response for this attempt, which takes precedence.
 };
 
 /// Records the response, or marks the record as not replayable. Applies to an in-flight or `unknown` record that
 /// matches `token`, even if the lease has expired. Never overwrites a completed record.
 struct Complete {
     FencingToken token;
-    core::State state = core::State::completed;            ///< completed or not_replayable
-    std::shared_ptr<const core::StoredResponse> response;  ///< required if `state` is completed
-    std::string reason;                                    ///< used if `state` is not_replayable
+    core::State state = core::State::completed;            ///< Completed or not_replayable.
+    std::shared_ptr<const core::StoredResponse> response;  ///< Required if `state` is completed.
+    std::string reason;                                    ///< Used if `state` is not_replayable.
     /// The source of the write. An upstream can use its attempt token to record the response itself, often in the same
     /// transaction as its own changes.
     enum class By : std::uint8_t { proxy, upstream };
@@ -222,8 +222,8 @@ struct Lookup {
     /// If true, the call succeeds only when its result, and everything that was read about the key before, would
     /// survive a failover. On PostgreSQL, such calls share a commit.
     bool must_be_durable = false;
-    bool saw_record = false;   ///< as in Claim
-    async::ClientId client{};  ///< as in Claim
+    bool saw_record = false;   ///< As in Claim.
+    async::ClientId client{};  ///< As in Claim.
     using Output = std::optional<Record>;
     static constexpr std::string_view name = "lookup";
 };
@@ -234,8 +234,8 @@ struct GetChunk {
     RecordId id{};
     std::uint32_t attempt = 1;
     std::uint32_t index = 0;
-    std::int64_t created_ms = 0;  ///< Record::created_ms
-    async::ClientId client{};     ///< as in Claim
+    std::int64_t created_ms = 0;  ///< Record::created_ms.
+    async::ClientId client{};     ///< As in Claim.
     using Output = std::optional<std::string>;
     static constexpr std::string_view name = "get_chunk";
 };
@@ -247,7 +247,7 @@ struct GetChunk {
 /// remove the record from their caches.
 struct Delete {
     RecordId id{};
-    std::string reason;  ///< human-readable text that is stored with the invalidation
+    std::string reason;  ///< Human-readable text that is stored with the invalidation.
     /// If true, a record whose stored request awaits delivery is kept and the result is WriteResult::stale. Deleting
     /// such a record would lose the request.
     bool unless_delivery_pending = false;

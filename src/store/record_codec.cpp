@@ -9,7 +9,7 @@ namespace {
 /// A response head is this version, a flags byte, the span context if it is flagged, the status, the reason phrase, the
 /// headers, and the trailers if they are flagged. The SQL function response_head() also writes this format.
 constexpr char head_version = 5;
-constexpr std::uint8_t encrypted_flag = 1;  ///< the rest is the ciphertext of a whole head; excludes the other flags
+constexpr std::uint8_t encrypted_flag = 1;  ///< The rest is the ciphertext of a whole head; excludes the other flags.
 constexpr std::uint8_t span_flag = 2;
 constexpr std::uint8_t trailers_flag = 4;
 

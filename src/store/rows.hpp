@@ -37,10 +37,10 @@ struct RecordRow {
     RecordId id{};
     std::int64_t now_ms = 0;
     StoredRecord stored;
-    bool is_queued = false;  ///< the record is open and has a stored request that is not a dead letter
+    bool is_queued = false;  ///< The record is open and has a stored request that is not a dead letter.
     std::uint32_t chunks = 0;
     std::uint64_t body_bytes = 0;
-    std::string_view head;  ///< `head` and `body` refer to the row that they were read from
+    std::string_view head;  ///< `head` and `body` refer to the row that they were read from.
     std::string_view body;
 };
 

@@ -18,20 +18,20 @@ inline constexpr std::string_view lease_expired_reason = "lease expired";
 /// A row of the record table. Times are milliseconds since the Unix epoch on the store's clock.
 struct StoredRecord {
     std::string route;
-    core::State state = core::State::in_flight;  ///< the stored state; see effective_state()
+    core::State state = core::State::in_flight;  ///< The stored state; see effective_state().
     std::uint32_t attempt = 1;
     OwnerToken owner{};
-    std::string fingerprint;  ///< the output of encode_fingerprint()
+    std::string fingerprint;  ///< The output of encode_fingerprint().
     std::int64_t created_ms = 0;
     std::int64_t lease_until_ms = 0;
-    std::int64_t expires_ms = 0;  ///< the result of expiry() at the last write; for a tombstone, the end of its period
+    std::int64_t expires_ms = 0;  ///< The result of expiry() at the last write; for a tombstone, the end of its period.
     std::int64_t ttl_ms = 0;
-    std::int64_t tombstone_ms = 0;  ///< how long the key is retained as a tombstone after the record expires
+    std::int64_t tombstone_ms = 0;  ///< How long the key is retained as a tombstone after the record expires.
     std::optional<std::int64_t> completed_ms;
     std::string reason;
     http::SpanContext trace;
     std::string summary;
-    bool awaits_delivery = false;  ///< the record is unfinished and has an acknowledged request to deliver
+    bool awaits_delivery = false;  ///< The record is unfinished and has an acknowledged request to deliver.
     bool upstream_committed = false;
 };
 
@@ -51,11 +51,11 @@ std::int64_t purge_at(const StoredRecord& row);
 
 /// The effect of a claim on the current row.
 enum class ClaimDecision : std::uint8_t {
-    fresh,         ///< there is no row
-    after_expiry,  ///< the row has expired, so a new record replaces it
-    take_over,     ///< the same request has an unknown outcome, so its next attempt starts
-    repeat,        ///< this claim was already applied
-    existing,      ///< the existing record prevents the claim
+    fresh,         ///< There is no row.
+    after_expiry,  ///< The row has expired, so a new record replaces it.
+    take_over,     ///< The same request has an unknown outcome, so its next attempt starts.
+    repeat,        ///< This claim was already applied.
+    existing,      ///< The existing record prevents the claim.
 };
 
 /// Decides the effect of `claim`. `row` is null if there is no record. `fingerprint` is the claim's encoded
@@ -71,10 +71,10 @@ Claimed make_claimed(ClaimDecision decision, const StoredRecord& row);
 
 /// The effect of a write on the current row. transition_for() takes a null row if there is no record.
 enum class Transition : std::uint8_t {
-    write,      ///< the row must be changed
-    repeat,     ///< this write was already applied
-    stale,      ///< the write no longer applies, for example after a takeover
-    committed,  ///< the upstream already completed this attempt
+    write,      ///< The row must be changed.
+    repeat,     ///< This write was already applied.
+    stale,      ///< The write no longer applies, for example after a takeover.
+    committed,  ///< The upstream already completed this attempt.
 };
 
 Transition transition_for(const Complete& operation, const StoredRecord* row);

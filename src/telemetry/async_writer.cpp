@@ -15,15 +15,15 @@ namespace oncegate::telemetry {
 
 // The descriptor stays in blocking mode, because the parent process may share it. Except for regular files, writes are
 // therefore limited to PIPE_BUF bytes, which a writable pipe accepts without blocking.
-LogSink::LogSink(int descriptor) : descriptor_(descriptor), chunk_max_(PIPE_BUF) {
+LogSink::LogSink(int descriptor) : descriptor_(descriptor), max_chunk_(PIPE_BUF) {
     struct stat status {};
-    if (::fstat(descriptor, &status) == 0 && S_ISREG(status.st_mode)) chunk_max_ = std::string_view::npos;
+    if (::fstat(descriptor, &status) == 0 && S_ISREG(status.st_mode)) max_chunk_ = std::string_view::npos;
 }
 
 bool LogSink::write(std::string_view& lines, std::chrono::milliseconds timeout) {
     pollfd writable{descriptor_, POLLOUT, 0};
     while (!lines.empty() && ::poll(&writable, 1, static_cast<int>(timeout.count())) > 0) {
-        auto chunk = lines.substr(0, chunk_max_);
+        auto chunk = lines.substr(0, max_chunk_);
         // The access log and the error log may share one pipe. Writing whole lines keeps their output from mixing.
         if (const auto end = chunk.rfind('\n'); end != std::string_view::npos) chunk = chunk.substr(0, end + 1);
         const auto written = ::write(descriptor_, chunk.data(), chunk.size());
@@ -44,7 +44,7 @@ void LogSink::end_line(std::chrono::milliseconds timeout) {
 
 constexpr std::chrono::milliseconds flush_interval{100};
 constexpr std::size_t block_bytes = 64U << 10;
-constexpr std::size_t queued_blocks_max = 256;
+constexpr std::size_t max_queued_blocks = 256;
 
 /// Adapts a LogSink to spdlog.
 class AsyncWriter::Output final : public spdlog::sinks::base_sink<std::mutex> {
@@ -81,7 +81,7 @@ class AsyncWriter::Output final : public spdlog::sinks::base_sink<std::mutex> {
 
 AsyncWriter::AsyncWriter(LogSink sink)
     : pool_(std::make_shared<spdlog::details::thread_pool>(
-          queued_blocks_max, 1U, [] { pthread_setname_np(pthread_self(), "oncegate-log"); })) {
+          max_queued_blocks, 1U, [] { pthread_setname_np(pthread_self(), "oncegate-log"); })) {
     output_ = std::make_shared<Output>(*this, sink);
     logger_ = std::make_shared<spdlog::async_logger>("", output_, pool_);
     timer_ = std::jthread([this](const std::stop_token& stop) {
@@ -99,7 +99,7 @@ AsyncWriter::~AsyncWriter() {
 void AsyncWriter::write(std::string_view line, Priority priority) {
     if (priority == Priority::critical && output_->try_write(line)) return;
     const std::lock_guard lock(mutex_);
-    if (pending_bytes_ + line.size() > pending_bytes_max * (priority == Priority::critical ? 2 : 1)) {
+    if (pending_bytes_ + line.size() > max_pending_bytes * (priority == Priority::critical ? 2 : 1)) {
         ++dropped_;
         return;
     }
@@ -109,7 +109,7 @@ void AsyncWriter::write(std::string_view line, Priority priority) {
 }
 
 void AsyncWriter::submit() {
-    if (block_.empty() || queued_blocks_ == queued_blocks_max) return;
+    if (block_.empty() || queued_blocks_ == max_queued_blocks) return;
     ++queued_blocks_;
     logger_->log(spdlog::level::info, spdlog::string_view_t(block_.data(), block_.size()));
     block_.clear();

@@ -38,7 +38,7 @@ class LogSink {
 
  private:
     int descriptor_;
-    std::size_t chunk_max_;
+    std::size_t max_chunk_;
     bool mid_line_ = false;
 };
 
@@ -46,13 +46,13 @@ class LogSink {
 class AsyncWriter {
  public:
     /// Lines are dropped while this many bytes are waiting to be written.
-    static constexpr std::size_t pending_bytes_max = 4U << 20;
+    static constexpr std::size_t max_pending_bytes = 4U << 20;
 
     enum class Priority : std::uint8_t {
-        batched,    ///< queued with other lines within 100 ms
-        immediate,  ///< queued immediately
+        batched,    ///< Queued with other lines within 100 ms.
+        immediate,  ///< Queued immediately.
         /// Written on the calling thread if that is possible without blocking. Otherwise the line is queued, and is
-        /// dropped only if the queue would exceed twice `pending_bytes_max`.
+        /// dropped only if the queue would exceed twice `max_pending_bytes`.
         critical,
     };
 
@@ -75,14 +75,14 @@ class AsyncWriter {
     std::atomic<std::uint64_t> dropped_ = 0;
     std::atomic<bool> stopping_ = false;
     std::condition_variable drained_;
-    std::mutex mutex_;  ///< guards the next three members; never held during I/O
+    std::mutex mutex_;  ///< Guards the next three members; never held during I/O.
     std::string block_;
-    std::size_t pending_bytes_ = 0;  ///< unwritten bytes in `block_` and in spdlog's queue
+    std::size_t pending_bytes_ = 0;  ///< Unwritten bytes in `block_` and in spdlog's queue.
     std::size_t queued_blocks_ = 0;
     std::shared_ptr<Output> output_;
     std::shared_ptr<spdlog::logger> logger_;
     std::shared_ptr<spdlog::details::thread_pool> pool_;
-    std::jthread timer_;  ///< submits `block_` periodically; spdlog 1.10 cannot flush more than once a second
+    std::jthread timer_;  ///< Submits `block_` periodically; spdlog 1.10 cannot flush more than once a second.
 };
 
 }  // namespace oncegate::telemetry

@@ -21,8 +21,8 @@ inline constexpr std::array<std::string_view, 4> level_names{"debug", "info", "w
 
 /// A temporary change of the log settings. The default value changes nothing.
 struct LogOverride {
-    std::optional<config::Log::Level> level;  ///< replaces `log.level`
-    std::string route;                        ///< the route whose requests are logged in detail, or empty
+    std::optional<config::Log::Level> level;  ///< Replaces `log.level`.
+    std::string route;                        ///< The route whose requests are logged in detail, or empty.
     std::chrono::steady_clock::time_point until{};
 };
 
@@ -64,7 +64,7 @@ class Logger {
     bool json_;
     Level level_;
     std::atomic<bool> overridden_ = false;
-    std::mutex mutex_;  ///< guards the next two members
+    std::mutex mutex_;  ///< Guards the next two members.
     std::map<std::string, Topic> topics_;
     LogOverride override_;
     AsyncWriter writer_;

@@ -26,7 +26,7 @@ using Counter = std::atomic<std::uint64_t>;
 template <std::int64_t... upper_bounds>
 struct Histogram {
     static constexpr std::array bounds{upper_bounds...};
-    std::array<Counter, sizeof...(upper_bounds) + 1> buckets{};  ///< not cumulative; the last has no upper bound
+    std::array<Counter, sizeof...(upper_bounds) + 1> buckets{};  ///< Not cumulative; the last has no upper bound.
     std::atomic<std::int64_t> sum = 0;
 
     void observe(std::int64_t value) {
@@ -75,7 +75,7 @@ class Metrics final : public store::StoreObserver {
     struct PeerLabels {
         std::string upstream;
         std::string server;
-        std::string address;  ///< the IP address, if the server's name was resolved to separate peers
+        std::string address;  ///< The IP address, if the server's name was resolved to separate peers.
         friend auto operator<=>(const PeerLabels&, const PeerLabels&) = default;
     };
 
@@ -86,7 +86,7 @@ class Metrics final : public store::StoreObserver {
         const std::map<std::string, Upstream>& upstreams;
         const std::map<PeerLabels, bool>& servers_up;
         const std::optional<store::RecordCounts>& records;
-        const DurationHistogram& claims;  ///< the duration of the store operation that every new key needs
+        const DurationHistogram& claims;  ///< The duration of the store operation that every new key needs.
         std::uint64_t store_errors;
     };
 
@@ -139,7 +139,7 @@ class Metrics final : public store::StoreObserver {
     Histogram<1, 2, 4, 8, 16, 32, 64, 128> batch_size_;
     Counter statements_, round_trips_;
     ByLabel<store::StoreError::Kind::locked> store_errors_;
-    mutable std::mutex mutex_;  ///< guards the next four members
+    mutable std::mutex mutex_;  ///< Guards the next four members.
     std::map<std::string, Route> routes_;
     std::map<std::string, Upstream> upstreams_;
     std::map<PeerLabels, bool> servers_up_;

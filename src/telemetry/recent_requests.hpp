@@ -24,9 +24,9 @@ struct RecentRequest {
     std::uint32_t attempt = 0;
     bool replayed = false;
     std::string differing_credential;
-    std::string rejection;  ///< the problem detail, if the request was rejected because of its key's record
+    std::string rejection;  ///< The problem detail, if the request was rejected because of its key's record.
     std::size_t key_digest = 0;
-    std::array<char, 32> key_hash_digits{};  ///< not a string, which would need an allocation for each request
+    std::array<char, 32> key_hash_digits{};  ///< Not a string, which would need an allocation for each request.
 
     std::string_view key_hash() const { return {key_hash_digits.data(), key_hash_digits.size()}; }
 };

@@ -15,10 +15,10 @@ namespace oncegate::telemetry {
 /// The timing and result of one call to the store or to a server. The referenced data must outlive this object.
 struct Timing {
     using Clock = base::SteadyClock;
-    std::string_view operation;              ///< store operation or subrequest method; empty for a forwarded request
-    std::string_view error;                  ///< why there was no response, or empty
-    const base::Endpoint* server = nullptr;  ///< null for the store, or if no server was reached
-    int status = 0;                          ///< HTTP status of the response
+    std::string_view operation;              ///< Store operation or subrequest method; empty for a forwarded request.
+    std::string_view error;                  ///< Why there was no response, or empty.
+    const base::Endpoint* server = nullptr;  ///< Null for the store, or if no server was reached.
+    int status = 0;                          ///< HTTP status of the response.
     Clock::time_point start{};
     Clock::time_point end{};
 };

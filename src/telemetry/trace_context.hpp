@@ -25,7 +25,7 @@ std::optional<TraceParent> read_traceparent(std::string_view value);
 /// The trace context of a request.
 struct Tracing {
     enum class Sampling : std::uint8_t {
-        off,  ///< tracing is not configured
+        off,  ///< Tracing is not configured.
         not_sampled,
         sampled,
     };

@@ -1,4 +1,4 @@
-"""Generates the plan of a run from its seed: the fault schedule, the client requests and the upstream's behaviour.
+"""Generates the plan of a run from its seed: the fault schedule, the client requests and the upstream's behavior.
 
 The plan is deterministic and does not depend on timing."""
 
@@ -14,7 +14,7 @@ REMOVAL_SECONDS = TTL_SECONDS + 10  # An expired record is deleted after a grace
 EXPIRING_KEY_SECONDS = 0.4  # The interval between two new keys on that route.
 
 # The ways in which the upstream can handle a request. It executes the request in every case except FREE (a 503).
-PROMPT, SLOW, LATE, LARGE, HALF, CLOSED, RESET, GATEWAY, FREE = BEHAVIOURS = (
+PROMPT, SLOW, LATE, LARGE, HALF, CLOSED, RESET, GATEWAY, FREE = BEHAVIORS = (
     "prompt", "slow", "late", "large", "half", "closed", "reset", "gateway", "free")
 
 # Each fault kind maps to its (minimum, maximum) duration in seconds.
@@ -39,10 +39,10 @@ IN_FLIGHT_POLICIES = ("rejecting", "rejecting", "waiting")
 
 
 class Mode(NamedTuple):
-    """A workload profile. `faults` and `behaviours` map each kind to its relative weight; 0 disables the kind."""
+    """A workload profile. `faults` and `behaviors` map each kind to its relative weight; 0 disables the kind."""
 
     faults: dict
-    behaviours: dict
+    behaviors: dict
     pause_seconds: tuple = (0.1, 1.0)  # Range of the interval between two faults.
     stop_seconds: tuple = PROXY_FAULTS["stop"]
     routes: tuple = ("hold", "hold", "retry", "retry", "fail")
@@ -184,9 +184,9 @@ class Plan(NamedTuple):
             while due[0][0] <= start:
                 yield due.pop(0)
 
-    def upstream_behaviour(self, tenant, key, count):
-        """Returns (behaviour, delay in seconds) for the `count`th upstream request with this key."""
-        weights = MODES[self.mode].behaviours
+    def upstream_behavior(self, tenant, key, count):
+        """Returns (behavior, delay in seconds) for the `count`th upstream request with this key."""
+        weights = MODES[self.mode].behaviors
         rng = self.rng("answer", tenant, key, count)
         return rng.choices(list(weights), list(weights.values()))[0], rng.uniform(0.05, 0.8 * UPSTREAM_TIMEOUT_SECONDS)
 

@@ -226,7 +226,7 @@ class Plans(unittest.TestCase):
         self.assertNotEqual(plan.faults(), other.faults())
         self.assertEqual(list(itertools.islice(plan.jobs(3), 50)), list(itertools.islice(same.jobs(3), 50)))
         self.assertEqual(*(list(itertools.islice(each.expiring_jobs(), 50)) for each in (plan, same)))
-        self.assertEqual(plan.upstream_behaviour("a", "k", 1), same.upstream_behaviour("a", "k", 1))
+        self.assertEqual(plan.upstream_behavior("a", "k", 1), same.upstream_behavior("a", "k", 1))
 
     def test_clients_share_keys(self):
         """Clients 0 and 1 send the same request. Client 2 uses the same key under a different tenant."""

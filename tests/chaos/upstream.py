@@ -34,7 +34,7 @@ class PlannedUpstream(RecordingUpstream):
             self.requests.clear()  # Saves memory; the history records the requests.
             self._request_counts[(tenant, key)] += 1
             count = self._request_counts[(tenant, key)]
-        kind, seconds = self._plan.upstream_behaviour(tenant, key, count)
+        kind, seconds = self._plan.upstream_behavior(tenant, key, count)
         body = json.dumps({"execution": number, "tenant": tenant, "key": key}).encode()
         if kind == plans.LARGE:
             body += b" " * LARGE_BYTES

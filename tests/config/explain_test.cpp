@@ -160,15 +160,15 @@ TEST_CASE("the explain command shows the forwarding and upstream settings") {
     CHECK(has_line(text, "  headers.response  { remove: [Server] }"));
     CHECK(has_line(text, "  upgrade           true"));
     CHECK(has_line(text, "  retries           2"));
-    CHECK(has_line(text, "  health    { path: /healthz, interval: 1s }"));
-    CHECK(has_line(text, "  ejection  disabled"));
-    CHECK(has_line(text, "  tls       not verified, server name b.example"));
+    CHECK(has_line(text, "  health             {path: /healthz, interval: 1s}"));
+    CHECK(has_line(text, "  ejection           {failures: 0}"));
+    CHECK(has_line(text, "  tls                {server_name: b.example, verify: false}"));
 }
 
 TEST_CASE("the explain command shows a placeholder for client_ip and the default forwarding settings") {
     const auto config = load_valid(with_policy("{ scope: [client_ip, route] }"));
     CHECK(has_line(run_explain(config, "POST", "/", {"Idempotency-Key: \"a\""}), "  client_ip  the client's address"));
-    CHECK(has_line(run_explain(config, "POST", "/"), "  ejection  { failures: 3 }"));
+    CHECK(has_line(run_explain(config, "POST", "/"), "  ejection           {failures: 3}"));
     CHECK(has_line(run_explain(config, "POST", "/"), "  headers.request   none"));
 }
 

@@ -67,9 +67,9 @@ TEST_CASE("listener, upstream and route settings of a gateway are loaded and exp
     CHECK(settings.routes[0].response_timeout == 2min);
     CHECK(config::warnings(settings).empty());
     const auto text = config::explain(settings, make_head("GET", "/a/b?c", {"x-v: 2"}));
-    for (const auto* part :
-         {"unix:/run/a (http2 only), :80 (http1 only, redirects to HTTPS)", "  X-V: 2\n", "  /v1/b?c\n",
-          "{ response: 2m, body_idle: 1h }", "{ request_body: 0", "http2, with at most 4 keyed streams"}) {
+    for (const auto* part : {"unix:/run/a (http2 only), :80 (http1 only, redirects to HTTPS)", "  X-V: 2\n",
+                             "  /v1/b?c\n", "{ response: 2m, body_idle: 1h }", "{ request_body: 0",
+                             "  protocol           http2\n  max_keyed_streams  4\n"}) {
         CAPTURE(text, part);
         CHECK(text.find(part) != std::string::npos);
     }

@@ -163,7 +163,7 @@ class Manual(unittest.TestCase):
 
 
 class Sbom(unittest.TestCase):
-    def test_sbom_lists_libraries_with_versions_and_licences(self):
+    def test_sbom_lists_libraries_with_versions_and_licenses(self):
         document = json.loads(run(repo_path("deploy/sbom.sh"), binary()))
         self.assertEqual((document["bomFormat"], document["metadata"]["component"]["version"]), ("CycloneDX", project_version()))
         components = {component["name"]: component for component in document["components"]}

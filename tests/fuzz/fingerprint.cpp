@@ -56,7 +56,7 @@ void fuzz::run(std::string_view input) {
     const auto original = fingerprint_of(head, input);
     std::string buffer;
     const auto content = http::readable_content(head.fields, input, buffer);
-    expect(buffer.size() <= http::readable_content_max, "decompression is bounded");
+    expect(buffer.size() <= http::max_readable_content, "decompression is bounded");
     if (!content) return;
     head.fields.remove("Content-Encoding");
     expect(fingerprint_of(head, *content) == original, "compression does not affect the fingerprint");

@@ -28,7 +28,7 @@ void check_reencoding(std::string_view type, std::string_view body) {
     for (UrlencodedPair pair; reader.next(pair);) {
         rewritten.append(escape_all(pair.name)).append("=").append(escape_all(pair.value)).append("&");
     }
-    if (reader.too_many() || rewritten.size() > urlencoded_bytes_max) return;
+    if (reader.too_many() || rewritten.size() > max_urlencoded_bytes) return;
     fuzz::expect(form_digest(type, rewritten) == form_digest(type, body), "escaping does not affect the digest");
 }
 
@@ -66,7 +66,7 @@ void fuzz::run(std::string_view input) {
     const auto type = take_until(input, '\n');
     const auto digest = form_digest(type, input);
     const auto values = form_values(type, input, "id");
-    expect(values ? values->size() <= form_values_max : !digest, "the fields of a valid form can be read");
+    expect(values ? values->size() <= max_form_values : !digest, "the fields of a valid form can be read");
     const auto parsed = parse_parameters(type);
     if (!digest || !parsed) return;
     if (parsed->value == "application/x-www-form-urlencoded") return check_reencoding(type, input);

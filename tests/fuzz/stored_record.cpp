@@ -46,7 +46,7 @@ void check_summary(std::string_view bytes) {
     http::RequestHead head;
     head.method = bytes;
     const auto summary = core::decode_summary(core::encode_summary({head}, {}));
-    fuzz::expect(summary && summary->method.size() <= core::summary_value_bytes_max, "any value can be stored");
+    fuzz::expect(summary && summary->method.size() <= core::max_summary_value_bytes, "any value can be stored");
 }
 
 /// Encrypts the input, then corrupts one byte. The text before the first space selects the byte and the bits to flip.

@@ -1,4 +1,4 @@
-// Fuzzes the Structured Field parser. Each parsed Item is serialised (RFC 9651, section 4.1) and must round-trip.
+// Fuzzes the Structured Field parser. Each parsed Item is serialized (RFC 9651, section 4.1) and must round-trip.
 
 #include "http/structured_field.hpp"
 
@@ -65,7 +65,7 @@ void fuzz::run(std::string_view input) {
         return;
     }
     const auto reparsed = sf::parse_item(serialize(*item));
-    expect(reparsed.has_value(), "the serialised item can be parsed");
+    expect(reparsed.has_value(), "the serialized item can be parsed");
     expect(reparsed->value == item->value, "the value round-trips");
     expect(reparsed->parameters == item->parameters, "the parameters round-trip");
 }

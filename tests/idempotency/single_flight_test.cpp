@@ -36,8 +36,8 @@ struct Registry {
     SingleFlight::Leader leader(std::uint8_t number) { return std::get<SingleFlight::Leader>(join(number)); }
     SingleFlight::Follower follower(std::uint8_t number) { return std::get<SingleFlight::Follower>(join(number)); }
 
-    /// Waits for the follower's notification and returns its record. Throws if run() times out first.
-    SingleFlight::RecordPtr notification(SingleFlight::Follower& follower) {
+    /// Waits for the follower's notification and returns its cause. Throws if run() times out first.
+    SingleFlight::Wakeup notification(SingleFlight::Follower& follower) {
         return test::run(io, follower.wait(test::test_timeout * 3));
     }
 };
@@ -66,7 +66,7 @@ TEST_CASE("the first request for a key can detect whether concurrent duplicates 
         CHECK_FALSE(other.has_followers());
     }
     CHECK_FALSE(leader.has_followers());
-    leader.finish(nullptr);
+    leader.leave(SingleFlight::KeyFreed());
     CHECK_FALSE(leader.has_followers());
 }
 
@@ -85,7 +85,7 @@ TEST_CASE("only duplicates that reserved a waiting slot count towards the limit 
     }
     CHECK(registry.follower(1).reserve(2));
     CHECK_FALSE(registry.follower(1).reserve(1));
-    leader.finish(nullptr);
+    leader.leave(SingleFlight::KeyFreed());
     // The leader has finished, so `second` need not wait, and reserve() succeeds even with a limit of 0 waiters.
     CHECK(second.reserve(0));
 }
@@ -95,9 +95,9 @@ TEST_CASE("a waiting duplicate receives the record that the first request comple
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
     const auto record = std::make_shared<const core::Record>();
-    leader.finish(record);
+    leader.leave(record);
     const auto result = registry.notification(follower);
-    CHECK(result == record);
+    CHECK(std::get<SingleFlight::RecordPtr>(result) == record);
     CHECK(registry.keys.size() == 0);
 }
 
@@ -108,7 +108,7 @@ TEST_CASE("abandoning the first request for a key wakes its waiting duplicates w
     leader.reset();
     const auto result = registry.notification(follower);
     CHECK(registry.keys.size() == 0);
-    CHECK_FALSE(result);
+    CHECK(std::holds_alternative<SingleFlight::KeyFreed>(result));
 }
 
 TEST_CASE("duplicates that arrive while a key is being claimed are notified when the first request starts") {
@@ -117,7 +117,7 @@ TEST_CASE("duplicates that arrive while a key is being claimed are notified when
     auto follower = registry.follower(1);
     leader.mark_running();
     const auto result = registry.notification(follower);
-    CHECK_FALSE(result);
+    CHECK(std::holds_alternative<SingleFlight::NowRunning>(result));
     CHECK(registry.keys.size() == 1);
     CHECK(registry.follower(1).phase() == SingleFlight::Phase::running);
 }
@@ -127,9 +127,9 @@ TEST_CASE("a waiting duplicate can time out and be destroyed before the first re
     auto leader = registry.leader(1);
     {
         auto follower = registry.follower(1);
-        CHECK_FALSE(test::run(registry.io, follower.wait(milliseconds(1))));
+        CHECK(std::holds_alternative<SingleFlight::TimedOut>(test::run(registry.io, follower.wait(milliseconds(1)))));
     }
-    leader.finish(nullptr);  // Must not notify the destroyed follower.
+    leader.leave(SingleFlight::KeyFreed());  // Must not notify the destroyed follower.
     registry.io.restart();
     registry.io.poll();
 }
@@ -138,10 +138,10 @@ TEST_CASE("a waiting duplicate is woken when the first request finishes on anoth
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
-    std::thread other([owner = std::move(leader)]() mutable { owner.finish(nullptr); });
+    std::thread other([owner = std::move(leader)]() mutable { owner.leave(SingleFlight::KeyFreed()); });
     const auto result = registry.notification(follower);
     other.join();
-    CHECK_FALSE(result);
+    CHECK(std::holds_alternative<SingleFlight::KeyFreed>(result));
     CHECK(registry.keys.size() == 0);
 }
 
@@ -160,7 +160,7 @@ TEST_CASE("SingleFlight never makes two concurrent requests the leader for the s
                 if (leader == nullptr || round % 3 != 0) continue;
                 if (leaders.fetch_add(1) != 0) overlapped = true;
                 leaders.fetch_sub(1);
-                leader->finish(nullptr);
+                leader->leave(SingleFlight::KeyFreed());
             }
         });
     }

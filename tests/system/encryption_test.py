@@ -14,7 +14,7 @@ from harness.proxy import run_command
 from harness.upstream import Gate
 from harness.waiting import wait_until
 
-SECRET = b"plainly-recognisable-secret"
+SECRET = b"plainly-recognizable-secret"
 BODY = b'{"amount":100}'
 SMALL = b'{"card":"' + SECRET + b'"}'
 LARGE = b"".join(b"%d %s\n" % (n, SECRET) for n in range(60_000))  # Exceeds 256 KiB, so it is stored in chunks.

@@ -103,7 +103,7 @@ CONNECTION_ERRORS = {
     FRAME_SIZE_ERROR: {
         "4.2 oversized HEADERS": frame(HEADERS, WHOLE, 1, encode([*FIELDS, ("x-a", "v" * MAX_PAYLOAD)])),
         "6.4 short RST_STREAM": OPEN + frame(RST_STREAM, 0, 1, bytes(3)),
-        "6.5 acknowledgement with a payload": frame(SETTINGS, ACK, 0, bytes(6)),
+        "6.5 acknowledgment with a payload": frame(SETTINGS, ACK, 0, bytes(6)),
         "6.5 partial setting": frame(SETTINGS, 0, 0, bytes(3)),
         "6.7 short PING": frame(PING, 0, 0, bytes(6)),
         "6.9 short WINDOW_UPDATE": frame(WINDOW_UPDATE, 0, 0, bytes(3)),
@@ -191,7 +191,7 @@ class Conformance(TlsCase):
         self.assertIn(client.goaways[0][1], codes)
 
     def assert_stream_error(self, client, stream, *codes):
-        # The second PING is necessary because a server may send an acknowledgement ahead of other frames.
+        # The second PING is necessary because a server may send an acknowledgment ahead of other frames.
         if client.ping() and client.ping():
             self.assertIn(client.stream(stream).reset, codes)
         else:
@@ -252,7 +252,7 @@ class Conformance(TlsCase):
             self.assertEqual(client.finish(1).response().body, BODY)
 
     def test_settings_and_ping_are_acknowledged(self):
-        """Sections 6.5.3 and 6.7. An acknowledgement is not acknowledged, and unknown error codes are not special."""
+        """Sections 6.5.3 and 6.7. An acknowledgment is not acknowledged, and unknown error codes are not special."""
         with FrameClient(self.port) as client:
             client.send(settings((ENABLE_PUSH, 0)), frame(PING, ACK, 0, b"ignored."), frame(PING, 0x16, 0, b"answered"),
                         OPEN, rst_stream(1, 0xFF))

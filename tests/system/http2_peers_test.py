@@ -1,4 +1,4 @@
-"""Tests HTTP/2 listeners and upstreams with curl, nghttp, h2load, Chromium, Node.js and nginx, and their behaviour
+"""Tests HTTP/2 listeners and upstreams with curl, nghttp, h2load, Chromium, Node.js and nginx, and their behavior
 during a drain and after an upstream failure."""
 
 import collections

@@ -167,7 +167,7 @@ class Stripe(SystemCase):
 
 
 class PassThroughClients(SystemCase):
-    """Tests default client behaviour on a pass-through route."""
+    """Tests default client behavior on a pass-through route."""
 
     def echo_pair(self):
         return self.setup_pair(lambda request: response_bytes(200, request.body or b"nothing"))

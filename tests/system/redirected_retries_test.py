@@ -162,11 +162,12 @@ class Redirects(RedirectCase):
 
     def test_only_the_location_of_a_no_store_redirect_is_stored(self):
         upstream, proxy = self.setup_pair(policy={"record": {"respect_no_store": True}})
-        fields = [("Location", "/pay/"), ("Cache-Control", "no-store"), ("X-Token", "secret")]
-        upstream.respond_once(response_bytes(307, b"secret", fields))
-        retry = [proxy.post("k", target=target) for target in ("/pay", "/pay/", "/pay")][2]
-        self.assertEqual((retry.status, retry.get("Location")), (307, "/pay/"))
-        self.assertNotIn(b"secret", retry.raw)
+        for location, targets in (("/pay/", ("/pay", "/pay/", "/pay")), ("/pay/done", ("/pay", "/pay"))):
+            fields = [("Location", location), ("Cache-Control", "no-store"), ("X-Token", "secret")]
+            upstream.respond_once(response_bytes(307, b"secret", fields))
+            retry = [proxy.post(location, target=target) for target in targets][-1]
+            self.assertEqual((retry.status, retry.get("Location")), (307, location))
+            self.assertNotIn(b"secret", retry.raw)
 
     def test_different_request_is_rejected(self):
         proxy = self.proxy(self.config(self.application()))

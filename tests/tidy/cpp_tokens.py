@@ -43,7 +43,7 @@ SCOPE_WORDS = {"namespace", "class", "struct", "union", "enum", "extern"}
 
 
 def brace_kind(tokens: list[Token], pos: int) -> str:
-    """Classifies the brace at `pos` as 'scope' (namespace or class), 'block' (statements) or 'list' (initialiser)."""
+    """Classifies the brace at `pos` as 'scope' (namespace or class), 'block' (statements) or 'list' (initializer)."""
     header = _header(tokens, pos)
     if header and any(word in SCOPE_WORDS for word in header) and ")" not in header[-1:]:
         if "(" not in header and "=" not in header:

@@ -8,7 +8,7 @@ A statement that contains co_await must not also contain:
 - a member access on an awaited temporary, as in `(co_await x).y`.
 
 Use a named local variable and std::move instead. Call constructors with parentheses, because this check cannot
-distinguish a braced constructor call from aggregate initialisation.
+distinguish a braced constructor call from aggregate initialization.
 """
 
 import re

@@ -53,12 +53,12 @@ struct PendingAcquire {
 
     /// Cancels the call from within the event loop, as production code does.
     void cancel(asio::io_context& io) {
-        bool signalled = false;
+        bool signaled = false;
         asio::post(io, [&] {
             if (!finished) stop.emit(asio::cancellation_type::terminal);
-            signalled = true;
+            signaled = true;
         });
-        test::run_until(io, [&] { return signalled && finished; });
+        test::run_until(io, [&] { return signaled && finished; });
     }
 
     asio::cancellation_signal stop;

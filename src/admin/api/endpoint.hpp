@@ -42,7 +42,7 @@ struct Services {
     /// response cache immediately.
     store::Store& store;
     telemetry::Logger& log;
-    const core::LogIdCodec& log_ids;  ///< produces the same key_hash values as the access log
+    const core::LogIdCodec& log_ids;  ///< Produces the same key_hash values as the access log.
     const telemetry::RecentRequests& recent;
     const TrafficHistory& history;
     const observe::WriteTable& writes;
@@ -51,9 +51,9 @@ struct Services {
 struct Request {
     const Services& services;
     const http::RequestHead& head;
-    std::string_view path_parameter;  ///< the segment that matched `{}` in the endpoint's path
+    std::string_view path_parameter;  ///< The segment that matched `{}` in the endpoint's path.
     std::string_view body;
-    std::string_view peer;  ///< the caller's address
+    std::string_view peer;  ///< The caller's address.
 };
 
 /// Returns the decoded query parameters in order.
@@ -63,7 +63,7 @@ struct Response {
     int status = 200;
     std::string content_type = "text/plain; charset=utf-8";
     std::string body{};
-    http::Fields fields{};  ///< sent in addition to the headers common to all admin responses
+    http::Fields fields{};  ///< Sent in addition to the headers common to all admin responses.
 };
 
 /// Returns a JSON response. `text` is already serialized.

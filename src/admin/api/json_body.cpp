@@ -31,7 +31,7 @@ const json::value* JsonBody::take(std::string_view name) {
     return value == nullptr || value->is_null() ? nullptr : value;
 }
 
-std::string JsonBody::text(std::string_view name, std::size_t bytes_max) {
+std::string JsonBody::text(std::string_view name, std::size_t max_bytes) {
     const auto* value = take(name);
     if (value == nullptr) return {};
     const auto fail = [&](std::string_view message) {
@@ -40,13 +40,13 @@ std::string JsonBody::text(std::string_view name, std::size_t bytes_max) {
     };
     if (!value->is_string()) return fail("must be a string.");
     const std::string_view result = value->get_string();
-    if (result.size() > bytes_max) return fail(fmt::format("is longer than {} bytes.", bytes_max));
+    if (result.size() > max_bytes) return fail(fmt::format("is longer than {} bytes.", max_bytes));
     if (base::has_control_character(result)) return fail("must not contain control characters.");
     return std::string(base::trim_ows(result));
 }
 
-std::string JsonBody::required_text(std::string_view name, std::size_t bytes_max) {
-    auto result = text(name, bytes_max);
+std::string JsonBody::required_text(std::string_view name, std::size_t max_bytes) {
+    auto result = text(name, max_bytes);
     if (result.empty()) add_error(fmt::format("\"{}\" is required and must be a non-empty string.", name));
     return result;
 }

@@ -21,11 +21,11 @@ class JsonBody {
     /// Returns a member and marks it as read. Returns nullptr if it is missing or null.
     const boost::json::value* take(std::string_view name);
 
-    /// Returns a trimmed string member. If it is missing, blank, longer than `bytes_max` or contains control
+    /// Returns a trimmed string member. If it is missing, blank, longer than `max_bytes` or contains control
     /// characters, records an error and returns an empty string.
-    std::string required_text(std::string_view name, std::size_t bytes_max);
+    std::string required_text(std::string_view name, std::size_t max_bytes);
     /// Works like required_text(), but allows a missing or blank member.
-    std::string text(std::string_view name, std::size_t bytes_max);
+    std::string text(std::string_view name, std::size_t max_bytes);
 
     /// Returns an optional Boolean member, which defaults to false.
     bool flag(std::string_view name);

@@ -122,14 +122,14 @@ export function show_overview(overview, window) {
 
 /** Returns the largest groups of unknown outcomes. Each links to its records, where the bulk actions are. */
 async function make_incidents() {
-  const shown_max = 5;
+  const max_shown = 5;
   const { incidents, complete } = await call_api('/v1/incidents');
-  const entries = incidents.slice(0, shown_max).map(({ summary, remedy, filter: { label, ...filter } }) => make_entry(
+  const entries = incidents.slice(0, max_shown).map(({ summary, remedy, filter: { label, ...filter } }) => make_entry(
     make('a', summary, { href: records_url(filter) }), make('span.muted', make_time(filter.since)),
     `Route ${filter.route}. These requests may have executed. ${remedy}`));
   return make('ul.entries', [
     entries,
-    incidents.length > shown_max && make('li.muted', `${plural(incidents.length - shown_max, 'more group')} not shown`),
+    incidents.length > max_shown && make('li.muted', `${plural(incidents.length - max_shown, 'more group')} not shown`),
     !complete && make('li.muted', 'The scan reached its time limit, so the groups are incomplete.'),
   ]);
 }

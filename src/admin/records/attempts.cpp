@@ -33,9 +33,9 @@ namespace {
 /// Rejections are delayed to a multiple of this interval, so that timing does not reveal whether a record exists.
 constexpr std::chrono::milliseconds rejection_delay{50};
 
-constexpr std::size_t derived_keys_max = 100;
-constexpr std::size_t name_bytes_max = 255;
-constexpr std::size_t checkpoint_bytes_max = 64U << 10;
+constexpr std::size_t max_derived_keys = 100;
+constexpr std::size_t max_name_bytes = 255;
+constexpr std::size_t max_checkpoint_bytes = 64U << 10;
 
 Task<Response> reject_token(Clock::time_point start) {
     Timer timer(co_await asio::this_coro::executor);
@@ -106,12 +106,12 @@ Task<Response> with_checkpoint(const Request& request, const Record& record, Sta
 }
 
 bool is_checkpoint_name(std::string_view text) {
-    return !text.empty() && text.size() <= name_bytes_max && std::ranges::all_of(text, base::is_visible);
+    return !text.empty() && text.size() <= max_name_bytes && std::ranges::all_of(text, base::is_visible);
 }
 
 /// Parses a checkpoint without losing the precision of numbers in its state. Returns nullopt if it is invalid.
 std::optional<store::Checkpoint> read_checkpoint(std::string_view body) {
-    if (body.size() > checkpoint_bytes_max) return std::nullopt;
+    if (body.size() > max_checkpoint_bytes) return std::nullopt;
     const auto document = base::JsonDocument::read(body);
     if (!document || document->kind(base::JsonDocument::root) != base::JsonDocument::Kind::object) return std::nullopt;
     const auto name = base::json_find(*document, "/name");
@@ -130,8 +130,8 @@ Task<Response> show_attempt(const Request& request) {
     const auto start = Clock::now();
     std::vector<std::string> names;
     for (auto& [parameter, value] : query_parameters(request.head)) {
-        const bool is_valid = !value.empty() && value.size() <= name_bytes_max && base::is_utf8(value);
-        if (parameter != "derive" || !is_valid || names.size() == derived_keys_max)
+        const bool is_valid = !value.empty() && value.size() <= max_name_bytes && base::is_utf8(value);
+        if (parameter != "derive" || !is_valid || names.size() == max_derived_keys)
             co_return problem(400,
                               "The only supported parameter is derive=NAME, with at most 100 names of 1 to 255 bytes.");
         names.push_back(std::move(value));

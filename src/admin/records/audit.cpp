@@ -8,9 +8,9 @@ namespace oncegate::admin {
 namespace json = boost::json;
 
 AuditEvent read_audit_event(std::string_view action, JsonBody& body) {
-    constexpr std::size_t reason_bytes_max = 1000;
-    constexpr std::size_t actor_bytes_max = 200;
-    return {std::string(action), body.required_text("reason", reason_bytes_max), body.text("actor", actor_bytes_max)};
+    constexpr std::size_t max_reason_bytes = 1000;
+    constexpr std::size_t max_actor_bytes = 200;
+    return {std::string(action), body.required_text("reason", max_reason_bytes), body.text("actor", max_actor_bytes)};
 }
 
 Response write_audit(const Request& request, const AuditEvent& event, AuditResult result) {

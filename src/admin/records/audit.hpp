@@ -10,9 +10,9 @@
 namespace oncegate::admin {
 
 struct AuditEvent {
-    std::string action;  ///< for example "release"
-    std::string reason;  ///< the operator's reason for the change; never empty
-    std::string actor;   ///< who made the change, as stated by the caller; not verified, and may be empty
+    std::string action;  ///< For example "release".
+    std::string reason;  ///< The operator's reason for the change; never empty.
+    std::string actor;   ///< Who made the change, as stated by the caller; not verified, and may be empty.
     /// The hexadecimal ID of the affected record. When a scope is erased, this is the scope's ID prefix followed by
     /// `*`. When a whole route is erased, it is just `*`.
     std::string record{};
@@ -25,7 +25,7 @@ AuditEvent read_audit_event(std::string_view action, JsonBody& body);
 
 struct AuditResult {
     Response response;
-    std::string outcome;  ///< for the log; starts with "rejected" or "failed" if the change was not made
+    std::string outcome;  ///< For the log; starts with "rejected" or "failed" if the change was not made.
 };
 
 /// Writes the audit line and returns the response in `result`.

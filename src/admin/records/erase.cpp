@@ -33,14 +33,14 @@ constexpr std::chrono::milliseconds erase_time_limit{5'000};
 constexpr char shared_scope_mark = '+';
 
 struct EraseTarget {
-    std::string route;                        ///< set to erase all scopes
-    std::optional<core::ScopePrefix> owner;   ///< set to erase one scope
-    std::optional<core::ScopePrefix> shared;  ///< the shared scope, if it differs from `owner`
+    std::string route;                        ///< Set to erase all scopes.
+    std::optional<core::ScopePrefix> owner;   ///< Set to erase one scope.
+    std::optional<core::ScopePrefix> shared;  ///< The shared scope, if it differs from `owner`.
 };
 
 struct EraseProgress {
     std::size_t erased = 0;
-    std::size_t in_flight = 0;  ///< in-flight records that the latest scan skipped
+    std::size_t in_flight = 0;  ///< In-flight records that the latest scan skipped.
     std::optional<store::StoreError> error;
 };
 
@@ -120,13 +120,13 @@ AuditResult erase_result(const EraseProgress& progress, const std::string& next)
 }  // namespace
 
 Task<Response> erase_scope(const Request& request) {
-    constexpr std::size_t name_bytes_max = 1024;
+    constexpr std::size_t max_name_bytes = 1024;
     JsonBody body(request.body);
     auto event = read_audit_event("erase", body);
-    event.route = body.required_text("route", name_bytes_max);
+    event.route = body.required_text("route", max_name_bytes);
     const auto* scope = body.take("scope");
     const bool all = body.flag("all");
-    auto cursor = body.text("cursor", name_bytes_max);
+    auto cursor = body.text("cursor", max_name_bytes);
     if (all && scope != nullptr) body.add_error("\"all\" and \"scope\" are mutually exclusive.");
     if (const auto valid = body.validate(); !valid) co_return valid.error();
 

@@ -20,10 +20,10 @@ struct UnknownOutcome {
 };
 
 struct Incident {
-    std::string route;  ///< a route ID
+    std::string route;  ///< A route ID.
     std::string reason;
-    std::int64_t since_ms = 0;  ///< the earliest creation time
-    std::int64_t until_ms = 0;  ///< the end of the range of creation times, exclusive
+    std::int64_t since_ms = 0;  ///< The earliest creation time.
+    std::int64_t until_ms = 0;  ///< The end of the range of creation times, exclusive.
     std::size_t count = 0;
     /// The median time from the claim to the failure of first attempts, or nullopt if no record shows it.
     std::optional<std::int64_t> median_ms{};

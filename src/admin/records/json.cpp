@@ -162,7 +162,7 @@ std::string record_json(const Record& record, const RecordDetails& details, cons
 
 Task<store::StoreResult<std::optional<std::string>>> load_body(store::Store& store, const Record& record) {
     const auto& response = *record.response;
-    if (response.body_bytes > displayed_body_max) co_return std::optional<std::string>();
+    if (response.body_bytes > max_displayed_body) co_return std::optional<std::string>();
     std::string body = response.body;
     store::GetChunk query;
     query.id = record.id;

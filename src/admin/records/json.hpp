@@ -17,18 +17,18 @@
 namespace oncegate::admin {
 
 /// The largest response body that the API returns, in bytes.
-inline constexpr std::uint64_t displayed_body_max = 8ULL << 20;
+inline constexpr std::uint64_t max_displayed_body = 8ULL << 20;
 
 enum class Detail : std::uint8_t {
-    summary,  ///< without headers and body
+    summary,  ///< Without headers and body.
     full,
 };
 
 /// Data that is stored separately from the record.
 struct RecordDetails {
-    std::optional<store::DeliveryStatus> request;  ///< the status of the stored request, if any
-    std::optional<store::Checkpoint> checkpoint;   ///< the upstream's latest recovery point
-    std::optional<std::string> body;               ///< the response body, unless it exceeds displayed_body_max
+    std::optional<store::DeliveryStatus> request;  ///< The status of the stored request, if any.
+    std::optional<store::Checkpoint> checkpoint;   ///< The upstream's latest recovery point.
+    std::optional<std::string> body;               ///< The response body, unless it exceeds max_displayed_body.
 };
 
 /// The state that the API reports for an `unknown` record whose stored request is a dead letter.
@@ -64,7 +64,7 @@ std::string with_recovery_point(const boost::json::object& object, const std::op
 /// Loads the data associated with a record. Detail::summary skips the data that lists do not show.
 Task<store::StoreResult<RecordDetails>> load_details(store::Store& store, const core::Record& record, Detail detail);
 
-/// Loads the body of a completed record. Returns nullopt if it exceeds displayed_body_max or has been deleted.
+/// Loads the body of a completed record. Returns nullopt if it exceeds max_displayed_body or has been deleted.
 Task<store::StoreResult<std::optional<std::string>>> load_body(store::Store& store, const core::Record& record);
 
 }  // namespace oncegate::admin

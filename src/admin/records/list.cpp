@@ -42,15 +42,15 @@ std::optional<std::int64_t> parse_time_or_age(std::string_view text, std::int64_
 
 /// A record must satisfy every condition. An empty member matches all records.
 struct RecordFilter {
-    std::vector<std::string> states;  ///< state names as the API reports them; the record must have one of them
-    std::string route;                ///< a route ID
-    std::int64_t since_ms = 0;        ///< the earliest creation time, inclusive
-    std::int64_t until_ms = std::numeric_limits<std::int64_t>::max();  ///< the end of the range, exclusive
-    std::string reason;  ///< in lower case; a substring, or the whole reason in double quotes
+    std::vector<std::string> states;  ///< State names as the API reports them; the record must have one of them.
+    std::string route;                ///< A route ID.
+    std::int64_t since_ms = 0;        ///< The earliest creation time, inclusive.
+    std::int64_t until_ms = std::numeric_limits<std::int64_t>::max();  ///< The end of the range, exclusive.
+    std::string reason;  ///< In lower case; a substring, or the whole reason in double quotes.
     std::string request_id;
     std::vector<core::Label> labels;
-    std::string search;             ///< a key, the value of any label, or a request ID
-    std::vector<IdPrefix> key_ids;  ///< the IDs that a record can have if `search` is its key
+    std::string search;             ///< A key, the value of any label, or a request ID.
+    std::vector<IdPrefix> key_ids;  ///< The IDs that a record can have if `search` is its key.
 
     /// Adds the condition of a decoded query parameter. A duration is relative to `now_ms`. Returns an error if the
     /// name is unknown or the value is invalid.
@@ -120,7 +120,7 @@ struct RecordFilter {
 };
 
 constexpr std::size_t page_default = 100;
-constexpr std::size_t page_max = 1000;
+constexpr std::size_t max_page = 1000;
 
 /// Limits a scan that finds few matches in a large store. The client then gets a short page and a cursor.
 constexpr std::chrono::milliseconds search_time_limit{1'000};
@@ -130,9 +130,9 @@ constexpr std::size_t search_batch = 500;
 
 struct ListQuery {
     RecordFilter filter;
-    bool unknown_route = false;  ///< the route is not configured, although it may have records
+    bool unknown_route = false;  ///< The route is not configured, although it may have records.
     std::string cursor;
-    std::size_t limit = page_default;  ///< the number of records that the response can still take
+    std::size_t limit = page_default;  ///< The number of records that the response can still take.
 };
 
 Result<ListQuery, Response> read_list_query(const Request& request) {
@@ -143,7 +143,7 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
             query.cursor = std::move(value);
         } else if (name == "limit") {
             query.limit = base::parse_integer<std::size_t>(value).value_or(0);
-            if (query.limit == 0 || query.limit > page_max)
+            if (query.limit == 0 || query.limit > max_page)
                 return problem(400, "The limit parameter must be an integer from 1 to 1000.");
         } else if (const auto added = query.filter.add(name, value, now_ms); !added) {
             return problem(400, added.error().message);
@@ -344,9 +344,9 @@ Task<Response> show_record(const Request& request) {
 }
 
 Task<Response> look_up_record(const Request& request) {
-    constexpr std::size_t name_bytes_max = 1024;
+    constexpr std::size_t max_name_bytes = 1024;
     JsonBody body(request.body);
-    const auto name = body.required_text("route", name_bytes_max);
+    const auto name = body.required_text("route", max_name_bytes);
     const auto* scope = body.take("scope");
     const auto* key = body.take("key");
     if (key == nullptr) body.add_error("\"key\" is required.");

@@ -25,7 +25,7 @@ namespace {
 std::string normalize_scope_value(const config::Route& route, const ScopePart& part, std::string_view text) {
     switch (part.kind) {
         case ScopePart::Kind::host: return base::to_lower(http::extract_host(text));
-        case ScopePart::Kind::path: return text.empty() ? "" : route.match.canonical_path(http::normalise_path(text));
+        case ScopePart::Kind::path: return text.empty() ? "" : route.match.canonical_path(http::normalize_path(text));
         case ScopePart::Kind::client_ip: return base::canonical_address(text).value_or(std::string(text));
         case ScopePart::Kind::caller: return core::claimed_caller(base::trim_ows(text));
         case ScopePart::Kind::header:

@@ -18,7 +18,7 @@ namespace json = boost::json;
 namespace {
 
 /// The maximum total size of the supplied response headers. Some HTTP clients reject responses with more.
-constexpr std::size_t fields_bytes_max = 64U << 10;
+constexpr std::size_t max_fields_bytes = 64U << 10;
 
 /// Adds a header field. Returns false if its name or value is not valid in HTTP.
 bool add_field(http::Fields& fields, std::string_view name, const json::value& value) {
@@ -50,7 +50,7 @@ http::Fields read_fields(JsonBody& body, const char* member) {
         body.add_error(fmt::format(
             "\"{0}\" must contain valid HTTP {0}, as an object or an array of [name, value] pairs.", member));
     }
-    if (fields.memory_bytes() > fields_bytes_max) body.add_error(fmt::format("\"{}\" must not exceed 64 KiB.", member));
+    if (fields.memory_bytes() > max_fields_bytes) body.add_error(fmt::format("\"{}\" must not exceed 64 KiB.", member));
     return fields;
 }
 

@@ -13,7 +13,7 @@ struct SuppliedResponse {
     /// The parsed response. Its body is always stored in the record itself, in one atomic write. If it were stored in
     /// chunks, they could mix with chunks that the proxy is writing for the same attempt's HTTP response.
     std::shared_ptr<const core::StoredResponse> response;
-    bool has_date = true;  ///< false if the proxy added the Date header
+    bool has_date = true;  ///< False if the proxy added the Date header.
 };
 
 /// Reads the members `status`, `headers`, and either `body` (base64) or `body_text`. Hop-by-hop and framing fields are

@@ -148,7 +148,7 @@ Precondition read_precondition(JsonBody& body) {
 /// The record that a request changes.
 struct Target {
     Record record;
-    std::string_view state;  ///< the record's state before the change, as the API reports it
+    std::string_view state;  ///< The record's state before the change, as the API reports it.
     bool maybe_executed = false;
 };
 
@@ -227,8 +227,8 @@ AuditResult audit_result(const store::StoreResult<WriteResult>& outcome, const T
 }
 
 std::string read_expected_state(JsonBody& body) {
-    constexpr std::size_t state_bytes_max = 20;
-    auto state = body.text("state", state_bytes_max);
+    constexpr std::size_t max_state_bytes = 20;
+    auto state = body.text("state", max_state_bytes);
     if (!state.empty() && stored_states(state).empty())
         body.add_error(fmt::format("\"state\" must be {}.", state_names));
     return state;

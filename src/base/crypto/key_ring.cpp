@@ -15,7 +15,7 @@
 namespace oncegate::base {
 namespace {
 
-constexpr std::size_t file_bytes_max = 64U << 10;
+constexpr std::size_t max_file_bytes = 64U << 10;
 constexpr std::string_view check_label = "oncegate key check";
 
 /// A string that is wiped on destruction.
@@ -57,14 +57,14 @@ EncryptionKey::~EncryptionKey() { OPENSSL_cleanse(bytes.data(), bytes.size()); }
 Result<std::shared_ptr<const KeyRing>, Error> KeyRing::load(const std::string& path) {
     errno = 0;
     std::ifstream file(path, std::ios::binary);
-    Secret content(std::string(file_bytes_max + 1, '\0'));
+    Secret content(std::string(max_file_bytes + 1, '\0'));
     file.read(content.text.data(), static_cast<std::streamsize>(content.text.size()));
     const auto size = static_cast<std::size_t>(file.gcount());
-    if (!file.eof() && size <= file_bytes_max) {
+    if (!file.eof() && size <= max_file_bytes) {
         const auto reason = errno == 0 ? std::string("unknown error") : std::generic_category().message(errno);
         return Error{fmt::format("{}: cannot be read: {}", path, reason)};
     }
-    if (size > file_bytes_max) return Error{fmt::format("{}: key file exceeds the limit of 64 KiB", path)};
+    if (size > max_file_bytes) return Error{fmt::format("{}: key file exceeds the limit of 64 KiB", path)};
     return parse(std::string_view(content.text).substr(0, size), path);
 }
 

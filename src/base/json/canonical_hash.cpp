@@ -33,7 +33,7 @@ void hash_number(Sha256& hash, const Decimal& number) {
 }
 
 /// Adds the JSON value at `node` to `hash`. Each value is encoded with a leading type tag, and no value's encoding is a
-/// prefix of another's. The recursion depth is at most json_depth_max.
+/// prefix of another's. The recursion depth is at most max_json_depth.
 ///
 /// Do not change the encoding: retries would no longer match the request fingerprints that are already stored.
 void hash_node(Sha256& hash, const JsonDocument& document, Index node, const std::vector<Index>& ignored) {

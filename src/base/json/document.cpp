@@ -72,7 +72,7 @@ using Kind = JsonDocument::Kind;
 
 std::string quoted(std::string_view text) { return boost::json::serialize(boost::json::string_view(text)); }
 
-/// Appends the value at `node` to `out`. json_depth_max bounds the recursion.
+/// Appends the value at `node` to `out`. max_json_depth bounds the recursion.
 void write(const JsonDocument& document, Index node, std::string& out) {
     switch (document.kind(node)) {
         case Kind::null: out.append("null"); return;
@@ -106,10 +106,10 @@ void write(const JsonDocument& document, Index node, std::string& out) {
 class JsonDocument::Builder {
  public:
     using ErrorCode = boost::system::error_code;
-    static constexpr std::size_t max_object_size = json_bytes_max;
-    static constexpr std::size_t max_array_size = json_bytes_max;
-    static constexpr std::size_t max_key_size = json_bytes_max;
-    static constexpr std::size_t max_string_size = json_bytes_max;
+    static constexpr std::size_t max_object_size = max_json_bytes;
+    static constexpr std::size_t max_array_size = max_json_bytes;
+    static constexpr std::size_t max_key_size = max_json_bytes;
+    static constexpr std::size_t max_string_size = max_json_bytes;
 
     /// `input` is the text being parsed: either `original` or a copy of it made by zero_exponents(). The builder copies
     /// each number from `original`, so the document always contains the real exponents.
@@ -188,13 +188,13 @@ class JsonDocument::Builder {
     std::string_view input_;
     std::string_view original_;
     std::uint32_t text_begin_ = 0;
-    std::vector<Index> open_;  ///< unfinished arrays and objects, innermost last
+    std::vector<Index> open_;  ///< Unfinished arrays and objects, innermost last.
 };
 
 std::optional<JsonDocument> JsonDocument::read(std::string_view text) {
-    if (text.size() > json_bytes_max || !is_utf8(text)) return std::nullopt;
+    if (text.size() > max_json_bytes || !is_utf8(text)) return std::nullopt;
     boost::json::parse_options options;
-    options.max_depth = json_depth_max;
+    options.max_depth = max_json_depth;
     boost::system::error_code error;
     const auto parse = [&](std::string_view input) -> std::optional<JsonDocument> {
         boost::json::basic_parser<Builder> parser(options, input, text);

@@ -1,5 +1,5 @@
 #pragma once
-// Parses, searches and serialises JSON documents (RFC 8259). A document keeps the text of each number, so that no
+// Parses, searches and serializes JSON documents (RFC 8259). A document keeps the text of each number, so that no
 // precision is lost. Input that two parsers could interpret differently is rejected.
 //
 // Values are selected by JSON pointers (RFC 6901), such as "/order/items/0/id". In a member name, "~1" escapes "/" and
@@ -17,8 +17,8 @@ namespace oncegate::base {
 /// Limits on nesting depth and size, which bound the stack space and time needed to parse a document. A request body
 /// that exceeds a limit is fingerprinted as raw bytes, so changing a limit can make a retry differ from its stored
 /// fingerprint.
-inline constexpr std::size_t json_depth_max = 128;
-inline constexpr std::size_t json_bytes_max = 1U << 20;
+inline constexpr std::size_t max_json_depth = 128;
+inline constexpr std::size_t max_json_bytes = 1U << 20;
 
 /// A parsed document, stored as a flat array of nodes in source order. An object member is a name node followed by its
 /// value. The first child of an array or object directly follows its parent.
@@ -49,14 +49,14 @@ class JsonDocument {
     class Builder;
     struct Node {
         Index end = 0;
-        std::uint32_t offset = 0;  ///< index into `characters_`, or into `sorted_names_` for an object
-        std::uint32_t size = 0;    ///< text length in bytes, or the member count for an object
+        std::uint32_t offset = 0;  ///< Index into `characters_`, or into `sorted_names_` for an object.
+        std::uint32_t size = 0;    ///< Text length in bytes, or the member count for an object.
         Kind kind = Kind::null;
     };
 
     std::vector<Node> nodes_;
     std::vector<Index> sorted_names_;
-    std::string characters_;  ///< the text of all numbers, strings and names
+    std::string characters_;  ///< The text of all numbers, strings and names.
 };
 
 /// Returns the node at `pointer`, or nullopt if the pointer is malformed or matches no value.
@@ -73,7 +73,7 @@ struct JsonText {
         string,
     };
     Kind kind = Kind::not_json;
-    std::string value;  ///< the unescaped UTF-8 text of a string, or the canonical_number() of a number
+    std::string value;  ///< The unescaped UTF-8 text of a string, or the canonical_number() of a number.
 };
 
 /// Parses `json` and looks up the value at `pointer`.

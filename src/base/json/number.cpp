@@ -86,15 +86,15 @@ Decimal exact_decimal(std::string_view number) {
 }
 
 std::string canonical_number(std::string_view number) {
-    constexpr std::int64_t plain_exponent_max = 255;
+    constexpr std::int64_t max_plain_exponent = 255;
     const auto decimal = exact_decimal(number);
     if (decimal.sign == Decimal::Sign::zero) return "0";
     std::string text(decimal.first_digits);
     text.append(decimal.second_digits);
     std::string_view magnitude = decimal.exponent;
     const bool below_one = consume(magnitude, '-');
-    const auto places = parse_integer<std::int64_t>(magnitude).value_or(plain_exponent_max + 1);
-    const bool plain = places <= plain_exponent_max;
+    const auto places = parse_integer<std::int64_t>(magnitude).value_or(max_plain_exponent + 1);
+    const bool plain = places <= max_plain_exponent;
     if (plain && below_one) text.insert(0, static_cast<std::size_t>(places), '0');
     const auto integer_digits = plain && !below_one ? static_cast<std::size_t>(places) + 1 : 1;
     if (text.size() > integer_digits) {

@@ -1,5 +1,5 @@
 #pragma once
-// Lossless normalisation of JSON numbers. The significand and the exponent may have any number of digits.
+// Lossless normalization of JSON numbers. The significand and the exponent may have any number of digits.
 
 #include <cstdint>
 #include <string>
@@ -7,17 +7,17 @@
 
 namespace oncegate::base {
 
-/// A number in normalised scientific notation (d.ddd * 10^exponent), without leading or trailing zeros. Two numbers are
+/// A number in normalized scientific notation (d.ddd * 10^exponent), without leading or trailing zeros. Two numbers are
 /// equal if and only if their signs, concatenated digits and exponents are equal.
 struct Decimal {
     enum class Sign : std::uint8_t { negative, zero, positive };
     Sign sign = Sign::zero;          ///< If the number is zero, all other members are empty.
-    std::string_view first_digits;   ///< significant digits before the decimal point in the source text
-    std::string_view second_digits;  ///< significant digits after the decimal point in the source text
-    std::string exponent;            ///< power of ten of the first digit, in decimal without leading zeros
+    std::string_view first_digits;   ///< Significant digits before the decimal point in the source text.
+    std::string_view second_digits;  ///< Significant digits after the decimal point in the source text.
+    std::string exponent;            ///< Power of ten of the first digit, in decimal without leading zeros.
 };
 
-/// Normalises a valid JSON number (RFC 8259, section 6) in linear time. The result holds views into `number`.
+/// Normalizes a valid JSON number (RFC 8259, section 6) in linear time. The result holds views into `number`.
 Decimal exact_decimal(std::string_view number);
 
 /// Returns a text that is the same for two valid JSON numbers if and only if they are equal, such as "7001" for both

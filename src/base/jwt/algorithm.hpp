@@ -13,9 +13,9 @@ struct JwtAlgorithm {
     enum class Padding : std::uint8_t { none, pkcs1, pss };
     std::string_view name;
     TokenKey::Type type;
-    const char* digest;            ///< OpenSSL digest name, or null for EdDSA
-    std::size_t digest_bytes;      ///< digest size, which is also the minimum size of an HMAC secret
-    std::size_t scalar_bytes = 0;  ///< size of R and of S in an ECDSA signature
+    const char* digest;            ///< OpenSSL digest name, or null for EdDSA.
+    std::size_t digest_bytes;      ///< Digest size, which is also the minimum size of an HMAC secret.
+    std::size_t scalar_bytes = 0;  ///< Size of R and of S in an ECDSA signature.
     Padding padding = Padding::none;
 };
 

@@ -23,7 +23,7 @@ namespace {
 namespace json = boost::json;
 
 /// An HMAC secret must be at least as long as the hash (RFC 7518, section 3.2). SHA-256 is the shortest supported hash.
-constexpr std::size_t secret_bytes_min = 32;
+constexpr std::size_t min_secret_bytes = 32;
 
 struct Curve {
     std::string_view crv;
@@ -74,8 +74,8 @@ PublicKey make_key(const char* kind, OSSL_PARAM_BLD* builder) {
 PublicKey rsa_key(const json::object& jwk) {
     const auto modulus = decode_member(jwk, "n");
     const auto exponent = decode_member(jwk, "e");
-    constexpr std::size_t bytes_max = 2048;  // OpenSSL limits the modulus to 16384 bits.
-    if (!modulus || !exponent || modulus->size() > bytes_max || exponent->size() > bytes_max) return nullptr;
+    constexpr std::size_t max_bytes = 2048;  // OpenSSL limits the modulus to 16384 bits.
+    if (!modulus || !exponent || modulus->size() > max_bytes || exponent->size() > max_bytes) return nullptr;
     const Owned<BIGNUM> n = to_bignum(*modulus);
     const Owned<BIGNUM> e = to_bignum(*exponent);
     const Owned<OSSL_PARAM_BLD> builder(OSSL_PARAM_BLD_new());
@@ -136,7 +136,7 @@ Result<TokenKey, Error> make_token_key(const json::object& jwk) {
         token_key.type = TokenKey::Type::secret;
         auto secret = decode_member(jwk, "k");
         if (!secret) return Error{"HMAC secret 'k' is missing or not valid base64url"};
-        if (secret->size() < secret_bytes_min) return Error{"HMAC secret must be at least 32 bytes long"};
+        if (secret->size() < min_secret_bytes) return Error{"HMAC secret must be at least 32 bytes long"};
         token_key.secret = std::move(*secret);
         return token_key;
     }
@@ -268,11 +268,11 @@ std::optional<std::string_view> string_member(const boost::json::object& object,
 }
 
 Result<TokenKey::Type, Error> token_key_type(const EVP_PKEY* key) {
-    constexpr int rsa_bits_min = 2048;
+    constexpr int min_rsa_bits = 2048;
     switch (EVP_PKEY_get_base_id(key)) {
         case EVP_PKEY_ED25519: return TokenKey::Type::ed25519;
         case EVP_PKEY_RSA:
-            if (EVP_PKEY_get_bits(key) < rsa_bits_min) return Error{"RSA key must have at least 2048 bits"};
+            if (EVP_PKEY_get_bits(key) < min_rsa_bits) return Error{"RSA key must have at least 2048 bits"};
             if (!has_valid_exponent(key)) return Error{"RSA public exponent must be odd and at least 3"};
             return TokenKey::Type::rsa;
         case EVP_PKEY_EC: {

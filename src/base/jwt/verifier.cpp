@@ -133,7 +133,7 @@ Result<void, TokenError> check_claims(const json::object& claims, const TokenRul
 
 std::string claimed_issuer(std::string_view token) {
     const auto parts = split(token);
-    if (!parts || token.size() > token_bytes_max) return "";
+    if (!parts || token.size() > max_token_bytes) return "";
     const auto claims = decode_object(parts->payload);
     return std::string(claims ? string_member(claims->members, "iss").value_or("") : "");
 }
@@ -155,7 +155,7 @@ bool can_verify(const TokenRules& rules) {
 
 Result<json::object, TokenError> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now,
                                               const std::vector<SharedTokenKeys>& fetched) {
-    if (token.size() > token_bytes_max) return TokenError{"The token is too long"};
+    if (token.size() > max_token_bytes) return TokenError{"The token is too long"};
     const auto parts = split(token);
     if (!parts) return TokenError{malformed_token};
     const auto header = decode_object(parts->header);

@@ -15,16 +15,16 @@
 namespace oncegate::base {
 
 /// The maximum size of a JWT. Longer tokens are rejected before parsing.
-inline constexpr std::size_t token_bytes_max = 16U << 10;
+inline constexpr std::size_t max_token_bytes = 16U << 10;
 
 /// The clock skew that is tolerated when checking a token's expiry (`exp`) and not-before (`nbf`) times.
 inline constexpr std::int64_t token_leeway_seconds = 60;
 
 struct TokenRules {
     std::vector<TokenKey> keys;
-    std::vector<std::string> algorithms;  ///< allowed `alg` values; if empty, any algorithm that a key supports
-    std::vector<std::string> issuers;     ///< allowed `iss` values; if empty, `iss` is not checked
-    std::vector<std::string> audiences;   ///< `aud` must include one of these; if empty, `aud` is not checked
+    std::vector<std::string> algorithms;  ///< Allowed `alg` values; if empty, any algorithm that a key supports.
+    std::vector<std::string> issuers;     ///< Allowed `iss` values; if empty, `iss` is not checked.
+    std::vector<std::string> audiences;   ///< `aud` must include one of these; if empty, `aud` is not checked.
 };
 
 /// Keys that were fetched from an identity provider.

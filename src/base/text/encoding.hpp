@@ -73,7 +73,7 @@ std::string shell_quoted(std::string_view text);
 std::string html_escape(std::string_view text);
 
 /// Appends `text` as a JSON string. Non-ASCII bytes are escaped as Latin-1 code points, so the output is valid JSON
-/// even if a request contains invalid UTF-8. This is cheaper than serialising a document, so logs and spans use it.
+/// even if a request contains invalid UTF-8. This is cheaper than serializing a document, so logs and spans use it.
 void append_quoted(std::string& out, std::string_view text);
 
 }  // namespace oncegate::base

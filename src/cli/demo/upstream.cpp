@@ -34,13 +34,13 @@ namespace {
 struct DemoResponse {
     http::ResponseHead head;
     std::string body;
-    std::chrono::milliseconds delay{0};  ///< time to wait before responding
+    std::chrono::milliseconds delay{0};  ///< Time to wait before responding.
 };
 
 namespace json = boost::json;
 
-constexpr std::size_t history_max = 10'000;
-constexpr std::size_t list_max = 20;
+constexpr std::size_t max_history = 10'000;
+constexpr std::size_t max_list = 20;
 constexpr std::int64_t max_delay_ms = 60'000;
 constexpr std::string_view payments_path = "/v1/payments";
 
@@ -151,13 +151,13 @@ class DemoPayments {
         out.head.fields.add("Set-Cookie", fmt::format("last_payment={}; Path=/; HttpOnly", id));
         out.head.fields.add("Set-Cookie", fmt::format("execution={}; Path=/", execution));
         payments_.push_back(std::move(payment));
-        if (payments_.size() > history_max) payments_.pop_front();
+        if (payments_.size() > max_history) payments_.pop_front();
         return out;
     }
 
     DemoResponse list_payments() const {
         json::array latest;
-        for (auto payment = payments_.rbegin(); payment != payments_.rend() && latest.size() < list_max; ++payment)
+        for (auto payment = payments_.rbegin(); payment != payments_.rend() && latest.size() < max_list; ++payment)
             latest.emplace_back(*payment).get_object().erase("execution");
         return demo_response(200, json::object{{"count", created_}, {"latest", std::move(latest)}});
     }
@@ -174,7 +174,7 @@ class DemoPayments {
             const auto [entry, is_new] = executions_by_key_.try_emplace(std::string(*key), 0);
             ++entry->second;
             if (is_new) keys_in_order_.emplace_back(*key);
-            if (keys_in_order_.size() > history_max) {
+            if (keys_in_order_.size() > max_history) {
                 executions_by_key_.erase(keys_in_order_.front());
                 keys_in_order_.pop_front();
             }

@@ -26,9 +26,9 @@ Pattern to_pattern(const std::string& path_template) {
     Pattern pattern;
     const auto end = path_template.find_first_of("?#");
     pattern.exact = end == std::string::npos;
-    const auto normalised = http::normalise_path(path_template.substr(0, end));
+    const auto normalized = http::normalize_path(path_template.substr(0, end));
     std::string text;
-    for (std::string_view rest = normalised; base::consume(rest, '/');) {
+    for (std::string_view rest = normalized; base::consume(rest, '/');) {
         const auto segment = base::take_while(rest, [](char c) { return c != '/'; });
         const bool is_placeholder = segment.starts_with('{') && segment.find('}') + 1 == segment.size();
         if (segment.find('*') != std::string_view::npos || segment.ends_with("+}")) {

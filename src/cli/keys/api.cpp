@@ -43,8 +43,8 @@ std::string filter_query(const KeysFilter& filter) {
 }
 
 std::string page_target(const KeysFilter& filter, std::size_t limit, const std::string& cursor) {
-    constexpr std::size_t page_max = 1000;
-    return fmt::format("/v1/records?limit={}&cursor={}&{}", std::min(limit, page_max), url_encode(cursor),
+    constexpr std::size_t max_page = 1000;
+    return fmt::format("/v1/records?limit={}&cursor={}&{}", std::min(limit, max_page), url_encode(cursor),
                        filter_query(filter));
 }
 
@@ -65,7 +65,7 @@ std::string string_at(const json::object& object, std::string_view name) {
 
 json::object parse_response(const AdminReply& reply) {
     json::parse_options options;
-    options.max_depth = 2 * base::json_depth_max;  // A record contains the upstream's recovery point.
+    options.max_depth = 2 * base::max_json_depth;  // A record contains the upstream's recovery point.
     boost::system::error_code error;
     auto value = json::parse(reply.body, error, {}, options);
     if (error || !value.is_object())

@@ -24,7 +24,7 @@ struct KeysFilter {
     std::string until;
     std::string reason;
     std::string request_id;
-    std::vector<std::string> labels;  ///< each in the form NAME=VALUE
+    std::vector<std::string> labels;  ///< Each in the form NAME=VALUE.
 
     friend bool operator==(const KeysFilter&, const KeysFilter&) = default;
 };
@@ -33,29 +33,29 @@ struct KeysOptions {
     std::string admin_url;  ///< URL of the admin API. If empty, the address in `config_file` or the default is used.
     std::string token_file;
     std::string config_file;
-    bool json = false;  ///< print JSON instead of text
+    bool json = false;  ///< Print JSON instead of text.
 
     // A single record is identified by its ID, or by `filter.route`, its scope and its idempotency key.
     std::string id;
     std::vector<std::string> scope;  ///< --scope arguments, such as "caller=Bearer ..."
-    std::vector<std::string> key;    ///< the idempotency key; one value per part if the key has several parts
+    std::vector<std::string> key;    ///< The idempotency key; one value per part if the key has several parts.
 
     KeysFilter filter;
-    bool all = false;  ///< select records without a filter or scope
+    bool all = false;  ///< Select records without a filter or scope.
     std::string cursor;
     std::size_t limit = 100;
 
     bool dry_run = false;
-    std::string confirm;           ///< the confirmation value that a dry run printed
-    bool allow_duplicate = false;  ///< also redeliver requests that the upstream may already have executed
+    std::string confirm;           ///< The confirmation value that a dry run printed.
+    bool allow_duplicate = false;  ///< Also redeliver requests that the upstream may already have executed.
 
     // Why a record is being changed and by whom. The server logs both values for auditing.
     std::string reason;
-    std::string actor;  ///< empty for the current user
+    std::string actor;  ///< Empty for the current user.
 
     // The HTTP response that `keys resolve` stores in the record, to be replayed when the client retries.
     int status = 0;
-    std::vector<std::string> headers;  ///< response headers, each in the form "Name: value"
+    std::vector<std::string> headers;  ///< Response headers, each in the form "Name: value".
     std::vector<std::string> trailers;
     std::string body;
     std::string body_file;
@@ -85,7 +85,7 @@ struct RecordListing {
     /// The same records, separated by commas, as the server sent them. Serializing `records` could round the numbers
     /// in a recovery point.
     std::string text;
-    std::string next;  ///< the cursor from which to continue, or empty at the end
+    std::string next;  ///< The cursor from which to continue, or empty at the end.
 };
 
 /// Fetches pages, starting at `cursor`, until it has `limit` matching records or reaches the end. Throws BadInput if

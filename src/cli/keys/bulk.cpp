@@ -227,20 +227,20 @@ ExitCode change_all_previewed(const AdminClient& admin, const KeysOptions& optio
 }  // namespace
 
 void print_incidents(const AdminClient& admin, const KeysOptions& options) {
-    constexpr std::size_t shown_max = 10;
+    constexpr std::size_t max_shown = 10;
     try {
         const auto result = fetch_incidents(admin, options.filter);
         if (result.empty()) return;
         const auto& incidents = result.at("incidents").as_array();
         std::cerr << "\nUnknown outcomes by cause and period. These requests may have executed.\n";
-        for (std::size_t i = 0; i < std::min(incidents.size(), shown_max); ++i) {
+        for (std::size_t i = 0; i < std::min(incidents.size(), max_shown); ++i) {
             const auto& incident = incidents[i].as_object();
             std::cerr << fmt::format("\n{}\n  {}\n  {}\n", string_at(incident, "summary"),
                                      string_at(incident, "remedy"),
                                      incident_command(options, incident.at("filter").as_object()));
         }
-        if (incidents.size() > shown_max)
-            std::cerr << fmt::format("\nThese are the {} largest of {} groups.\n", shown_max, incidents.size());
+        if (incidents.size() > max_shown)
+            std::cerr << fmt::format("\nThese are the {} largest of {} groups.\n", max_shown, incidents.size());
         if (!result.at("complete").as_bool())
             std::cerr << "\nThe scan reached its time limit, so the groups are incomplete. Narrow the filter.\n";
     } catch (const std::exception& error) {

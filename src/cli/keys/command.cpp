@@ -96,7 +96,7 @@ json::object supplied_response(const KeysOptions& options) {
             {"body", base::encode_base64(body)}};
 }
 
-/// Prints the body of a successful admin API response unchanged. Serialising the parsed JSON again could round the
+/// Prints the body of a successful admin API response unchanged. Serializing the parsed JSON again could round the
 /// numbers in a recovery point (progress data that the upstream saved in the record).
 ExitCode print_json(const AdminReply& reply) {
     parse_response(reply);

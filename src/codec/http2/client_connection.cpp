@@ -124,7 +124,7 @@ class ClientSession final : public Session {
         on_end();
     }
 
-    /// Wakes the requests that wait for a PING acknowledgement or for GOAWAY.
+    /// Wakes the requests that wait for a PING acknowledgment or for GOAWAY.
     void on_end() override {
         finish_ping();
         for (auto* stream : streams()) stream->on_shutdown();

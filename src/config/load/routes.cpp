@@ -220,7 +220,7 @@ std::optional<std::string> literal_path(const Node& node, Diagnostics& errors) {
     auto path = name(node, errors);
     if (!path) return std::nullopt;
     if (!path->starts_with('/') || !is_request_target(*path) || path->find_first_of("?*{}$") != std::string::npos ||
-        http::normalise_path(*path) != *path) {
+        http::normalize_path(*path) != *path) {
         return errors.reject(node, "'{}' must be a normalized path without patterns or a query, such as /v1",
                              redact_url(*path));
     }

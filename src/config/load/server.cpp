@@ -204,12 +204,12 @@ constexpr Setting<Limits> limit_settings[] = {
 };
 
 /// A smaller budget leaves no room for the program itself.
-constexpr std::uint64_t memory_budget_min = 64 * mib;
+constexpr std::uint64_t min_memory_budget = 64 * mib;
 
 void check_limits(const Section& section, Diagnostics& errors, Limits& limits) {
     if (const Node* memory = section.find_valid("memory");
-        memory && limits.memory > 0 && limits.memory < memory_budget_min)
-        errors.add(*memory, "must be at least {}, or 0 to select it automatically", size_text(memory_budget_min));
+        memory && limits.memory > 0 && limits.memory < min_memory_budget)
+        errors.add(*memory, "must be at least {}, or 0 to select it automatically", size_text(min_memory_budget));
     if (const Node* spool = section.find_valid("spool"); spool && limits.spool < limits.request_body)
         return errors.add(*spool, "must be at least limits.request_body ({})", size_text(limits.request_body));
     limits.spool = std::max(limits.spool, limits.request_body);  // The default follows `request_body`.

@@ -238,7 +238,7 @@ Result<void, Error> check_argument(std::string_view placeholder, const std::opti
 }
 
 /// Returns a hint for the error message about `part`, a `scope` or `fingerprint.include` entry whose `keyword` is not
-/// recognised.
+/// recognized.
 template <class Kind>
 std::string part_hint(const std::string& keyword, const std::string& part,
                       const std::vector<PartSyntax<Kind>>& grammar) {

@@ -183,7 +183,7 @@ std::string show_ask(const Policy& policy) {
 }
 
 bool is_label_name(std::string_view name) {
-    return !name.empty() && name.size() <= core::label_name_bytes_max && name.front() >= 'a' &&
+    return !name.empty() && name.size() <= core::max_label_name_bytes && name.front() >= 'a' &&
            name.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789_") == std::string_view::npos;
 }
 
@@ -192,7 +192,7 @@ std::optional<LabelRule> read_label(const Node::Entry& entry, Diagnostics& error
         return errors.reject(
             entry.value,
             "a label name must start with a letter and have at most {} lower-case letters, digits or underscores",
-            core::label_name_bytes_max);
+            core::max_label_name_bytes);
     }
     const auto source = text(entry.value, errors);
     if (!source) return std::nullopt;
@@ -213,8 +213,8 @@ std::optional<std::vector<LabelRule>> read_labels(const Node& node, Diagnostics&
     if (node.kind != Node::Kind::mapping)
         return errors.reject(node,
                              "expected a mapping from label names to sources, such as {{ order: json:/order_id }}");
-    if (node.entries.size() > core::labels_max)
-        return errors.reject(node, "must not have more than {} labels", core::labels_max);
+    if (node.entries.size() > core::max_labels)
+        return errors.reject(node, "must not have more than {} labels", core::max_labels);
     std::vector<LabelRule> labels;
     for (const auto& entry : node.entries) {
         if (auto label = read_label(entry, errors)) labels.push_back(std::move(*label));
@@ -264,13 +264,13 @@ void read_backoff(const Node& node, Diagnostics& errors, CompleterRule& rule) {
     } else if (*first < min || *longest > max) {
         errors.add(node, "both durations must be between {} and {}", duration_text(min), duration_text(max));
     } else {
-        rule.backoff_min = *first;
-        rule.backoff_max = *longest;
+        rule.min_backoff = *first;
+        rule.max_backoff = *longest;
     }
 }
 
 std::string show_backoff(const CompleterRule& rule) {
-    return duration_text(rule.backoff_min) + ".." + duration_text(rule.backoff_max);
+    return duration_text(rule.min_backoff) + ".." + duration_text(rule.max_backoff);
 }
 
 constexpr ValueType duration_range(ValueType type) {
@@ -283,7 +283,7 @@ constexpr Setting<CompleterRule> completer_settings[] = {
      "The delay between the first use of a key and the first background retry."},
     {"attempts", member<&CompleterRule::attempts>(), integer(1, 1000),
      "How many times Oncegate tries to send a request in the background."},
-    {"backoff", member<&CompleterRule::backoff_min, read_backoff, show_backoff>(),
+    {"backoff", member<&CompleterRule::min_backoff, read_backoff, show_backoff>(),
      duration_range(duration(1ms, 24h, "duration range ({}, below `ttl`)")),
      "The initial and maximum delay between background attempts, written as `MIN..MAX`."},
 };

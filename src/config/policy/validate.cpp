@@ -171,7 +171,7 @@ void check_completer_times(const ResolvedPolicy& resolved, Diagnostics& errors) 
                    duration_text(time), duration_text(policy.ttl));
     };
     check("completer.after", policy.completer->after);
-    check("the maximum of completer.backoff", policy.completer->backoff_max);
+    check("the maximum of completer.backoff", policy.completer->max_backoff);
 }
 
 /// Reports `in_flight.*` and `replay.*` settings that are explicitly set to a non-default value, because they have no

@@ -17,15 +17,15 @@ namespace {
 // consists of its kind and `long_flag` in one byte, the length of its name, the name and the digest.
 constexpr char owner_flag = 0x10;
 constexpr char long_flag = 0x10;
-constexpr std::size_t bound_values_max = 64;
-constexpr std::size_t bound_name_bytes_max = 64;
+constexpr std::size_t max_bound_values = 64;
+constexpr std::size_t max_bound_name_bytes = 64;
 constexpr std::size_t value_digest_bytes = 16;
 
 /// A shorter cookie, such as "authenticated=1", may have the same value for all callers.
-constexpr std::size_t secret_cookie_bytes_min = 16;
+constexpr std::size_t min_secret_cookie_bytes = 16;
 /// A value of this size has `long_flag`. A response that replaces it with a short one, as in "jwt=loggedout", deletes
 /// it.
-constexpr std::size_t long_value_bytes_min = 24;
+constexpr std::size_t min_long_value_bytes = 24;
 
 /// Envoy's header, and the name under which a binding also has the digest of its mesh_identity(). Version 0.3.0 skips
 /// that entry, because it classifies the name as varying.
@@ -73,7 +73,7 @@ void combine_excess(CredentialValues& values) {
     std::size_t count = 0;
     for (auto item = values.begin(); item != values.end();) {
         const auto& [kind, name] = item->first;
-        if (name == combined_credentials || (name.size() <= bound_name_bytes_max && ++count <= bound_values_max)) {
+        if (name == combined_credentials || (name.size() <= max_bound_name_bytes && ++count <= max_bound_values)) {
             ++item;
             continue;
         }
@@ -135,7 +135,7 @@ std::vector<http::SetCookie> recorded_cookies(const Record& record, const Creden
     if (!record.response) return {};
     auto cookies = http::read_set_cookies(record.response->fields, now_seconds);
     std::erase_if(cookies, [&](const http::SetCookie& cookie) {
-        return cookie.deletes || (cookie.value.size() < secret_cookie_bytes_min &&
+        return cookie.deletes || (cookie.value.size() < min_secret_cookie_bytes &&
                                   bound.long_values.contains({CredentialKind::cookie, std::string(cookie.name)}));
     });
     return cookies;
@@ -209,7 +209,7 @@ std::string bind_credentials(std::string_view key, CredentialValues credentials,
     if (const auto found = credentials.find(forwarded_certificate); found != credentials.end())
         credentials.emplace(mesh_identity_entry, mesh_identity(found->second));
     for (const auto& [name, values] : credentials) {
-        const int flags = static_cast<int>(name.first) | (values[0].size() >= long_value_bytes_min ? long_flag : 0);
+        const int flags = static_cast<int>(name.first) | (values[0].size() >= min_long_value_bytes ? long_flag : 0);
         out.append({static_cast<char>(flags), static_cast<char>(name.second.size())});
         out.append(name.second).append(value_digest(key, name.second, values));
     }

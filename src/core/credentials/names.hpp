@@ -10,10 +10,10 @@
 namespace oncegate::core {
 
 enum class NameClass : std::uint8_t {
-    varying,  ///< known to change between retries, and identifies no caller
+    varying,  ///< Known to change between retries, and identifies no caller.
     unknown,
-    identifier,  ///< names a caller, but other callers may know the value
-    secret,      ///< a password, token or session
+    identifier,  ///< Names a caller, but other callers may know the value.
+    secret,      ///< A password, token or session.
 };
 
 /// Classifies a name. A query parameter is `varying` unless its name suggests a credential, because the fingerprint

@@ -17,7 +17,7 @@ namespace {
 
 /// The number of headers, cookies or query parameters of a request whose names are classified, which takes time. All
 /// further ones are compared as one value, because any of them may be a credential.
-constexpr std::size_t classified_names_max = 1'000;
+constexpr std::size_t max_classified_names = 1'000;
 
 bool is_caller_part(const ScopePart& part) { return part.kind == ScopePart::Kind::caller; }
 
@@ -70,7 +70,7 @@ void add_header_values(CredentialValues& out, const CredentialFilter& filter, co
     std::string excess;
     for (std::size_t count = 0; const auto field : source.head.fields) {
         if (field.value.empty() || base::iequals(field.name, "Cookie")) continue;
-        if (++count > classified_names_max) {
+        if (++count > max_classified_names) {
             excess.append(base::to_lower(field.name)).append(":").append(field.value).append("\n");
         } else if (filter.compares(kind, field.name)) {
             out[{kind, base::to_lower(field.name)}].push_back(compares_only_access_key(source, filter.set, field)
@@ -85,10 +85,10 @@ void add_cookie_values(CredentialValues& out, const CredentialFilter& filter, co
     constexpr auto kind = CredentialKind::cookie;
     auto cookies = http::read_cookies(fields);
     // The order of different cookies must not decide which of them are classified.
-    if (cookies.size() > classified_names_max) std::ranges::stable_sort(cookies, {}, &http::Cookie::name);
+    if (cookies.size() > max_classified_names) std::ranges::stable_sort(cookies, {}, &http::Cookie::name);
     std::string excess;
     for (std::size_t count = 0; const auto& [name, value] : cookies) {
-        if (++count > classified_names_max) {
+        if (++count > max_classified_names) {
             excess.append(name).append("=").append(value).append(";");
             continue;
         }
@@ -121,13 +121,13 @@ void add_query_values(CredentialValues& out, const CredentialFilter& filter, std
     if (!base::consume(query, '?')) return;
     http::UrlencodedReader pairs(query);
     std::size_t count = 0;
-    for (http::UrlencodedPair pair; pairs.next(pair) && ++count <= classified_names_max;) {
+    for (http::UrlencodedPair pair; pairs.next(pair) && ++count <= max_classified_names;) {
         auto name = http::decode_urlencoded(pair.name, pair.name.size());
         if (filter.compares(kind, name))
             out[{kind, std::move(name)}].push_back(http::decode_urlencoded(pair.value, pair.value.size()));
     }
     // The parameters that were not read may include a credential.
-    if ((count > classified_names_max || pairs.too_many()) && compares_unnamed(filter, kind))
+    if ((count > max_classified_names || pairs.too_many()) && compares_unnamed(filter, kind))
         add_excess(out, kind, std::string(query));
 }
 

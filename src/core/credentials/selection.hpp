@@ -41,7 +41,7 @@ struct CredentialSource {
     const Policy& policy;
     const http::RequestHead& head;
     std::string_view key = {};
-    std::string_view client_cert = {};  ///< the result of http::certificate_identity(), or empty
+    std::string_view client_cert = {};  ///< The result of http::certificate_identity(), or empty.
 };
 
 /// Decides which values are compared for one record.

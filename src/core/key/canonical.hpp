@@ -37,8 +37,8 @@ bool is_operation_header(std::string_view name);
 
 /// A request body without its transfer coding (RFC 9110, section 6.4).
 struct BodyView {
-    base::Digest digest{};   ///< SHA-256 of the body
-    std::string_view bytes;  ///< the whole body; may be empty unless reads_body() is true
+    base::Digest digest{};   ///< SHA-256 of the body.
+    std::string_view bytes;  ///< The whole body; may be empty unless reads_body() is true.
 };
 
 /// Returns true if `fields` declare a compressed body, a form or a multipart body. For any other body, content_digest()

@@ -93,7 +93,7 @@ milliseconds failure_period(const Policy& policy) { return std::max(policy.key.c
 
 bool is_content_path(const KeyRule& rule, const http::RequestHead& head) {
     if (!rule.uses_content) return false;
-    const auto path = http::normalise_path(http::split_target(head.target).path);
+    const auto path = http::normalize_path(http::split_target(head.target).path);
     const auto other = path.ends_with('/') ? path.substr(0, path.size() - 1) : path + '/';
     return std::ranges::any_of(rule.content_paths,
                                [&](const auto& pattern) { return pattern.matches(path) || pattern.matches(other); });

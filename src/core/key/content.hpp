@@ -24,8 +24,8 @@ struct Sender {
     const Policy& policy;
     const http::Fields& fields;
     http::Peer peer;
-    const std::vector<ScopeValue>& scope;  ///< the result of read_scope() for the policy
-    const CredentialValues& credentials;   ///< the result of read_credentials() for the policy
+    const std::vector<ScopeValue>& scope;  ///< The result of read_scope() for the policy.
+    const CredentialValues& credentials;   ///< The result of read_credentials() for the policy.
 };
 
 /// Returns true if the request has a verified identity, a value in `credentials.include`, a session cookie, or an

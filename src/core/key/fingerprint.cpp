@@ -117,7 +117,7 @@ class PartHasher {
     const BodyView& body_;
     http::TargetParts target_;
     std::optional<base::JsonDocument> document_;
-    std::optional<base::JsonDigest> values_;  ///< refers to document_
+    std::optional<base::JsonDigest> values_;  ///< Refers to document_.
     mutable std::optional<base::Digest> content_;
 };
 

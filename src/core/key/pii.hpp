@@ -10,9 +10,9 @@ namespace oncegate::core {
 enum class PersonalData : std::uint8_t {
     none,
     email_address,
-    card_number,          ///< 13 to 19 digits with the Luhn check digit (ISO/IEC 7812-1)
-    us_social_security,   ///< written with dashes and within the valid ranges
-    korean_registration,  ///< 13 digits with a valid date and check digit, for citizens or foreign residents
+    card_number,          ///< 13 to 19 digits with the Luhn check digit (ISO/IEC 7812-1).
+    us_social_security,   ///< Written with dashes and within the valid ranges.
+    korean_registration,  ///< 13 digits with a valid date and check digit, for citizens or foreign residents.
 };
 
 /// Returns the first kind of personal data found in `text`, in linear time. Numbers adjacent to a letter or another

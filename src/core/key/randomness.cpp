@@ -79,7 +79,7 @@ KeyClass classify_key(const KeyRule& rule, std::string_view key, const http::Req
     if (!has_random_part(key)) return KeyClass::guessable;
     std::string decoded;
     std::optional<std::string_view> content;
-    if (body && body->size() <= http::readable_content_max) {
+    if (body && body->size() <= http::max_readable_content) {
         if (const auto readable = http::readable_content(head.fields, *body, decoded)) content = *readable;
     }
     const auto needle = base::to_lower(key.substr(key.size() - searched_length));

@@ -19,7 +19,7 @@ namespace oncegate::core {
 
 namespace {
 
-constexpr std::size_t lenient_values_max = 16;
+constexpr std::size_t max_lenient_values = 16;
 
 using base::contains;
 
@@ -126,11 +126,11 @@ std::string fold_field(std::string_view name) {
 /// Works like fold_field(), but reads only the start of a very long `name`, because folding makes several copies.
 /// Returns `field` if that start consists of ignored characters, so that the rest could still spell `field`.
 std::string fold_candidate(std::string_view name, std::string_view field) {
-    constexpr std::size_t bytes_max = 64U << 10;
+    constexpr std::size_t max_bytes = 64U << 10;
     constexpr std::size_t incomplete_escape_bytes = 16;
-    const auto start = name.substr(0, bytes_max);
+    const auto start = name.substr(0, max_bytes);
     auto folded = fold_field(start);
-    const bool is_decided = name.size() <= bytes_max || folded.size() > field.size() + incomplete_escape_bytes ||
+    const bool is_decided = name.size() <= max_bytes || folded.size() > field.size() + incomplete_escape_bytes ||
                             base::fold(start).find('\0') != std::string::npos;
     return is_decided ? std::move(folded) : std::string(field);
 }
@@ -148,7 +148,7 @@ using Values = std::vector<std::string_view>;
 Values lenient_pairs(std::string_view text, std::string_view name) {
     const auto field = fold_field(name);
     Values values;
-    while (!text.empty() && values.size() <= lenient_values_max) {
+    while (!text.empty() && values.size() <= max_lenient_values) {
         auto value = base::take_until(text, '&');
         if (is_field(base::take_until(value, '='), field)) values.push_back(value);
     }
@@ -193,7 +193,7 @@ Values lenient_values(const http::RequestHead& head, std::string_view body, std:
                         : std::string();
     const auto delimiter = "--" + boundary.substr(0, boundary.find_first_of(", "));
     const auto field = fold_field(name);
-    while (!body.empty() && values.size() <= lenient_values_max) {
+    while (!body.empty() && values.size() <= max_lenient_values) {
         const auto part = text_before(body, delimiter);
         if (names_field(text_before(part, "\r\n\r\n"), field)) {
             const auto headers = text_before(body, "\r\n\r\n");
@@ -291,9 +291,9 @@ std::optional<std::string> form_methods(const http::RequestHead& head, std::stri
     std::string methods;
     for (const auto content : {body, std::string_view(buffer)}) {
         const auto values = lenient_values(head, content, "_method", type.empty());
-        if (values.size() > lenient_values_max) return std::nullopt;
+        if (values.size() > max_lenient_values) return std::nullopt;
         for (const auto value : values) {
-            const auto text = base::fold(http::decode_urlencoded(value, http::form_value_bytes_max));
+            const auto text = base::fold(http::decode_urlencoded(value, http::max_form_value_bytes));
             std::string_view rest = text;
             base::take_while(rest, is_blank);
             methods.append(base::take_while(rest, base::is_tchar).substr(0, 64)).append(",");

@@ -14,15 +14,15 @@ namespace oncegate::core {
 struct ExtractedKey {
     enum class Kind : std::uint8_t {
         absent,
-        not_json,    ///< the body could not be parsed and does not appear to contain the key
-        unreadable,  ///< the body could not be parsed, but the upstream may still find a key in it
-        wrong_type,  ///< the JSON value is a Boolean, an array or an object
-        misspelled,  ///< the name is absent, but a lenient parser would accept another name or part in its place
-        repeated,    ///< the header or parameter occurs more than once; an error even if the values are equal
+        not_json,    ///< The body could not be parsed and does not appear to contain the key.
+        unreadable,  ///< The body could not be parsed, but the upstream may still find a key in it.
+        wrong_type,  ///< The JSON value is a Boolean, an array or an object.
+        misspelled,  ///< The name is absent, but a lenient parser would accept another name or part in its place.
+        repeated,    ///< The header or parameter occurs more than once; an error even if the values are equal.
         found,
     };
     Kind kind = Kind::absent;
-    std::string text;  ///< the raw value of a header field, or the decoded value from any other location
+    std::string text;  ///< The raw value of a header field, or the decoded value from any other location.
 
     bool is_absent() const { return kind != Kind::repeated && kind != Kind::found; }
     /// Returns true if no key was read although the client may have sent one.

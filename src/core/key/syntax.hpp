@@ -45,7 +45,7 @@ bool accepts_any_value(const KeyRule& rule, const KeyLocation& location);
 struct KeyError {
     enum class Kind : std::uint8_t { missing, invalid };
     Kind kind = Kind::invalid;
-    std::string detail;  ///< the message for the client; never contains the key
+    std::string detail;  ///< The message for the client; never contains the key.
 };
 
 /// Returns the name of a location for messages, such as "Idempotency-Key" or "the query parameter ClientToken".

@@ -13,7 +13,7 @@ namespace oncegate::core {
 
 struct ErrorTemplate {
     std::string content_type = "application/json";
-    std::string body;  ///< may contain the placeholders {code}, {detail} and {status}
+    std::string body;  ///< May contain the placeholders {code}, {detail} and {status}.
 
     friend bool operator==(const ErrorTemplate&, const ErrorTemplate&) = default;
 };

@@ -13,7 +13,7 @@ namespace oncegate::core {
 /// The result of a gRPC call, in the terms of `record.free_statuses` and `record.unknown_statuses`.
 struct GrpcResult {
     int http_status = 0;
-    std::string_view name;  ///< a constant, such as "UNAVAILABLE"
+    std::string_view name;  ///< A constant, such as "UNAVAILABLE".
 };
 
 /// Interprets a complete response to a gRPC call. `status_fields` holds its trailers, or its headers if it has neither

@@ -76,7 +76,7 @@ enum class KeySyntax : std::uint8_t { string, bare, any };
 struct KeyLocation {
     enum class Kind : std::uint8_t { header, query, json, form, signed_content };
     Kind kind = Kind::header;
-    std::string name;  ///< field name, parameter name or JSON pointer; empty for `signed_content`
+    std::string name;  ///< Field name, parameter name or JSON pointer; empty for `signed_content`.
 
     friend bool operator==(const KeyLocation&, const KeyLocation&) = default;
 };
@@ -89,11 +89,11 @@ struct KeyRule {
     std::vector<std::vector<KeyLocation>> from{{KeyLocation{KeyLocation::Kind::header, "Idempotency-Key"}}};
     bool required = true;
     KeySyntax syntax = KeySyntax::string;
-    std::size_t max_length = 255;  ///< in characters of the parsed key
-    std::string pattern_text;      ///< the source of `pattern`; empty if not set
+    std::size_t max_length = 255;  ///< In characters of the parsed key.
+    std::string pattern_text;      ///< The source of `pattern`; empty if not set.
     std::shared_ptr<const KeyPattern> pattern;
     bool reject_personal_data = false;
-    bool ignore_uuid_case = false;  ///< convert UUID keys to lower case
+    bool ignore_uuid_case = false;  ///< Convert UUID keys to lower case.
     /// `key.from` ends with `content`, which is not part of `from`. See core/key/content.
     bool uses_content = false;
     std::vector<http::PathPattern> content_paths;
@@ -115,7 +115,7 @@ struct ScopePart {
         caller
     };
     Kind kind = Kind::route;
-    std::string name;  ///< the name of the request header, cookie, JWT claim or authorization response header
+    std::string name;  ///< The name of the request header, cookie, JWT claim or authorization response header.
     /// Set by the `?` suffix. Requests that lack this value are accepted, and their keys are kept separate from those
     /// of requests that have it.
     bool optional = false;
@@ -136,25 +136,25 @@ enum class CredentialKind : std::uint8_t { header, cookie, query, client_cert };
 struct CredentialPart {
     using Kind = CredentialKind;
     Kind kind = Kind::header;
-    std::string name;  ///< may start or end with the wildcard `*`; empty for Kind::client_cert
+    std::string name;  ///< May start or end with the wildcard `*`; empty for Kind::client_cert.
 };
 
 /// The values that a retry must share with the original request. Each set contains the previous one. Records store the
 /// numeric values.
 enum class CredentialSet : std::uint8_t {
-    tenant,      ///< tenant headers, `credentials.include`, and Authorization if the scope has `caller`
-    recognized,  ///< also the values whose names suggest a credential
-    all,         ///< every header and cookie that is not known to vary
+    tenant,      ///< Tenant headers, `credentials.include`, and Authorization if the scope has `caller`.
+    recognized,  ///< Also the values whose names suggest a credential.
+    all,         ///< Every header and cookie that is not known to vary.
 };
 
 /// Adjusts the rules in core/credentials/selection. Only presets and `signature` set the members after the two lists.
 struct CredentialRule {
-    std::vector<CredentialPart> include;  ///< takes precedence over `ignore`
+    std::vector<CredentialPart> include;  ///< Takes precedence over `ignore`.
     std::vector<CredentialPart> ignore;
     CredentialSet largest_set = CredentialSet::all;
     bool for_events = false;            ///< Tenant headers are not compared.
     bool trusts_access_key_id = false;  ///< With a random key, an AWS signature may differ.
-    std::string signature_header;       ///< never compared, because it changes between retries
+    std::string signature_header;       ///< Never compared, because it changes between retries.
 
     /// Returns true if callers share the records of random keys. Senders of events do not, because several of them can
     /// deliver the same event ID.
@@ -164,7 +164,7 @@ struct CredentialRule {
 struct FingerprintPart {
     enum class Kind : std::uint8_t { method, path, query, header, body, json, host, operation };
     Kind kind = Kind::body;
-    std::string name;  ///< header name or JSON pointer
+    std::string name;  ///< Header name or JSON pointer.
     /// Set by the `?` suffix. It does not affect the fingerprint: a missing value is always allowed, and hashes
     /// differently from an empty one.
     bool optional = false;
@@ -175,7 +175,7 @@ struct FingerprintPart {
 enum class BodyComparison : std::uint8_t { automatic, bytes, json };
 
 struct FingerprintRule {
-    bool off = false;  ///< `fingerprint: off`: all requests with the same key match
+    bool off = false;  ///< `fingerprint: off`: all requests with the same key match.
     std::vector<FingerprintPart> include{{FingerprintPart::Kind::method, {}, false},
                                          {FingerprintPart::Kind::host, {}, false},
                                          {FingerprintPart::Kind::path, {}, false},
@@ -184,7 +184,7 @@ struct FingerprintRule {
                                          {FingerprintPart::Kind::operation, {}, false},
                                          {FingerprintPart::Kind::body, {}, false}};
     BodyComparison body = BodyComparison::automatic;
-    std::vector<std::string> ignore;  ///< JSON pointers to body members that are left out of the fingerprint
+    std::vector<std::string> ignore;  ///< JSON pointers to body members that are left out of the fingerprint.
     int mismatch_status = 422;
 };
 
@@ -195,7 +195,7 @@ struct InFlightRule {
     static constexpr milliseconds retry_after{1000};
 
     Action action = Action::reject;
-    milliseconds wait{0};  ///< with Action::wait: maximum time that a duplicate waits
+    milliseconds wait{0};  ///< With Action::wait: maximum time that a duplicate waits.
 };
 
 enum class UnknownOutcome : std::uint8_t { hold, ask, retry, fail };
@@ -205,13 +205,13 @@ inline constexpr milliseconds held_retry_after{30'000};
 /// Settings for `unknown_outcome: ask`. The proxy sends a GET request, called the outcome probe, to find out whether
 /// the upstream executed an earlier attempt.
 struct AskRule {
-    std::string get;  ///< the path to request; `{key}` is the idempotency key, and any other `{NAME}` is a label
+    std::string get;  ///< The path to request; `{key}` is the idempotency key, and any other `{NAME}` is a label.
     /// The path of the POST requests to which the probe applies. It is always set if `get` has a label.
     std::optional<http::PathPattern> post;
     /// A JSON pointer in which the token `*` is the element of a list. If it is not empty, `not_done` is empty.
     std::string result;
     bool release_if_empty = false;  ///< An empty list at `result` means that the request was not executed.
-    StatusSet not_done{404};        ///< empty by default if `get` has a label
+    StatusSet not_done{404};        ///< Empty by default if `get` has a label.
     /// How long after the end of an attempt the upstream may still be processing the request.
     milliseconds not_done_after{60'000};
 };
@@ -230,7 +230,7 @@ struct RecordRule {
         StatusSet{307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429}.add_conditional({408, 503});
     StatusSet unknown_statuses{502, 504};
     bool upstream_decides = false;
-    std::uint64_t body_limit = 64ULL << 20;  ///< bytes
+    std::uint64_t body_limit = 64ULL << 20;  ///< Bytes.
     std::vector<std::string> exclude_headers;
     bool respect_no_store = false;
     std::vector<LabelRule> labels;
@@ -243,7 +243,7 @@ struct ReplayRule {
     enum class Content : std::uint8_t { stored, refresh };
     enum class Date : std::uint8_t { original, now };
     Content mode = Content::stored;
-    Date date = Date::original;  ///< only a preset sets this
+    Date date = Date::original;  ///< Only a preset sets this.
     std::vector<std::string> exclude_headers;
 };
 
@@ -253,10 +253,10 @@ enum class StoreDown : std::uint8_t { reject, pass };
 /// The schedule for background retries. With `unknown_outcome: retry`, the proxy resends requests that the client does
 /// not retry. With `delivery: async`, it also resends requests that the upstream did not accept.
 struct CompleterRule {
-    milliseconds after{60'000};         ///< time from the claim to the first background attempt
-    std::uint32_t attempts = 5;         ///< background attempts before the request becomes a dead letter
-    milliseconds backoff_min{5'000};    ///< delay before the second attempt; doubles after each attempt
-    milliseconds backoff_max{300'000};  ///< upper limit of the delay
+    milliseconds after{60'000};         ///< Time from the claim to the first background attempt.
+    std::uint32_t attempts = 5;         ///< Background attempts before the request becomes a dead letter.
+    milliseconds min_backoff{5'000};    ///< Delay before the second attempt; doubles after each attempt.
+    milliseconds max_backoff{300'000};  ///< Upper limit of the delay.
 
     friend bool operator==(const CompleterRule&, const CompleterRule&) = default;
 };
@@ -267,7 +267,7 @@ enum class Delivery : std::uint8_t { sync, async };
 /// The fixed response that acknowledges a request queued for asynchronous delivery.
 struct AcceptedResponse {
     int status = 202;
-    std::string content_type = "application/json";  ///< sent only with a body
+    std::string content_type = "application/json";  ///< Sent only with a body.
     std::string body;
 };
 
@@ -280,14 +280,14 @@ struct OrderRule {
 
 struct Policy {
     std::string preset = "ietf";
-    bool grpc = false;  ///< the route serves a unary gRPC method; only a preset sets this
+    bool grpc = false;  ///< The route serves a unary gRPC method; only a preset sets this.
     Mode mode = Mode::enforce;
     KeyRule key;
     std::vector<ScopePart> scope;
     CredentialRule credentials;
     FingerprintRule fingerprint;
     InFlightRule in_flight;
-    std::optional<std::size_t> max_in_flight_per_scope;  ///< 0 means `off`, and nullopt means `auto`
+    std::optional<std::size_t> max_in_flight_per_scope;  ///< 0 means `off`, and nullopt means `auto`.
     milliseconds lease{60'000};
     UnknownOutcome unknown_outcome = UnknownOutcome::hold;
     AskRule ask;
@@ -297,13 +297,13 @@ struct Policy {
     AfterTtl after_ttl = AfterTtl::execute;
     milliseconds tombstone{0};
     StoreDown store_down = StoreDown::reject;
-    ErrorTemplates errors;      ///< if empty, errors are RFC 9457 problem documents
-    std::string documentation;  ///< the URL that errors link to; defaults to the built-in policy page
+    ErrorTemplates errors;      ///< If empty, errors are RFC 9457 problem documents.
+    std::string documentation;  ///< The URL that errors link to; defaults to the built-in policy page.
     bool expose_token = false;
-    std::optional<CompleterRule> completer;  ///< the background retry schedule; always set with Delivery::async
+    std::optional<CompleterRule> completer;  ///< The background retry schedule; always set with Delivery::async.
     Delivery delivery = Delivery::sync;
-    AcceptedResponse accepted;       ///< used only with Delivery::async
-    std::optional<OrderRule> order;  ///< used only with Delivery::async
+    AcceptedResponse accepted;       ///< Used only with Delivery::async.
+    std::optional<OrderRule> order;  ///< Used only with Delivery::async.
 
     /// Returns true if requests are stored for background delivery.
     bool stores_requests() const { return completer.has_value() && mode == Mode::enforce; }

@@ -13,7 +13,7 @@ struct Entry {
     ProblemKind kind;
     int status;
     std::string_view fragment;
-    std::string_view error_type;  ///< the value of `error.type`, using the names that payment SDKs expect
+    std::string_view error_type;  ///< The value of `error.type`, using the names that payment SDKs expect.
     std::string_view title;
     std::string_view explanation;
 };

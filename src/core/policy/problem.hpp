@@ -48,11 +48,11 @@ std::string_view explanation(ProblemKind kind);
 
 struct Problem {
     ProblemKind kind{};
-    std::string detail;                                    ///< if empty, explanation(kind) is used
-    std::optional<int> status;                             ///< overrides default_status(kind)
-    std::optional<std::chrono::milliseconds> retry_after;  ///< rounded up to whole seconds
-    std::string www_authenticate;                          ///< the 401 challenge (RFC 9110 §11.6.1), if any
-    std::string reference;  ///< the key_hash of the request, which the client can quote to support; may be empty
+    std::string detail;                                    ///< If empty, explanation(kind) is used.
+    std::optional<int> status;                             ///< Overrides default_status(kind).
+    std::optional<std::chrono::milliseconds> retry_after;  ///< Rounded up to whole seconds.
+    std::string www_authenticate;                          ///< The 401 challenge (RFC 9110 §11.6.1), if any.
+    std::string reference;  ///< The key_hash of the request, which the client can quote to support; may be empty.
 };
 
 /// Returns the message for the client: the detail, followed by the reference because many SDKs show only this text.

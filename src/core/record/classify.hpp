@@ -40,8 +40,8 @@ Evidence find_evidence(const http::ResponseHead& head, std::string_view body,
 /// The attempt ended without a complete, well-framed response.
 struct Failure {
     enum class Cause : std::uint8_t {
-        unreachable,  ///< name resolution or connect failed, or the pool is exhausted
-        broken,       ///< the connection was closed or reset, or the response was malformed or truncated
+        unreachable,  ///< Name resolution or connect failed, or the pool is exhausted.
+        broken,       ///< The connection was closed or reset, or the response was malformed or truncated.
         timeout,
     };
     Cause cause = Cause::broken;
@@ -60,19 +60,19 @@ struct UpstreamResponse {
     /// The name of the status of a gRPC call, or empty for other requests. If it is set, `status` is its equivalent.
     std::string_view grpc_status = {};
     Evidence evidence = Evidence::none;
-    bool redirects_elsewhere = false;  ///< the result of redirects_elsewhere()
+    bool redirects_elsewhere = false;  ///< The result of redirects_elsewhere().
 };
 
 using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;
 
 enum class Disposition : std::uint8_t {
-    complete,               ///< record the response, or only the Location of a redirect that cannot be stored
-    complete_unreplayable,  ///< record that the request was executed, but do not store the response
-    complete_failure,       ///< `unknown_outcome: fail`: record a 502 or 504 error as the result
-    release,                ///< the request was not executed, so release the key
-    unknown,                ///< the request may have been executed
-    retryable,              ///< with Delivery::async: the request was not executed and can be resent
-    permanent_failure,      ///< with Delivery::async: the upstream rejected the request and a retry will not help
+    complete,               ///< Record the response, or only the Location of a redirect that cannot be stored.
+    complete_unreplayable,  ///< Record that the request was executed, but do not store the response.
+    complete_failure,       ///< `unknown_outcome: fail`: record a 502 or 504 error as the result.
+    release,                ///< The request was not executed, so release the key.
+    unknown,                ///< The request may have been executed.
+    retryable,              ///< With Delivery::async: the request was not executed and can be resent.
+    permanent_failure,      ///< With Delivery::async: the upstream rejected the request and a retry will not help.
 };
 
 enum class KeyKind : std::uint8_t { client, content };
@@ -107,7 +107,7 @@ bool may_have_checkpoint(const Policy& policy, const UpstreamOutcome& outcome, D
 enum class ProbeResult : std::uint8_t {
     done,
     not_done,
-    not_yet,  ///< a `not_done` status, but the original request may still be running
+    not_yet,  ///< A `not_done` status, but the original request may still be running.
     inconclusive,
 };
 

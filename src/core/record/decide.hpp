@@ -14,18 +14,18 @@ struct DecisionInput {
     bool fingerprint_matches = true;
     bool may_wait = true;  ///< True if the request still has time to wait for the original request to finish.
     bool credentials_match = true;
-    bool always_waits = false;  ///< `in_flight.action: reject` does not apply to this request
+    bool always_waits = false;  ///< `in_flight.action: reject` does not apply to this request.
     /// If false, the record's fingerprint cannot be computed for this request, so a mismatch proves nothing.
     bool is_comparable = true;
 };
 
-struct Forward {};        ///< forward the request if it holds the claim; otherwise try to claim again
-struct Replay {};         ///< send the recorded response
-struct Wait {};           ///< wait for the in-flight request with this key, then check the record again
-struct Probe {};          ///< query the upstream for the outcome of the earlier attempt
-struct TakeOver {};       ///< claim a key whose earlier attempt has an unknown outcome, and forward again
-struct Accept {};         ///< handle a duplicate of an asynchronous request; see decide_resend()
-struct RecordFailure {};  ///< store a 502 error as the result of an `unknown` record, without forwarding
+struct Forward {};        ///< Forward the request if it holds the claim; otherwise try to claim again.
+struct Replay {};         ///< Send the recorded response.
+struct Wait {};           ///< Wait for the in-flight request with this key, then check the record again.
+struct Probe {};          ///< Query the upstream for the outcome of the earlier attempt.
+struct TakeOver {};       ///< Claim a key whose earlier attempt has an unknown outcome, and forward again.
+struct Accept {};         ///< Handle a duplicate of an asynchronous request; see decide_resend().
+struct RecordFailure {};  ///< Store a 502 error as the result of an `unknown` record, without forwarding.
 struct Reject {
     ProblemKind kind;
     friend bool operator==(const Reject&, const Reject&) = default;

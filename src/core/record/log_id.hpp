@@ -41,7 +41,7 @@ class LogIdCodec {
     std::string hash_fingerprint(const base::Digest& fingerprint) const;
 
  private:
-    std::array<base::Digest, 2> keys_;  ///< hashes of the initial secret and the shared secret
+    std::array<base::Digest, 2> keys_;  ///< Hashes of the initial secret and the shared secret.
     std::atomic<const base::Digest*> current_;
     std::atomic_flag has_shared_secret_;
 };

@@ -104,7 +104,7 @@ Result<SequenceKey, Error> read_sequence_key(const OrderRule& rule, std::string_
     if (!entity) return missing_value(rule.entity);
     auto sequence = read_sort_value(*document, rule.sequence);
     if (!sequence) return missing_value(rule.sequence);
-    if (sequence->bytes.size() > sequence_bytes_max)
+    if (sequence->bytes.size() > max_sequence_bytes)
         return Error{fmt::format("the value at {} is too long", rule.sequence)};
     if (sequence->kind == SortValue::Kind::text) sequence = text_sequence(sequence->bytes);
 

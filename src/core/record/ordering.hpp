@@ -17,13 +17,13 @@
 namespace oncegate::core {
 
 /// The maximum size of a sequence value. It is limited because the store retains one for every entity.
-inline constexpr std::size_t sequence_bytes_max = 1024;
+inline constexpr std::size_t max_sequence_bytes = 1024;
 
 struct SequenceKey {
     /// A hash of the entity ID, the route, the scope and the type of the sequence value. Only messages with the same
     /// hash are ordered relative to each other.
     RecordId entity{};
-    std::string sequence;  ///< a bytewise sort key for a number, an RFC 3339 timestamp or any other string
+    std::string sequence;  ///< A bytewise sort key for a number, an RFC 3339 timestamp or any other string.
 };
 
 /// Returns a bytewise sort key that orders messages by `sequence` and then by `arrival_ms`, which must not be negative.
@@ -40,7 +40,7 @@ std::string number_sort_key(std::string_view number);
 
 struct Timestamp {
     std::chrono::sys_seconds time;
-    std::string_view fraction;  ///< the digits of the fractional second; a view into the parsed text
+    std::string_view fraction;  ///< The digits of the fractional second; a view into the parsed text.
 };
 
 /// Parses an RFC 3339 timestamp with any offset and precision. Returns nullopt if `text` is not one.

@@ -45,13 +45,13 @@ std::vector<std::string_view> probe_placeholders(std::string_view url) {
 
 bool probe_applies(const AskRule& rule, std::string_view method, std::string_view target) {
     if (!rule.post) return true;
-    auto path = http::normalise_path(http::split_target(target).path);
+    auto path = http::normalize_path(http::split_target(target).path);
     if (path.ends_with('/')) path.pop_back();
     return method == "POST" && (rule.post->matches(path + '/') || (!path.empty() && rule.post->matches(path)));
 }
 
 Result<ProbeRequest, Error> make_probe(const AskRule& rule, std::string_view key, const RequestSummary& original) {
-    if (may_be_truncated(original.path, summary_path_bytes_max) || !probe_applies(rule, original.method, original.path))
+    if (may_be_truncated(original.path, max_summary_path_bytes) || !probe_applies(rule, original.method, original.path))
         return Error{"the request is not a POST to the path in ask.post"};
     ProbeRequest probe;
     std::string_view rest = rule.get;

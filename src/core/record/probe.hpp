@@ -15,7 +15,7 @@ bool probe_applies(const AskRule& rule, std::string_view method, std::string_vie
 
 struct ProbeRequest {
     std::string target;
-    std::string identifier;  ///< the value of the last placeholder
+    std::string identifier;  ///< The value of the last placeholder.
 };
 
 /// Replaces the placeholders of `ask.get` with the percent-encoded key and labels (RFC 3986 §2.1). `original` describes

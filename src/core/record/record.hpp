@@ -32,21 +32,21 @@ struct RecordIdHash {
 using OwnerToken = std::array<std::uint8_t, 16>;
 
 enum class State : std::uint8_t {
-    in_flight,       ///< claimed, and the lease has not expired
-    unknown,         ///< the attempt failed or its lease expired; the request may have been executed
-    completed,       ///< the response is recorded
-    not_replayable,  ///< executed, but the response was not stored (too large, or no-store)
-    tombstone,       ///< expired, and retained only to detect reuse of the key
+    in_flight,       ///< Claimed, and the lease has not expired.
+    unknown,         ///< The attempt failed or its lease expired; the request may have been executed.
+    completed,       ///< The response is recorded.
+    not_replayable,  ///< Executed, but the response was not stored (too large, or no-store).
+    tombstone,       ///< Expired, and retained only to detect reuse of the key.
 };
 
 /// A recorded final response. It is immutable once stored, so threads can share it.
 struct StoredResponse {
     int status = 0;
     std::string reason;
-    http::Fields fields;       ///< end-to-end fields, excluding framing fields
-    http::Fields trailers;     ///< recorded only for gRPC calls
-    std::string body;          ///< the whole body, if it is small enough to be stored inline
-    std::uint32_t chunks = 0;  ///< the number of separately stored chunks of a larger body
+    http::Fields fields;       ///< End-to-end fields, excluding framing fields.
+    http::Fields trailers;     ///< Recorded only for gRPC calls.
+    std::string body;          ///< The whole body, if it is small enough to be stored inline.
+    std::uint32_t chunks = 0;  ///< The number of separately stored chunks of a larger body.
     std::uint64_t body_bytes = 0;
     /// The span of the original request, if it was traced. It is used for span links and never sent to a client.
     http::SpanContext span;
@@ -58,19 +58,19 @@ struct StoredResponse {
 struct Record {
     RecordId id{};
     std::string route;
-    State state = State::in_flight;  ///< the state when the record was read, allowing for an expired lease or TTL
+    State state = State::in_flight;  ///< The state when the record was read, allowing for an expired lease or TTL.
     std::uint32_t attempt = 1;
-    OwnerToken owner{};  ///< owner of the latest attempt; secret, because it authorizes writes to the record
+    OwnerToken owner{};  ///< Owner of the latest attempt; secret, because it authorizes writes to the record.
     Fingerprint fingerprint;
     std::int64_t created_ms = 0;
     std::int64_t lease_until_ms = 0;
     std::int64_t expires_ms = 0;
     std::optional<std::int64_t> completed_ms;
-    std::int64_t now_ms = 0;                         ///< the store's time at the read, or 0 if unavailable
-    std::string reason;                              ///< explains the state to operators; may be empty
-    http::SpanContext trace;                         ///< the trace of the latest attempt, without a span ID
-    std::shared_ptr<const StoredResponse> response;  ///< set if and only if the state is completed
-    bool upstream_committed = false;                 ///< the upstream, not the proxy, stored the response
+    std::int64_t now_ms = 0;                         ///< The store's time at the read, or 0 if unavailable.
+    std::string reason;                              ///< Explains the state to operators; may be empty.
+    http::SpanContext trace;                         ///< The trace of the latest attempt, without a span ID.
+    std::shared_ptr<const StoredResponse> response;  ///< Set if and only if the state is completed.
+    bool upstream_committed = false;                 ///< The upstream, not the proxy, stored the response.
     /// The output of encode_summary() for the first attempt. It is empty if none is stored or it cannot be decrypted,
     /// and may be empty in the result of a claim and in a cached record.
     std::string summary;

@@ -36,7 +36,7 @@ bool redirects_elsewhere(const Policy& policy, const http::RequestHead& request,
     const auto target = target_of(*location, std::string(before.path).append(before.query));
     if (!target) return true;
     const auto after = http::split_target(*target);
-    const auto with_slash = [](std::string_view path) { return http::normalise_path(std::string(path).append("/")); };
+    const auto with_slash = [](std::string_view path) { return http::normalize_path(std::string(path).append("/")); };
     const auto& compared = policy.fingerprint.include;
     return (has_kind(compared, FingerprintPart::Kind::path) && with_slash(before.path) != with_slash(after.path)) ||
            (has_kind(compared, FingerprintPart::Kind::query) &&

@@ -13,9 +13,9 @@ constexpr milliseconds max_poll_interval{60'000};
 
 /// Returns the larger of the exponential backoff and Retry-After, capped at the maximum backoff.
 milliseconds backoff_delay(const CompleterRule& rule, std::uint32_t attempts, milliseconds retry_after) {
-    auto delay = rule.backoff_min;
-    for (std::uint32_t n = 1; n < attempts && delay < rule.backoff_max; ++n) delay *= 2;
-    return std::min(std::max(delay, retry_after), rule.backoff_max);
+    auto delay = rule.min_backoff;
+    for (std::uint32_t n = 1; n < attempts && delay < rule.max_backoff; ++n) delay *= 2;
+    return std::min(std::max(delay, retry_after), rule.max_backoff);
 }
 
 RetryDecision schedule_retry(const CompleterRule& rule, std::uint32_t attempts, milliseconds retry_after) {

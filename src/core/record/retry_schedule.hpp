@@ -14,9 +14,9 @@ namespace oncegate::core {
 /// The action for a stored request that is due.
 struct DueAction {
     enum class Kind : std::uint8_t {
-        send,  ///< the outcome is unknown: take over the record and send the request
-        wait,  ///< another attempt is in progress: check again after `pause`
-        drop,  ///< the record was finalized, deleted or replaced by a newer one with the same key
+        send,  ///< The outcome is unknown: take over the record and send the request.
+        wait,  ///< Another attempt is in progress: check again after `pause`.
+        drop,  ///< The record was finalized, deleted or replaced by a newer one with the same key.
     };
     Kind kind = Kind::send;
     milliseconds pause{0};
@@ -34,9 +34,9 @@ std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_coun
 /// The next step after a background delivery attempt.
 struct RetryDecision {
     enum class Kind : std::uint8_t {
-        done,         ///< the stored request can be deleted
-        retry,        ///< send the request again after `pause`
-        dead_letter,  ///< stop retrying and retain the request for an operator
+        done,         ///< The stored request can be deleted.
+        retry,        ///< Send the request again after `pause`.
+        dead_letter,  ///< Stop retrying and retain the request for an operator.
     };
     Kind kind = Kind::done;
     milliseconds pause{0};
@@ -57,18 +57,18 @@ milliseconds first_due_delay(const Policy& policy);
 
 /// The state of the request that is stored with an unfinished record.
 enum class StoredCopy : std::uint8_t {
-    none,  ///< the record was created before the route used `delivery: async`
+    none,  ///< The record was created before the route used `delivery: async`.
     queued,
-    not_executed,    ///< a dead letter that the upstream did not execute
-    maybe_executed,  ///< a dead letter that the upstream may have executed
+    not_executed,    ///< A dead letter that the upstream did not execute.
+    maybe_executed,  ///< A dead letter that the upstream may have executed.
 };
 
 /// The action for a duplicate on a route with `delivery: async`.
 enum class ResendAction : std::uint8_t {
-    acknowledge,  ///< the request is delivered or queued
-    deliver,      ///< take over the record and deliver the duplicate
-    hold,         ///< acknowledge the duplicate, and leave the dead letter to an operator
-    reject,       ///< no copy is stored, so an acknowledgment could lose the request
+    acknowledge,  ///< The request is delivered or queued.
+    deliver,      ///< Take over the record and deliver the duplicate.
+    hold,         ///< Acknowledge the duplicate, and leave the dead letter to an operator.
+    reject,       ///< No copy is stored, so an acknowledgment could lose the request.
 };
 
 /// Returns the action for a duplicate whose unexpired record is in `state`.

@@ -63,7 +63,7 @@ std::optional<std::string> read_scope_part(const ScopePart& part, const ScopeSou
         case ScopePart::Kind::host:
             // Normalize as the router does, so that equivalent host names share a scope.
             return non_empty(base::to_lower(http::extract_host(http::effective_host(source.head))));
-        case ScopePart::Kind::path: return http::normalise_path(http::split_target(source.head.target).path);
+        case ScopePart::Kind::path: return http::normalize_path(http::split_target(source.head.target).path);
         case ScopePart::Kind::header: return field_value(source.head.fields, part.name);
         case ScopePart::Kind::cookie: return cookie_value(source.head.fields, part.name);
         case ScopePart::Kind::caller:

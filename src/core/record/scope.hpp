@@ -20,10 +20,11 @@ namespace oncegate::core {
 struct ScopeSource {
     std::string_view route;
     const http::RequestHead& head;
-    std::string_view client_address = {};                        ///< empty if unknown
-    std::optional<std::string_view> client_cert = std::nullopt;  ///< the result of http::certificate_identity(), if any
-    const boost::json::object* claims = nullptr;                 ///< verified JWT claims; null without a token
-    const http::Fields* authorization = nullptr;  ///< response headers of the authorization service, or null
+    std::string_view client_address = {};  ///< Empty if unknown.
+    /// The result of http::certificate_identity(), if any.
+    std::optional<std::string_view> client_cert = std::nullopt;
+    const boost::json::object* claims = nullptr;  ///< Verified JWT claims; null without a token.
+    const http::Fields* authorization = nullptr;  ///< Response headers of the authorization service, or null.
 };
 
 /// The name and value of a scope part, such as "header:Authorization". An absent optional part has no value.

@@ -23,7 +23,7 @@ constexpr std::size_t summary_members = 5;
 
 bool is_continuation_byte(char c) { return (static_cast<unsigned char>(c) & 0xC0) == 0x80; }
 
-void append_summary_value(std::string& out, std::string_view value, std::size_t limit = summary_value_bytes_max) {
+void append_summary_value(std::string& out, std::string_view value, std::size_t limit = max_summary_value_bytes) {
     const bool is_text = base::is_utf8(value);
     const auto end = out.size() + limit;
     for (const char c : value) {
@@ -82,18 +82,18 @@ bool reads_body(const std::vector<LabelRule>& labels) { return std::ranges::any_
 std::string encode_summary(const SummarySource& source, const std::vector<LabelRule>& labels) {
     const auto& head = source.head;
     std::string out;
-    out.reserve(summary_value_bytes_max);
+    out.reserve(max_summary_value_bytes);
     out.push_back(summary_version);
     append_summary_value(out, head.method);
     append_summary_value(out, http::effective_host(head));
-    append_summary_value(out, without_session_id(http::split_target(head.target).path), summary_path_bytes_max);
+    append_summary_value(out, without_session_id(http::split_target(head.target).path), max_summary_path_bytes);
     append_summary_value(out, source.upstream);
     const auto request_id = head.fields.find("X-Request-Id").value_or("");
     append_summary_value(out, request_id.empty() ? source.trace_id : request_id);
 
     std::string decoded;
     std::string_view content;
-    if (source.body.size() <= label_body_bytes_max && reads_body(labels)) {
+    if (source.body.size() <= max_label_body_bytes && reads_body(labels)) {
         if (const auto readable = http::readable_content(head.fields, source.body, decoded)) content = *readable;
     }
     for (const auto& label : labels) {
@@ -129,7 +129,7 @@ std::string_view exact_label(const RequestSummary& summary, std::string_view nam
     if (const auto json = base::json_text_at(value, "");
         json.kind == base::JsonText::Kind::number && json.value != value)
         return {};
-    return may_be_truncated(value, summary_value_bytes_max) || base::trim_ows(value) != value ? "" : value;
+    return may_be_truncated(value, max_summary_value_bytes) || base::trim_ows(value) != value ? "" : value;
 }
 
 }  // namespace oncegate::core

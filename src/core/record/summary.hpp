@@ -14,13 +14,13 @@
 
 namespace oncegate::core {
 
-inline constexpr std::size_t labels_max = 8;
-inline constexpr std::size_t label_name_bytes_max = 32;
+inline constexpr std::size_t max_labels = 8;
+inline constexpr std::size_t max_label_name_bytes = 32;
 /// Longer values are truncated. The first limit applies to every value except the path.
-inline constexpr std::size_t summary_value_bytes_max = 128;
-inline constexpr std::size_t summary_path_bytes_max = 256;
+inline constexpr std::size_t max_summary_value_bytes = 128;
+inline constexpr std::size_t max_summary_path_bytes = 256;
 /// Labels are not read from a larger body, because parsing it would delay other requests.
-inline constexpr std::size_t label_body_bytes_max = 1U << 20;
+inline constexpr std::size_t max_label_body_bytes = 1U << 20;
 
 struct Label {
     std::string name;
@@ -33,9 +33,9 @@ struct Label {
 struct RequestSummary {
     std::string method;
     std::string host;
-    std::string path;  ///< as the client sent it, without the query
+    std::string path;  ///< As the client sent it, without the query.
     std::string upstream;
-    std::string request_id;  ///< the X-Request-Id header, or else the trace ID
+    std::string request_id;  ///< The X-Request-Id header, or else the trace ID.
     std::vector<Label> labels;
 };
 
@@ -45,8 +45,8 @@ struct SummarySource {
     std::string_view upstream = {};
     std::string_view trace_id = {};
     std::string_view key = {};
-    std::string_view body = {};                   ///< the whole body as sent; needed only if reads_body() is true
-    const boost::json::object* claims = nullptr;  ///< verified JWT claims; null without a token
+    std::string_view body = {};                   ///< The whole body as sent; needed only if reads_body() is true.
+    const boost::json::object* claims = nullptr;  ///< Verified JWT claims; null without a token.
 };
 
 /// Returns true if a label has its source in the request body.

@@ -18,8 +18,8 @@ constexpr double further_cut_score = 3;
 constexpr double cut_factor = 0.9;
 constexpr double slow_growth = 0.05;
 /// Each return to the level that failed blocks more keys, so the pause doubles with each cut.
-constexpr auto pause_max = 8s;
-constexpr auto pause_at_zero_max = 4s;
+constexpr auto max_pause = 8s;
+constexpr auto max_pause_at_zero = 4s;
 constexpr auto idle_reset = 10s;
 constexpr auto idle_reset_at_zero = 60s;
 /// The number of limiters of each kind. Sources with the same remainder share one.
@@ -58,7 +58,7 @@ void Throttle::Limiter::on_unknown(int level, Time now) {
     limit = std::floor(cut_factor * std::min(limit, level_sum / failures));
     growth = slow_growth;
     score = level_sum = failures = 0;
-    pause = std::clamp<std::chrono::seconds>(2 * pause, 1s, limit == 0 ? pause_at_zero_max : pause_max);
+    pause = std::clamp<std::chrono::seconds>(2 * pause, 1s, limit == 0 ? max_pause_at_zero : max_pause);
     paused_until = now + pause;
     last_cut = last_needed = now;
 }

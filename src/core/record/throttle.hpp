@@ -27,7 +27,7 @@ class Throttle {
     struct Ticket {
         Source source;
         Time admitted;
-        std::array<int, 4> levels{};  ///< the concurrency in each limiter, including this request
+        std::array<int, 4> levels{};  ///< The concurrency in each limiter, including this request.
     };
     enum class Outcome : std::uint8_t {
         not_served,  ///< The request was not sent, or the upstream shed it.
@@ -45,15 +45,15 @@ class Throttle {
 
         int in_flight = 0;
         double limit = unlimited;  ///< At zero, a single request is admitted after each pause.
-        double growth = 0;         ///< the increase of the limit for each definite response
-        double score = 0;          ///< rises with unknown outcomes, and falls with definite ones
-        double level_sum = 0;      ///< of the unknown outcomes since the score was zero
-        int failures = 0;          ///< the number of those outcomes
+        double growth = 0;         ///< The increase of the limit for each definite response.
+        double score = 0;          ///< Rises with unknown outcomes, and falls with definite ones.
+        double level_sum = 0;      ///< Of the unknown outcomes since the score was zero.
+        int failures = 0;          ///< The number of those outcomes.
         Source last_failure{};
         std::chrono::seconds pause{0};
         Time last_cut = Time::min();
         Time paused_until{};  ///< The limit does not grow before this time.
-        Time last_needed{};   ///< the last cut or refusal
+        Time last_needed{};   ///< The last cut or refusal.
 
         bool admits(Time now);
         void on_definite(int level, Time now);

@@ -17,7 +17,7 @@ namespace oncegate::core {
 struct PayloadPart {
     enum class Kind : std::uint8_t { literal, body, timestamp, header };
     Kind kind = Kind::literal;
-    std::string text;  ///< the literal text or the header name
+    std::string text;  ///< The literal text or the header name.
 
     friend bool operator==(const PayloadPart&, const PayloadPart&) = default;
 };
@@ -28,17 +28,17 @@ struct SignatureRule {
     std::string scheme = "hmac";
     std::string secret_file{};
     milliseconds tolerance{300'000};
-    bool tolerance_ignored = false;  ///< the operator set `tolerance`, but the scheme has no timestamp
+    bool tolerance_ignored = false;  ///< The operator set `tolerance`, but the scheme has no timestamp.
     std::string header = "X-Signature";
-    std::string separator{};  ///< one character if `header` is a list that can contain several signatures
-    std::string prefix{};     ///< the text before each signature in `header`
+    std::string separator{};  ///< One character if `header` is a list that can contain several signatures.
+    std::string prefix{};     ///< The text before each signature in `header`.
     std::string algorithm = "sha256";
-    Encoding encoding = Encoding::hex;  ///< never `text`
+    Encoding encoding = Encoding::hex;  ///< Never `text`.
     Encoding secret_encoding = Encoding::text;
-    std::string timestamp_header{};  ///< set if the timestamp has its own header
-    std::string timestamp_prefix{};  ///< set if the timestamp is an element of `header`
+    std::string timestamp_header{};  ///< Set if the timestamp has its own header.
+    std::string timestamp_prefix{};  ///< Set if the timestamp is an element of `header`.
     std::vector<PayloadPart> payload{{PayloadPart::Kind::body, {}}};
-    std::optional<KeyLocation> event_id{};  ///< where the sender of a named scheme puts the event ID
+    std::optional<KeyLocation> event_id{};  ///< Where the sender of a named scheme puts the event ID.
 
     bool is_custom() const { return scheme == "hmac"; }
     bool signs_timestamp() const;

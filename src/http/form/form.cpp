@@ -22,7 +22,7 @@ void hash_decoded(base::Sha256& hash, std::string_view encoded) {
 }
 
 std::optional<base::Digest> urlencoded_digest(std::string_view body) {
-    if (body.size() > urlencoded_bytes_max) return std::nullopt;
+    if (body.size() > max_urlencoded_bytes) return std::nullopt;
     base::Sha256 hash;
     hash.update_prefixed("urlencoded");
     UrlencodedReader reader(body);
@@ -66,8 +66,8 @@ std::optional<std::vector<std::string>> multipart_values(std::string_view bounda
     MultipartPart part;
     for (auto status = reader.next(part); status != MultipartReader::PartStatus::end; status = reader.next(part)) {
         if (status == MultipartReader::PartStatus::malformed) return std::nullopt;
-        if (part.name() != name || values.size() == form_values_max) continue;
-        values.emplace_back(part.content.substr(0, form_value_bytes_max));
+        if (part.name() != name || values.size() == max_form_values) continue;
+        values.emplace_back(part.content.substr(0, max_form_value_bytes));
     }
     return values;
 }
@@ -93,16 +93,16 @@ std::optional<std::vector<std::string>> form_values(std::string_view content_typ
 
 std::vector<std::string> query_values(std::string_view query, std::string_view name) {
     std::vector<std::string> values;
-    while (!query.empty() && values.size() < form_values_max) {
+    while (!query.empty() && values.size() < max_form_values) {
         auto value = base::take_until(query, '&');
         if (urlencoded_equals(base::take_until(value, '='), name))
-            values.push_back(decode_urlencoded(value, form_value_bytes_max));
+            values.push_back(decode_urlencoded(value, max_form_value_bytes));
     }
     return values;
 }
 
 bool UrlencodedReader::next(UrlencodedPair& pair) {
-    while (!rest_.empty() && ++pairs_ <= pairs_max) {
+    while (!rest_.empty() && ++pairs_ <= max_pairs) {
         pair.value = base::take_until(rest_, '&');
         if (pair.value.empty()) continue;
         pair.name = base::take_until(pair.value, '=');

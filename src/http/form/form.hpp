@@ -19,7 +19,7 @@ inline constexpr std::string_view urlencoded_type = "application/x-www-form-urle
 
 /// The maximum size of a URL-encoded form for form_digest(), which also accepts at most 10,000 pairs. A multipart form
 /// is always limited to 1,000 parts. A body that exceeds a limit is treated as malformed.
-inline constexpr std::size_t urlencoded_bytes_max = 1U << 20;
+inline constexpr std::size_t max_urlencoded_bytes = 1U << 20;
 
 /// Hashes the names and values of a form in order, including each multipart part's file name and headers. Returns
 /// nullopt if the body is not a well-formed form; the caller then compares the raw bytes. Runs in linear time and does
@@ -28,9 +28,9 @@ std::optional<base::Digest> form_digest(std::string_view content_type, std::stri
 
 /// The maximum number of values that form_values() and query_values() return. Two values are enough to detect that a
 /// request supplies its idempotency key more than once.
-inline constexpr std::size_t form_values_max = 2;
+inline constexpr std::size_t max_form_values = 2;
 /// form_values() and query_values() truncate each value to this size, which exceeds that of any valid idempotency key.
-inline constexpr std::size_t form_value_bytes_max = 64U << 10;
+inline constexpr std::size_t max_form_value_bytes = 64U << 10;
 
 /// Returns the decoded values of the field `name` in order, or nullopt if the body is not a valid form. The time is
 /// linear in the size of the body, which is not limited.
@@ -71,19 +71,19 @@ struct UrlencodedPair {
     std::string_view value;
 };
 
-/// Iterates over name-value pairs. Empty pairs are skipped but count towards `pairs_max`.
+/// Iterates over name-value pairs. Empty pairs are skipped but count towards `max_pairs`.
 class UrlencodedReader {
  public:
     /// The maximum number of name-value pairs to read. It limits the parsing time, so that one request cannot stall
     /// other requests on the same thread.
-    static constexpr std::size_t pairs_max = 10'000;
+    static constexpr std::size_t max_pairs = 10'000;
 
     explicit UrlencodedReader(std::string_view text) : rest_(text) {}
 
-    /// Reads the next pair. Returns false at the end of the input or if `pairs_max` is exceeded.
+    /// Reads the next pair. Returns false at the end of the input or if `max_pairs` is exceeded.
     bool next(UrlencodedPair& pair);
 
-    bool too_many() const { return pairs_ > pairs_max; }
+    bool too_many() const { return pairs_ > max_pairs; }
 
  private:
     std::string_view rest_;

@@ -10,9 +10,9 @@ namespace oncegate::http {
 namespace {
 
 constexpr std::string_view line_end = "\r\n";
-constexpr std::size_t header_lines_max = 32;
-constexpr std::size_t header_bytes_max = 16U << 10;
-constexpr std::size_t parts_max = 1'000;
+constexpr std::size_t max_header_lines = 32;
+constexpr std::size_t max_header_bytes = 16U << 10;
+constexpr std::size_t max_parts = 1'000;
 
 /// Works like std::string_view::find(), but runs in linear time even on adversarial input.
 std::size_t find_substring(std::string_view text, std::string_view needle) {
@@ -73,9 +73,9 @@ bool hash_mime_body(base::Sha256& hash, std::string_view boundary, std::string_v
 std::optional<base::Digest> nested_mime_digest(std::string_view part, int levels) {
     base::Sha256 hash;
     std::string boundary;
-    for (std::size_t lines = 0; lines < header_lines_max; ++lines) {
+    for (std::size_t lines = 0; lines < max_header_lines; ++lines) {
         auto value = base::take_until(part, '\n');
-        if (value.size() > header_bytes_max) break;
+        if (value.size() > max_header_bytes) break;
         if (value.ends_with('\r')) value.remove_suffix(1);
         if (value.empty())
             return hash_mime_body(hash, boundary, part, levels) ? std::optional(hash.finish()) : std::nullopt;
@@ -172,7 +172,7 @@ MultipartReader::PartStatus MultipartReader::next(MultipartPart& part) {
     if (!valid_) return PartStatus::malformed;
     valid_ = false;
     if (const auto status = take_delimiter_rest(); status != PartStatus::part) return status;
-    if (++parts_ > parts_max || !take_headers(part)) return PartStatus::malformed;
+    if (++parts_ > max_parts || !take_headers(part)) return PartStatus::malformed;
     // Reject a boundary that directly follows a part's headers. Some parsers treat it as a delimiter and others as
     // data, so the proxy and the upstream could see different form fields.
     if (rest_.starts_with(std::string_view(delimiter_).substr(line_end.size()))) return PartStatus::malformed;
@@ -187,10 +187,10 @@ MultipartReader::PartStatus MultipartReader::next(MultipartPart& part) {
 bool MultipartReader::take_headers(MultipartPart& part) {
     part.disposition.clear();
     part.headers.clear();
-    const auto head = rest_.substr(0, header_bytes_max);
+    const auto head = rest_.substr(0, max_header_bytes);
     for (std::size_t offset = 0; !rest_.starts_with(line_end);) {
         const auto end = head.find(line_end, offset);
-        if (end == std::string_view::npos || part.headers.size() == header_lines_max) return false;
+        if (end == std::string_view::npos || part.headers.size() == max_header_lines) return false;
         if (!take_header(head.substr(offset, end - offset), part)) return false;
         rest_.remove_prefix(end - offset + line_end.size());
         offset = end + line_end.size();

@@ -41,8 +41,8 @@ class MultipartReader {
     bool take_headers(MultipartPart& part);
     bool take_header(std::string_view line, MultipartPart& part) const;
 
-    std::string delimiter_;  ///< the separator between parts: CRLF, then "--", then the boundary
-    std::string_view rest_;  ///< unread input after the most recent delimiter
+    std::string delimiter_;  ///< The separator between parts: CRLF, then "--", then the boundary.
+    std::string_view rest_;  ///< Unread input after the most recent delimiter.
     bool valid_ = false;
     std::size_t parts_ = 0;
 };

@@ -172,13 +172,13 @@ std::string certificate_identity(std::string_view subject, const std::vector<std
 }
 
 std::optional<std::vector<ForwardedElement>> parse_forwarded(const Fields& fields) {
-    constexpr std::size_t elements_max = 1'000;
+    constexpr std::size_t max_elements = 1'000;
     std::vector<ForwardedElement> elements;
     for (const auto field : fields) {
         if (!base::iequals(field.name, "Forwarded")) continue;
         for (auto rest = base::trim_ows(field.value); !rest.empty(); base::skip_ows(rest)) {
             if (base::consume(rest, ',')) continue;  // Empty elements are allowed (RFC 9110, section 5.6.1).
-            if (elements.size() == elements_max || !take_element(rest, elements.emplace_back())) return std::nullopt;
+            if (elements.size() == max_elements || !take_element(rest, elements.emplace_back())) return std::nullopt;
             if (!rest.empty() && !base::consume(rest, ',')) return std::nullopt;
         }
     }

@@ -15,8 +15,8 @@ namespace oncegate::http {
 
 /// The remote end of a client connection. The referenced strings must outlive this object.
 struct Peer {
-    std::string_view address;          ///< IP address without port or brackets; empty for a unix socket
-    std::string_view scheme = "http";  ///< the listener's scheme, "http" or "https"
+    std::string_view address;          ///< IP address without port or brackets; empty for a unix socket.
+    std::string_view scheme = "http";  ///< The listener's scheme, "http" or "https".
     /// What the peer may report about the client's request. Each level includes the preceding ones.
     enum class Trust : std::uint8_t {
         none,
@@ -69,9 +69,9 @@ std::string certificate_identity(std::string_view subject, const std::vector<std
 
 /// The element that one proxy added to the Forwarded header. Missing parameters are empty strings.
 struct ForwardedElement {
-    std::string node;   ///< value of `for`, unquoted: "192.0.2.7", "[2001:db8::1]:4711", "unknown", "_hidden"
-    std::string proto;  ///< value of `proto`, unquoted
-    std::string host;   ///< value of `host`, unquoted; repeated values are separated by commas
+    std::string node;   ///< Value of `for`, unquoted: "192.0.2.7", "[2001:db8::1]:4711", "unknown", "_hidden".
+    std::string proto;  ///< Value of `proto`, unquoted.
+    std::string host;   ///< Value of `host`, unquoted; repeated values are separated by commas.
 };
 
 /// Returns the elements of all Forwarded lines in order, or an empty list if the header is absent. Returns nullopt on

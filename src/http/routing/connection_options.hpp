@@ -35,12 +35,12 @@ class ConnectionOptions {
 /// Specifies whether the Upgrade header is forwarded.
 enum class Upgrade : std::uint8_t { drop, keep };
 
-/// Returns the protocols in Upgrade that may be tunnelled, as a comma-separated list. Protocols that can carry HTTP
-/// (h2c, h2, h3, HTTP and TLS) are removed, because tunnelled requests would bypass all routes and policies. Returns an
+/// Returns the protocols in Upgrade that may be tunneled, as a comma-separated list. Protocols that can carry HTTP
+/// (h2c, h2, h3, HTTP and TLS) are removed, because tunneled requests would bypass all routes and policies. Returns an
 /// empty string if the header is malformed.
 std::string tunnel_protocols(const Fields& fields);
 
-/// Returns true for an HTTP/1.1 request that has `Connection: upgrade` and offers a protocol that may be tunnelled.
+/// Returns true for an HTTP/1.1 request that has `Connection: upgrade` and offers a protocol that may be tunneled.
 bool wants_upgrade(const RequestHead& head);
 
 /// Returns true if `received` is a 101 response that selects only protocols offered in `sent`. The caller must treat

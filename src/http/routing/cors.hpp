@@ -32,9 +32,9 @@ std::optional<std::string> allowed_origin(const std::vector<std::string>& allowe
 
 /// The CORS headers for the final response to one request.
 struct CorsHeaders {
-    std::string allow_origin;  ///< Access-Control-Allow-Origin value; empty if Origin is missing or not allowed
+    std::string allow_origin;  ///< Access-Control-Allow-Origin value; empty if Origin is missing or not allowed.
     Credentials credentials = Credentials::omitted;
-    std::string expose;  ///< comma-separated names of the response headers that browser scripts may read
+    std::string expose;  ///< Comma-separated names of the response headers that browser scripts may read.
     /// The request's Origin if these headers come from the upstream's preflight response, or empty if they come from
     /// the configuration.
     std::string origin = {};

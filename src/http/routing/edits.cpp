@@ -22,7 +22,7 @@ std::optional<std::string> PrefixRewrite::apply(std::string_view target) const {
         base::take_while(rest, [](char c) { return c == '/'; });
         base::take_while(rest, [](char c) { return c != '/'; });
     }
-    if (normalise_path(path.substr(0, path.size() - rest.size())) != prefix) return std::nullopt;
+    if (normalize_path(path.substr(0, path.size() - rest.size())) != prefix) return std::nullopt;
     // A URL parser in the upstream would read the first segment of `//a/b` as a host name.
     while (rest.starts_with("//")) rest.remove_prefix(1);
     return std::string(to).append(to.empty() && rest.empty() ? "/" : rest).append(query);

@@ -12,7 +12,7 @@
 namespace oncegate::http {
 
 struct HeaderEdits {
-    std::vector<std::pair<std::string, std::string>> set;  ///< headers to add or overwrite
+    std::vector<std::pair<std::string, std::string>> set;  ///< Headers to add or overwrite.
     std::vector<std::string> remove;
 
     bool empty() const { return set.empty() && remove.empty(); }
@@ -22,7 +22,7 @@ struct HeaderEdits {
 /// Removes the headers in `edits.remove` from `fields`, then adds or overwrites the headers in `edits.set` in order.
 void apply(const HeaderEdits& edits, Fields& fields);
 
-/// A route's `rewrite` setting. Both members are normalised paths without a trailing slash, so the root is empty.
+/// A route's `rewrite` setting. Both members are normalized paths without a trailing slash, so the root is empty.
 struct PrefixRewrite {
     std::string prefix;
     std::string to;

@@ -21,9 +21,9 @@ std::string strip_default_port(std::string authority, std::string_view default_p
 
 bool is_local(std::string_view authority, std::string_view scheme, const std::vector<std::string>& authorities) {
     const std::string_view default_port = base::iequals(scheme, "https") ? ":443" : ":80";
-    const auto normalised = strip_default_port(std::string(authority), default_port);
+    const auto normalized = strip_default_port(std::string(authority), default_port);
     return std::any_of(authorities.begin(), authorities.end(), [&](const std::string& candidate) {
-        return strip_default_port(candidate, default_port) == normalised;
+        return strip_default_port(candidate, default_port) == normalized;
     });
 }
 

@@ -79,9 +79,9 @@ std::string origin_target(const RequestHead& head) {
 
 /// Decrements Max-Forwards (RFC 9110, section 7.6.2). Zero and non-numeric values are not decremented.
 std::string decrement_max_forwards(std::string_view value) {
-    constexpr std::size_t digits_max = 9;  // Any number of up to nine digits fits in 32 bits.
+    constexpr std::size_t max_digits = 9;  // Any number of up to nine digits fits in 32 bits.
     if (value.empty() || !std::all_of(value.begin(), value.end(), base::is_digit)) return std::string(value);
-    if (value.size() > digits_max) return std::string(digits_max, '9');  // Cap longer values at 999999999.
+    if (value.size() > max_digits) return std::string(max_digits, '9');  // Cap longer values at 999999999.
     std::uint32_t hops = 0;
     for (const char c : value) hops = hops * 10 + static_cast<std::uint32_t>(c - '0');
     return std::to_string(hops == 0 ? 0 : hops - 1);
@@ -207,7 +207,7 @@ class UpstreamFields {
     std::optional<bool> preserve_host_;
 };
 
-/// Returns the length of the first comma-separated element of a Via header. Commas inside parenthesised comments, which
+/// Returns the length of the first comma-separated element of a Via header. Commas inside parenthesized comments, which
 /// can be nested, do not end the element (RFC 9110, section 5.6.5).
 std::size_t via_element_end(std::string_view value) {
     std::size_t depth = 0;

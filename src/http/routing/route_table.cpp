@@ -51,8 +51,8 @@ std::string_view take_segment(std::string_view& rest, bool& more) {
     return segment;
 }
 
-/// Returns true if normalisation cannot change `path`. This check lets most paths be matched without a copy.
-bool is_normalised(std::string_view path) {
+/// Returns true if normalization cannot change `path`. This check lets most paths be matched without a copy.
+bool is_normalized(std::string_view path) {
     return path.find('%') == std::string_view::npos && path.find("//") == std::string_view::npos &&
            path.find("/.") == std::string_view::npos;
 }
@@ -107,7 +107,7 @@ bool is_placeholder(std::string_view segment) {
 }
 
 /// Validates a literal segment of a route's path pattern. Rejects misplaced wildcards and segments such as ".." that
-/// could never match a normalised request path.
+/// could never match a normalized request path.
 Result<void, Error> validate_literal(std::string_view segment) {
     if (segment.find('*') != std::string_view::npos)
         return Error{"'*' is only allowed in a trailing /**; use {name} to match one segment"};
@@ -312,19 +312,19 @@ bool RouteMatch::resembles_headers(const Fields& fields) const {
     });
 }
 
-bool RouteMatch::matches(std::string_view method, std::string_view host_name, std::string_view normalised_path,
+bool RouteMatch::matches(std::string_view method, std::string_view host_name, std::string_view normalized_path,
                          const Fields& fields) const {
-    return matches_method(method) && (!path || path->matches(normalised_path)) && matches_host(host_name) &&
+    return matches_method(method) && (!path || path->matches(normalized_path)) && matches_host(host_name) &&
            matches_headers(fields);
 }
 
-std::string RouteMatch::canonical_path(std::string_view normalised_path) const {
-    if (exact_path) return std::string(normalised_path);
-    return path ? path->canonical(normalised_path) : PathPattern().canonical(normalised_path);
+std::string RouteMatch::canonical_path(std::string_view normalized_path) const {
+    if (exact_path) return std::string(normalized_path);
+    return path ? path->canonical(normalized_path) : PathPattern().canonical(normalized_path);
 }
 
-std::string normalise_path(std::string_view raw_path) {
-    if (!raw_path.starts_with('/') || is_normalised(raw_path)) return std::string(raw_path);
+std::string normalize_path(std::string_view raw_path) {
+    if (!raw_path.starts_with('/') || is_normalized(raw_path)) return std::string(raw_path);
     const auto decoded = decode_unreserved(raw_path);
     std::string_view rest = std::string_view(decoded).substr(1);
     std::string out = "/";
@@ -364,11 +364,11 @@ Result<std::size_t, RouteTable::Miss> RouteTable::find(const RequestHead& head) 
     const auto raw = split_target(head.target).path;
     const auto host = extract_host(effective_host(head));
     const auto find_path = [&](std::string_view path) { return find(head.method, host, path, head.fields); };
-    const auto found = is_normalised(raw) ? find_path(raw) : find_path(normalise_path(raw));
+    const auto found = is_normalized(raw) ? find_path(raw) : find_path(normalize_path(raw));
     if (may_hide_separator(raw)) {
         for (const auto& decoding : alternative_decodings) {
             const auto decoded = decode_separators(decoding, raw);
-            if (decoded != raw && find_path(normalise_path(decoded)) != found) {
+            if (decoded != raw && find_path(normalize_path(decoded)) != found) {
                 return Miss::ambiguous;
             }
         }

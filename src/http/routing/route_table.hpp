@@ -1,5 +1,5 @@
 #pragma once
-// Selects the first route that matches a request. Matching uses the normalised path, but the original target is
+// Selects the first route that matches a request. Matching uses the normalized path, but the original target is
 // forwarded. A request is rejected if decoding a separator such as %2F would select a different route.
 
 #include <cstdint>
@@ -21,14 +21,14 @@ class PathPattern {
     /// Parses a pattern. The error states the rule that `text` violates.
     static Result<PathPattern, Error> parse(std::string_view text);
 
-    bool matches(std::string_view normalised_path) const;
+    bool matches(std::string_view normalized_path) const;
     /// Returns `path` in this pattern's spelling if a framework could route it like the pattern, and otherwise nullopt.
     /// Ignores case, a trailing slash and a suffix that starts with a dot in the last segment. The result keeps the
-    /// segments that placeholders and `/**` match. `path` is not normalised; see path_readings().
+    /// segments that placeholders and `/**` match. `path` is not normalized; see path_readings().
     std::optional<std::string> respell(std::string_view path) const;
     /// Returns the spelling that the variants of a matching path share. Placeholders keep their case, because they hold
     /// identifiers. Record IDs depend on the result.
-    std::string canonical(std::string_view normalised_path) const;
+    std::string canonical(std::string_view normalized_path) const;
     /// Returns the most general paths that match both patterns, one of each length up to eight extra segments. "{ID}"
     /// stands for a segment that neither pattern specifies.
     std::vector<std::string> common_examples(const PathPattern& other) const;
@@ -58,14 +58,14 @@ struct RouteMatch {
     /// Returns true if an application could find the values of `headers` in `fields`. Ignores the case of values,
     /// treats `_` in a name as `-`, and accepts repeated headers and lists.
     bool resembles_headers(const Fields& fields) const;
-    bool matches(std::string_view method, std::string_view host_name, std::string_view normalised_path,
+    bool matches(std::string_view method, std::string_view host_name, std::string_view normalized_path,
                  const Fields& fields) const;
     /// Returns the value of the scope part `path` for a matching request.
-    std::string canonical_path(std::string_view normalised_path) const;
+    std::string canonical_path(std::string_view normalized_path) const;
 };
 
 /// Decodes unreserved characters, removes dot segments (RFC 3986, section 6.2.2) and merges consecutive slashes.
-std::string normalise_path(std::string_view raw_path);
+std::string normalize_path(std::string_view raw_path);
 
 class RouteTable {
  public:
@@ -77,7 +77,7 @@ class RouteTable {
     };
     /// Returns the index of the first matching route.
     Result<std::size_t, Miss> find(const RequestHead& head) const;
-    std::optional<std::size_t> find(std::string_view method, std::string_view host, std::string_view normalised_path,
+    std::optional<std::size_t> find(std::string_view method, std::string_view host, std::string_view normalized_path,
                                     const Fields& fields) const;
 
     /// Returns the standard methods and those listed in routes, for use with find_miscased_method().

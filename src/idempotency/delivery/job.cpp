@@ -22,12 +22,12 @@ using EntityLock = store::LockEntity::Status;
 /// The maximum number of concurrent background deliveries per upstream and thread. Deliveries are also limited to half
 /// of the upstream's connection pool, which leaves connections for client requests.
 constexpr std::size_t max_concurrent_deliveries = 32;
-constexpr milliseconds lock_backoff_min{20};
-constexpr milliseconds lock_backoff_max{500};
+constexpr milliseconds min_lock_backoff{20};
+constexpr milliseconds max_lock_backoff{500};
 /// A message that waits for an earlier one is normally made due by wake_next(). It also becomes due after a delay in
 /// this range, because a process can crash before that call and an operator can remove the earlier message.
-constexpr milliseconds waiting_delay_min{5'000};
-constexpr milliseconds waiting_delay_max{30'000};
+constexpr milliseconds min_waiting_delay{5'000};
+constexpr milliseconds max_waiting_delay{30'000};
 /// The stored reason distinguishes a waiting message from one whose retry is delayed after a failure.
 constexpr const char* waiting_reason = "waiting for an earlier message with the same sequence value";
 
@@ -143,7 +143,7 @@ Task<store::StoreResult<store::FindEarlierRequest::Output>> DeliveryJob::find_ea
 
 Task<void> DeliveryJob::wait_in_queue() {
     const milliseconds age(base::unix_time_ms() - token_.created_ms);
-    const auto delay = std::clamp(age, waiting_delay_min, waiting_delay_max);
+    const auto delay = std::clamp(age, min_waiting_delay, max_waiting_delay);
     return return_to_queue(std::move(message_), delay, waiting_reason);
 }
 
@@ -161,10 +161,10 @@ Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity(std::vector<core::R
 /// Repeats try_lock_entity() while another message holds the lock. Also returns nullopt during shutdown.
 Task<std::optional<EntityLock>> DeliveryJob::lock_entity(const JobQueues& queues) {
     Timer timer(engine_.executor);
-    for (auto delay = lock_backoff_min; !engine_.draining.is_set(); delay = std::min(delay * 2, lock_backoff_max)) {
+    for (auto delay = min_lock_backoff; !engine_.draining.is_set(); delay = std::min(delay * 2, max_lock_backoff)) {
         std::vector<core::RecordId> waiting;
         // A deadlock is rare, so the list is sent only after the lock has been busy for some time.
-        if (delay == lock_backoff_max) {
+        if (delay == max_lock_backoff) {
             for (auto [entry, end] = queues.waiting.equal_range(entity()); entry != end; ++entry)
                 waiting.push_back(entry->second);
         }

@@ -21,7 +21,7 @@ constexpr std::string_view content_security_policy =
 /// The weight of one media type in an Accept header.
 struct MediaPreference {
     double weight = 0;
-    int specificity = 0;  ///< 0: no match, 1: */*, 2: type/*, 3: exact match
+    int specificity = 0;  ///< 0: no match, 1: */*, 2: type/*, 3: exact match.
 
     /// Applies a matching media range. The most specific range takes precedence.
     void add_match(int new_specificity, double new_weight) {

@@ -16,8 +16,8 @@ namespace {
 
 struct ProbeResponse {
     core::ProbeResult result = core::ProbeResult::inconclusive;
-    codec::BufferedResponse response;  ///< the response to record if the result is `done`
-    std::string cause = {};            ///< explains an inconclusive result to operators
+    codec::BufferedResponse response;  ///< The response to record if the result is `done`.
+    std::string cause = {};            ///< Explains an inconclusive result to operators.
 };
 
 /// Sends the probe. If the result is inconclusive, logs the cause.

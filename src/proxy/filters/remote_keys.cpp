@@ -22,7 +22,7 @@ using ProviderTls = std::shared_ptr<const net::TlsClient>;
 
 /// The timeout for connecting to the provider, and again for its response.
 constexpr std::chrono::seconds provider_timeout{3};
-constexpr std::size_t provider_document_bytes_max = 1U << 20;
+constexpr std::size_t max_provider_document_bytes = 1U << 20;
 /// The minimum interval between fetches that tokens cause, and between retries while cached keys exist.
 constexpr std::chrono::milliseconds key_fetch_cooldown{5'000};
 /// The interval at which a request checks whether a fetch, possibly on another thread, has ended.
@@ -44,7 +44,7 @@ Task<Result<std::string, Error>> get_provider_document(const std::string& url, c
     head.fields.add("Accept", "application/json, application/jwk-set+json");
     head.fields.add("Accept-Encoding", "identity");
     head.fields.add("User-Agent", "oncegate");
-    const codec::FetchLimits limits{provider_timeout, provider_timeout, provider_document_bytes_max};
+    const codec::FetchLimits limits{provider_timeout, provider_timeout, max_provider_document_bytes};
     auto response = co_await upstream::fetch(pool, std::move(head), "", limits);
     pool.shut_down();
     if (!response) co_return Error{response.error().message};

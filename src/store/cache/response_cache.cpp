@@ -8,8 +8,8 @@ namespace {
 
 /// Limits on how the cache is divided into shards. A record is cached only if it fits in a quarter of a shard, so a
 /// small cache uses fewer shards to keep each one large enough.
-constexpr std::size_t shards_max = 16;
-constexpr std::size_t shard_bytes_min = 4U << 20;
+constexpr std::size_t max_shards = 16;
+constexpr std::size_t min_shard_bytes = 4U << 20;
 /// The most entries that resize() removes while it holds the mutex of a shard.
 constexpr int evictions_per_lock = 256;
 
@@ -18,7 +18,7 @@ constexpr std::size_t allocation_bytes = 16;
 /// The size of the control block that make_shared allocates.
 constexpr std::size_t control_bytes = 16;
 
-std::size_t shard_count(std::size_t bytes) { return std::clamp<std::size_t>(bytes / shard_bytes_min, 1, shards_max); }
+std::size_t shard_count(std::size_t bytes) { return std::clamp<std::size_t>(bytes / min_shard_bytes, 1, max_shards); }
 
 std::size_t text_bytes(const std::string& text) {
     constexpr std::size_t inline_capacity = 15;

@@ -54,9 +54,9 @@ class ResponseCache {
         std::size_t bytes = 0;
         std::size_t records = 0;
         std::uint64_t hits = 0;
-        std::uint64_t misses = 0;     ///< lookups that found no entry
-        std::uint64_t stale = 0;      ///< lookups that found an entry that was no longer valid
-        std::uint64_t evictions = 0;  ///< entries removed to stay within the size limit
+        std::uint64_t misses = 0;     ///< Lookups that found no entry.
+        std::uint64_t stale = 0;      ///< Lookups that found an entry that was no longer valid.
+        std::uint64_t evictions = 0;  ///< Entries removed to stay within the size limit.
     };
     Counts counts() const;
 
@@ -70,9 +70,9 @@ class ResponseCache {
 
     struct alignas(64) Shard {
         mutable std::mutex mutex;
-        Entries entries;  ///< most recently used first
+        Entries entries;  ///< Most recently used first.
         std::unordered_map<RecordId, Entries::iterator, core::RecordIdHash> by_id;
-        Instant not_before = Instant::min();  ///< the last deletion; an earlier read may have found that record
+        Instant not_before = Instant::min();  ///< The last deletion; an earlier read may have found that record.
         Counts counts;
     };
 

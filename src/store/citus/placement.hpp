@@ -32,7 +32,7 @@ class Node {
     std::string reason() const;
     void set_access(NodeAccess access, std::string reason);
 
-    const std::string host;  ///< empty for the coordinator, which is reached with the store URL
+    const std::string host;  ///< Empty for the coordinator, which is reached with the store URL.
     const std::string port;
     const std::string database;
     /// When the server started, as read through the coordinator, or 0. A direct connection must report the same time,
@@ -68,7 +68,7 @@ class SharedPlacement {
     void update(const PgResult& rows);
 
  private:
-    std::atomic<bool> is_set_ = false;  ///< avoids the lock for a single server
+    std::atomic<bool> is_set_ = false;  ///< Avoids the lock for a single server.
     mutable std::mutex mutex_;
     std::shared_ptr<const Placement> placement_;
 };

@@ -20,7 +20,7 @@ namespace {
 using PlacementPtr = std::shared_ptr<const Placement>;
 
 /// The most records that one transaction expires, however high the limit of the whole Reap is.
-constexpr std::size_t partition_reap_max = 500;
+constexpr std::size_t max_partition_reap = 500;
 
 /// Returns whether the error shows that the node cannot be used. A lock or a full queue does not.
 bool is_node_failure(const StoreError* error) {
@@ -113,7 +113,7 @@ class Router {
  private:
     /// A batcher that is no longer in `batchers_` remains until its calls have ended.
     struct Batcher {
-        std::unique_ptr<Store> store;  ///< null after close()
+        std::unique_ptr<Store> store;  ///< Null after close().
     };
     using Self = std::shared_ptr<Router>;
 
@@ -207,7 +207,7 @@ class Router {
             const auto& node = placement->nodes[partition];
             if (node->access() == NodeAccess::unavailable || std::ranges::count(failed, node.get()) > 0) continue;
             command.partition = partition;
-            command.limit = std::is_same_v<C, Reap> ? std::min(remaining, partition_reap_max) : remaining;
+            command.limit = std::is_same_v<C, Reap> ? std::min(remaining, max_partition_reap) : remaining;
             auto running = self->send(node, command);
             auto result = co_await std::move(running);
             if (auto* output = std::get_if<typename C::Output>(&result)) {
@@ -303,7 +303,7 @@ class Router {
     Database& database_;
     BatcherLimits limits_;
     StoreObserver& observer_;
-    std::unique_ptr<Store> main_;  ///< for the server in the store URL; null after close()
+    std::unique_ptr<Store> main_;  ///< For the server in the store URL; null after close().
     PlacementPtr placement_;
     std::map<std::pair<std::shared_ptr<Node>, NodeAccess>, std::shared_ptr<Batcher>> batchers_;
     std::vector<std::weak_ptr<Batcher>> all_batchers_;

@@ -44,7 +44,7 @@ struct Envelope {
     std::string_view key_id;
     std::string_view check;
     std::string_view nonce;
-    std::string_view ciphertext;  ///< includes the authentication tag
+    std::string_view ciphertext;  ///< Includes the authentication tag.
 };
 
 std::optional<Envelope> parse_envelope(std::string_view bytes) {

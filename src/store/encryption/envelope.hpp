@@ -27,10 +27,10 @@ struct AssociatedData {
     enum class Kind : std::uint8_t { head = 1, body = 2, chunk = 3, request_head = 4, request_body = 5, summary = 6 };
     Kind kind = Kind::head;
     core::RecordId id{};
-    std::int64_t created_ms = 0;  ///< with `attempt`, identifies the response; 0 for requests and summaries
+    std::int64_t created_ms = 0;  ///< With `attempt`, identifies the response; 0 for requests and summaries.
     std::uint32_t attempt = 1;
-    std::uint32_t number = 0;      ///< the index of a chunk, or the chunk count for a response head
-    std::uint64_t body_bytes = 0;  ///< set only for a response head
+    std::uint32_t number = 0;      ///< The index of a chunk, or the chunk count for a response head.
+    std::uint64_t body_bytes = 0;  ///< Set only for a response head.
 };
 
 /// Encrypts and decrypts with one key ring. Not thread-safe, because it reuses OpenSSL contexts between calls. An error
@@ -55,7 +55,7 @@ class RecordCipher {
     std::string_view next_nonce();
 
     std::shared_ptr<const base::KeyRing> keys_;
-    std::vector<base::Xaes> ciphers_;  ///< one per key, in key ring order
+    std::vector<base::Xaes> ciphers_;  ///< One per key, in key ring order.
     std::array<char, 64 * base::Xaes::nonce_bytes> nonces_{};
     std::size_t used_nonce_bytes_ = nonces_.size();
 };

@@ -69,11 +69,11 @@ class StalledConnections {
         return connections_.size();
     }
 
-    bool full() { return count() >= sessions_max; }
+    bool full() { return count() >= max_sessions; }
 
  private:
     /// This is more than one, because a new session may reach another server.
-    static constexpr std::size_t sessions_max = 2;
+    static constexpr std::size_t max_sessions = 2;
 
     std::vector<PgConnection> connections_;
 };
@@ -215,7 +215,7 @@ class PgBackend final : public Backend, private QueryRunner {
             if (replies.connection_error) co_return *replies.connection_error;
             auto& reply = replies.received.front();
             if (!reply.error) co_return std::move(reply.rows);
-            if (recovery_action(*reply.error) != RecoveryAction::retry || tries == transaction_retries_max)
+            if (recovery_action(*reply.error) != RecoveryAction::retry || tries == max_transaction_retries)
                 co_return to_store_error(*reply.error);
         }
     }
@@ -333,18 +333,18 @@ class PgBackend final : public Backend, private QueryRunner {
     }
 
     std::shared_ptr<PgSetup> setup_;
-    const std::shared_ptr<Node> node_;            ///< null unless the backend serves one node of a Citus cluster
-    const bool is_direct_;                        ///< the connection goes to `node_` instead of the store URL
-    std::shared_ptr<const Placement> placement_;  ///< of the running command
-    Partition partition_;                         ///< of the running command
+    const std::shared_ptr<Node> node_;            ///< Null unless the backend serves one node of a Citus cluster.
+    const bool is_direct_;                        ///< The connection goes to `node_` instead of the store URL.
+    std::shared_ptr<const Placement> placement_;  ///< Of the running command.
+    Partition partition_;                         ///< Of the running command.
     net::Resolver resolver_;
     std::optional<PgConnection> connection_;
     StalledConnections stalled_;
     BackendWork work_;
     std::chrono::microseconds latency_{};
-    RecordId probe_id_ = random_id();                       ///< replaced after a failed probe, which may still lock it
-    ClaimStrategy strategy_ = ClaimStrategy::insert_first;  ///< for the next batch
-    unsigned failures_ = 0;                                 ///< consecutive failures
+    RecordId probe_id_ = random_id();                       ///< Replaced after a failed probe, which may still lock it.
+    ClaimStrategy strategy_ = ClaimStrategy::insert_first;  ///< For the next batch.
+    unsigned failures_ = 0;                                 ///< Consecutive failures.
     steady_clock::time_point retry_at_;
     StoreError last_error_;
 };

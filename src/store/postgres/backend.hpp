@@ -32,7 +32,7 @@ struct PgSetup {
     /// The index in address.servers() that all backends try first. It is shared so that a backend that was idle during
     /// a failover does not return to the old primary.
     std::atomic<std::size_t> server = 0;
-    std::atomic<bool> is_server_primary = false;  ///< `server` has accepted a connection since it was selected
+    std::atomic<bool> is_server_primary = false;  ///< `server` has accepted a connection since it was selected.
 
     /// Returns the state of a partition's periodic commands. A single server uses partition 0.
     Maintenance& maintenance(std::size_t partition) {

@@ -13,11 +13,11 @@ namespace {
 
 /// The maximum number of restarts per operation. An operation restarts if another instance changes its record between
 /// two of its statements.
-constexpr unsigned restarts_max = 32;
+constexpr unsigned max_restarts = 32;
 
 /// A batch needs at least this many claims, mostly for existing keys, to switch the strategy to lookup_first. Smaller
 /// batches are too weak a sign that many clients are retrying.
-constexpr std::size_t storm_claims_min = 4;
+constexpr std::size_t min_storm_claims = 4;
 
 bool is_read(const Call& operation) {
     return std::holds_alternative<Lookup>(operation) || std::holds_alternative<GetChunk>(operation);
@@ -109,7 +109,7 @@ ClaimStrategy next_strategy(const std::vector<CallResult>& results, ClaimStrateg
         if (std::holds_alternative<Record>(*outcome)) ++existing;
     }
     if (existing * 4 < claims * 3) return ClaimStrategy::insert_first;
-    return claims < storm_claims_min ? previous : ClaimStrategy::lookup_first;
+    return claims < min_storm_claims ? previous : ClaimStrategy::lookup_first;
 }
 
 PgBatch::PgBatch(Batch& batch, ClaimStrategy strategy, std::span<const std::string> partitions)
@@ -361,7 +361,7 @@ void PgBatch::resolve_claim(std::size_t index, const RecordRow& record) {
 
 /// Schedules another write. The limit prevents a constantly changing record from keeping the batch running forever.
 void PgBatch::restart(std::size_t index, Step step) {
-    if (++progress_[index].restarts > restarts_max) {
+    if (++progress_[index].restarts > max_restarts) {
         results_[index] = not_applied(StoreError::Kind::overloaded, "too many concurrent changes to the record");
         return;
     }
@@ -379,10 +379,10 @@ void PgBatch::handle_error(std::span<const Job> jobs, const PgReply& reply) {
         const bool is_unaffected = action == RecoveryAction::fail && failed != jobs.end() && &job != &*failed;
         for (const auto index : job.indexes) {
             auto& progress = progress_[index];
-            if (action == RecoveryAction::retry && progress.retries++ < transaction_retries_max) {
+            if (action == RecoveryAction::retry && progress.retries++ < max_transaction_retries) {
                 pending_.push_back(index);
             } else if (action == RecoveryAction::find_locked && is_shared &&
-                       progress.trials++ < transaction_retries_max) {
+                       progress.trials++ < max_transaction_retries) {
                 progress.is_trial = true;
                 pending_.push_back(index);
             } else if (is_unaffected || (action == RecoveryAction::run_individually && is_shared)) {

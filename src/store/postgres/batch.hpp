@@ -46,28 +46,28 @@ class PgBatch {
  private:
     /// The next step of an operation.
     enum class Step : std::uint8_t {
-        run,              ///< the operation's own statement
-        inspect,          ///< reads the record after the statement affected no row, or before it
-        confirm,          ///< repeats `inspect` with a replication check, because the result must survive a failover
-        take_over,        ///< starts the next attempt of the record that `inspect` found
-        replace_expired,  ///< deletes the record that `inspect` found, and claims its key
-        invalidate,       ///< writes only the invalidation of a Delete, because `inspect` found no record
+        run,              ///< The operation's own statement.
+        inspect,          ///< Reads the record after the statement affected no row, or before it.
+        confirm,          ///< Repeats `inspect` with a replication check, because the result must survive a failover.
+        take_over,        ///< Starts the next attempt of the record that `inspect` found.
+        replace_expired,  ///< Deletes the record that `inspect` found, and claims its key.
+        invalidate,       ///< Writes only the invalidation of a Delete, because `inspect` found no record.
     };
 
     /// The position of a step in a round. Steps of the first three stages share one statement per stage.
     enum class Stage : std::uint8_t { claims, completions, lookups, other_reads, other_claims, other_writes };
 
     struct Progress {
-        RecordId id{};  ///< from masked_id(), so that it sorts as in the database
+        RecordId id{};  ///< From masked_id(), so that it sorts as in the database.
         std::size_t partition = 0;
         Step step = Step::run;
-        OwnerToken found_owner{};  ///< of the record that `inspect` found
+        OwnerToken found_owner{};  ///< Of the record that `inspect` found.
         std::int64_t found_lease_until_ms = 0;
         std::int64_t found_expires_ms = 0;
         unsigned restarts = 0;
         unsigned retries = 0;
         unsigned trials = 0;
-        bool isolated = false;  ///< set after a shared transaction failed; the operation then has its own
+        bool isolated = false;  ///< Set after a shared transaction failed; the operation then has its own.
         /// Set after a shared transaction timed out on a lock. The step then runs alone and is rolled back, which shows
         /// whether it needs that lock and costs no commit.
         bool is_trial = false;
@@ -75,9 +75,9 @@ class PgBatch {
 
     /// Operations that share their statements.
     struct Job {
-        std::vector<std::size_t> indexes;  ///< sorted by record ID
-        std::size_t result_query = 0;      ///< the position in the transaction of the query that returns their rows
-        std::size_t end_query = 0;         ///< the position after their last query
+        std::vector<std::size_t> indexes;  ///< Sorted by record ID.
+        std::size_t result_query = 0;      ///< The position in the transaction of the query that returns their rows.
+        std::size_t end_query = 0;         ///< The position after their last query.
     };
 
     Stage stage(std::size_t index) const;
@@ -100,7 +100,7 @@ class PgBatch {
     std::span<const std::string> partitions_;
     std::vector<Progress> progress_;
     std::vector<std::size_t> pending_;
-    std::vector<std::vector<Job>> sent_;  ///< the jobs of each transaction in the current round
+    std::vector<std::vector<Job>> sent_;  ///< The jobs of each transaction in the current round.
     std::vector<CallResult> results_;
 };
 

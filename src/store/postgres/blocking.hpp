@@ -107,7 +107,7 @@ class BlockingPg {
             const auto remaining = std::chrono::ceil<milliseconds>(deadline - base::SteadyClock::now());
             pollfd socket{PQsocket(handle_.get()), POLLIN, 0};
             const int ready = remaining.count() > 0
-                                  ? ::poll(&socket, 1, static_cast<int>(std::min(remaining, poll_timeout_max).count()))
+                                  ? ::poll(&socket, 1, static_cast<int>(std::min(remaining, max_poll_timeout).count()))
                                   : 0;
             if (ready < 0 && errno == EINTR) continue;
             if (ready == 0 && base::SteadyClock::now() < deadline) continue;
@@ -129,10 +129,10 @@ class BlockingPg {
         first_state_ = state == nullptr ? "" : state;
     }
 
-    static constexpr milliseconds poll_timeout_max{1'000'000};  ///< fits in the int parameter of poll()
+    static constexpr milliseconds max_poll_timeout{1'000'000};  ///< Fits in the int parameter of poll().
 
     milliseconds timeout_;
-    PgConn handle_;  ///< null after a timeout, which makes all further libpq calls fail
+    PgConn handle_;  ///< Null after a timeout, which makes all further libpq calls fail.
     std::string first_error_;
     std::string first_state_;
 };

@@ -13,7 +13,7 @@ namespace oncegate::store {
 namespace {
 
 /// The number of scan steps in which DequeueDue tries to reach its limit, if rows are locked or dequeued by others.
-constexpr int dequeue_searches_max = 4;
+constexpr int max_dequeue_searches = 4;
 /// A request that is made due immediately becomes visible only when its transaction commits.
 constexpr milliseconds queue_overlap{1'000};
 /// The stored requests may need longer than the store's timeout to arrive, and would then never be delivered.
@@ -62,7 +62,7 @@ class PgCommand {
         std::vector<DueRequest> due;
         Scan scan{Sql::find_due_requests, {pg_parameter(excluded_routes)}, *now_ms, *now_ms, queue_overlap};
         scan.process = [&](std::span<const ScanRow> rows) { return dequeue(rows, command.visibility_timeout, due); };
-        for (int searches = 0; searches < dequeue_searches_max && due.size() < command.limit; ++searches) {
+        for (int searches = 0; searches < max_dequeue_searches && due.size() < command.limit; ++searches) {
             scan.limit = command.limit - due.size();
             const auto more = co_await maintenance_.scan_queue(database_, scan, command.excluded_routes);
             if (!more && due.empty()) co_return more.error();

@@ -37,17 +37,18 @@ class Maintenance {
  private:
     /// Times are on the store's clock.
     struct Expiry {
-        std::int64_t renewed_ms = 0;   ///< when this instance last renewed the leader's lease
-        std::int64_t searched_ms = 0;  ///< when no expired entity locks or invalidations were left
+        std::int64_t renewed_ms = 0;   ///< When this instance last renewed the leader's lease.
+        std::int64_t searched_ms = 0;  ///< When no expired entity locks or invalidations were left.
         ScanCursor records;
         ScanCursor locks;
         ScanCursor invalidations;
     };
     struct Counting {
-        std::int64_t sample_ppm = 10;          ///< the fraction of pages to sample in parts per million
-        std::int64_t counted_ms = 0;           ///< the time of the last exact count, or 0 if the last attempt timed out
-        std::vector<std::int64_t> open_times;  ///< the creation times of the records that were open at `counted_ms`
-        std::int64_t timed_out_ms = 0;         ///< when a count of the whole index last timed out
+        std::int64_t sample_ppm = 10;  ///< The fraction of pages to sample in parts per million.
+        /// The time of the last exact count, or 0 if the last attempt timed out.
+        std::int64_t counted_ms = 0;
+        std::vector<std::int64_t> open_times;  ///< The creation times of the records that were open at `counted_ms`.
+        std::int64_t timed_out_ms = 0;         ///< When a count of the whole index last timed out.
         std::uint64_t dead_letters = 0;
     };
 

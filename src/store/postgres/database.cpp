@@ -39,7 +39,7 @@ std::string search_path_sql(const std::string& schema) {
 
 /// A migration that waits for a table lock blocks all claims behind it, so it times out quickly and is retried.
 constexpr const char* lock_timeout_sql = "SET LOCAL lock_timeout = '100ms';\n";
-constexpr int tries_max = 20;
+constexpr int max_tries = 20;
 constexpr const char* pause_sql = "SELECT pg_sleep(0.5)";
 /// The time limit for one migration, which may have to rewrite many records.
 constexpr std::chrono::hours migration_timeout{1};
@@ -58,7 +58,7 @@ class BlockingConnector {
     StoreResult<PgConn> connect(PgSetup& setup) {
         const std::lock_guard lock(mutex_);
         const auto servers = setup.address.servers();
-        const auto timeout = std::max(setup.timeout, server_timeout_min) * static_cast<int>(servers->size());
+        const auto timeout = std::max(setup.timeout, min_server_timeout) * static_cast<int>(servers->size());
         auto task = PgConnection::connect(resolver_, *servers, setup.server, "", base::SteadyClock::now() + timeout,
                                           setup.is_server_primary);
         std::optional<StoreResult<PgConnection>> connected;
@@ -84,7 +84,7 @@ class BlockingConnector {
         result.emplace(std::move(value));
     }
 
-    static constexpr milliseconds server_timeout_min{2'000};
+    static constexpr milliseconds min_server_timeout{2'000};
 
     std::mutex mutex_;
     asio::io_context context_{1};
@@ -154,7 +154,7 @@ class PgDatabase final : public Database {
             auto result = run_migrations(database, setup_->schema);
             if (result) return read_placement(database);
             if (!database.is_lock_error()) return result;  // Closing the connection rolls the transaction back.
-            if (tries == tries_max)
+            if (tries == max_tries)
                 return not_applied(
                     StoreError::Kind::timeout,
                     result.error().detail +

@@ -19,9 +19,9 @@ namespace oncegate::store {
 namespace {
 
 /// Limits on the work for one ListRecords command. Other commands wait for its connection.
-constexpr milliseconds scan_time_max{50};
-constexpr std::size_t scan_rows_min = 128;
-constexpr std::size_t scan_rows_max = 8192;
+constexpr milliseconds max_scan_time{50};
+constexpr std::size_t min_scan_rows = 128;
+constexpr std::size_t max_scan_rows = 8192;
 
 /// The last record scanned. It is encoded as `CREATED_MS/ID`, with the masked ID in hexadecimal.
 struct ListPosition {
@@ -112,10 +112,10 @@ std::vector<Record> read_listed(const ListRecords& command, const std::vector<Re
 }  // namespace
 
 Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const ListRecords& command) {
-    auto deadline = base::SteadyClock::now() + scan_time_max;
+    auto deadline = base::SteadyClock::now() + max_scan_time;
     auto position = decode_position(command, command.cursor);
     std::vector<RecordId> ids;
-    auto rows = std::clamp(command.limit + 1, scan_rows_min, scan_rows_max);
+    auto rows = std::clamp(command.limit + 1, min_scan_rows, max_scan_rows);
     bool has_more = true;
     // After a timeout, the scan proceeds in ranges of creation times, which limits the dead index entries it visits.
     std::int64_t floor_ms = 0;
@@ -128,7 +128,7 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
             const auto now_ms = co_await database.read_clock();
             if (!now_ms) co_return now_ms.error();
             floor_ms = std::max<std::int64_t>(1, std::min(position.created_ms, *now_ms) - range_ms);
-            deadline = base::SteadyClock::now() + scan_time_max;
+            deadline = base::SteadyClock::now() + max_scan_time;
             continue;
         }
         if (!results) co_return results.error();
@@ -151,7 +151,7 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
             range_ms *= 2;
             floor_ms = std::max<std::int64_t>(1, floor_ms - range_ms);
         }
-        rows = std::min(2 * rows, scan_rows_max);
+        rows = std::min(2 * rows, max_scan_rows);
     } while (has_more && ids.size() < command.limit && base::SteadyClock::now() < deadline);
 
     ListRecords::Page page;

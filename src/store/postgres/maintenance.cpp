@@ -17,12 +17,12 @@ namespace oncegate::store {
 namespace {
 
 /// The maximum number of entity locks, and of invalidations, that one step deletes.
-constexpr std::size_t side_rows_max = 500;
+constexpr std::size_t max_side_rows = 500;
 
 constexpr milliseconds side_search_interval{1'000};
 /// Half of the lease in become_leader.sql. Each renewal leaves a row version that an old snapshot retains.
 constexpr milliseconds leader_renewal_interval{5'000};
-constexpr std::size_t queue_cursors_max = 64;
+constexpr std::size_t max_queue_cursors = 64;
 
 constexpr milliseconds count_timeout = 2 * scan_timeout;
 constexpr milliseconds full_count_retry_delay{60'000};
@@ -86,7 +86,7 @@ Task<StoreResult<std::size_t>> delete_records(QueryRunner& database, std::span<c
     std::size_t bytes = 0;
     std::size_t finished = 0;
     for (auto row : rows) {
-        if (bytes >= reap_bytes_max) break;
+        if (bytes >= max_reap_bytes) break;
         creation_times.push_back(row.rest.integer());
         bytes += static_cast<std::size_t>(row.rest.integer());
         (row.rest.boolean() ? with_chunks : ids).push_back(row.id);
@@ -102,7 +102,7 @@ Task<StoreResult<std::size_t>> delete_records(QueryRunner& database, std::span<c
     }
     if (!with_chunks.empty()) {
         queries.push_back(make_query(Sql::revoke_expired_attempts, with_chunks, cutoff_ms));
-        queries.push_back(make_query(Sql::delete_expired_chunks, with_chunks, cutoff_ms, reap_chunks_max));
+        queries.push_back(make_query(Sql::delete_expired_chunks, with_chunks, cutoff_ms, max_reap_chunks));
     }
     const auto results = co_await database.execute(std::move(transaction));
     if (!results) co_return results.error();
@@ -167,12 +167,12 @@ Task<StoreResult<Reaped>> Maintenance::reap_step(QueryRunner& database, Reap com
     reaped.more = *more_records;
     if (is_within(side_search_interval, state.searched_ms, now_ms)) co_return reaped;
 
-    Scan locks{Sql::find_expired_locks, {}, now_ms, now_ms, {}, side_rows_max};
+    Scan locks{Sql::find_expired_locks, {}, now_ms, now_ms, {}, max_side_rows};
     locks.process = [&](auto rows) { return delete_locks(database, rows, now_ms); };
     const auto more_locks = co_await state.locks.step(database, locks);
     if (!more_locks) co_return more_locks.error();
 
-    Scan old{Sql::find_old_invalidations, {}, now_ms, now_ms - invalidation_window.count(), {}, side_rows_max};
+    Scan old{Sql::find_old_invalidations, {}, now_ms, now_ms - invalidation_window.count(), {}, max_side_rows};
     old.process = [&](std::span<const ScanRow> rows) {
         std::vector<RecordId> ids;
         for (const auto& row : rows) ids.push_back(row.id);
@@ -193,7 +193,7 @@ Task<StoreResult<bool>> Maintenance::scan_queue(QueryRunner& database, const Sca
     ScanCursor cursor;
     {
         const std::lock_guard lock(mutex_);
-        if (queue_cursors_.size() > queue_cursors_max) queue_cursors_.clear();
+        if (queue_cursors_.size() > max_queue_cursors) queue_cursors_.clear();
         cursor = queue_cursors_[excluded_routes];
     }
     auto more = co_await cursor.step(database, scan);
@@ -270,7 +270,7 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_step(QueryRunn
     if (!estimates) co_return estimates.error();
     auto counts = *estimates;
     bool is_exact = false;
-    if (counts.in_flight + counts.unknown <= exact_count_max) {
+    if (counts.in_flight + counts.unknown <= max_exact_count) {
         const auto open = co_await count_open_records(database, state);
         if (!open) co_return open.error();
         is_exact = open->has_value();
@@ -281,7 +281,7 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_step(QueryRunn
     }
     if (counts.unknown > 0 || !is_exact) {
         const auto found =
-            co_await database.query_within(count_timeout, make_query(Sql::count_dead_letters, exact_count_max));
+            co_await database.query_within(count_timeout, make_query(Sql::count_dead_letters, max_exact_count));
         if (!found && !is_timeout(found)) co_return found.error();
         if (found) state.dead_letters = static_cast<std::uint64_t>(PgRow(*found).integer());
         // A sample usually misses the few `unknown` records.

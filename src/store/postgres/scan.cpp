@@ -13,7 +13,7 @@ constexpr milliseconds sweep_time{10};
 constexpr int sweep_pause_factor = 20;
 constexpr milliseconds pause_between_sweeps{1'000};
 /// A step ends early if it has spent this long on a page with locked rows.
-constexpr milliseconds locked_page_time_max{100};
+constexpr milliseconds max_locked_page_time{100};
 
 milliseconds time_since(base::SteadyClock::time_point start) {
     return std::chrono::ceil<milliseconds>(base::SteadyClock::now() - start);
@@ -22,11 +22,11 @@ milliseconds time_since(base::SteadyClock::time_point start) {
 }  // namespace
 
 struct ScanCursor::Page {
-    std::size_t rows = 0;  ///< the number of rows found
-    bool more = false;     ///< the range may have further rows
+    std::size_t rows = 0;  ///< The number of rows found.
+    bool more = false;     ///< The range may have further rows.
     bool has_locked_rows = false;
     bool timed_out = false;
-    bool was_quick = false;  ///< a search of twice the range would not take too long
+    bool was_quick = false;  ///< A search of twice the range would not take too long.
 };
 
 Task<StoreResult<bool>> ScanCursor::step(QueryRunner& database, const Scan& scan) {
@@ -109,7 +109,7 @@ Task<StoreResult<ScanCursor::Page>> ScanCursor::read_page(QueryRunner& database,
             position.finished.push_back(row.id);
         }
         remaining = remaining.subspan(finished);
-        if (finished < count || time_since(started) > elapsed + locked_page_time_max) break;
+        if (finished < count || time_since(started) > elapsed + max_locked_page_time) break;
         if (processed) count *= 2;
     }
     // Without this, the next step would start before a long range of dead entries if no row is finished yet.

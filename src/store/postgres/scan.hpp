@@ -27,8 +27,8 @@ inline constexpr milliseconds short_scan_range{4'000};
 /// A row that a scan found. It is valid while Scan::process runs.
 struct ScanRow {
     std::int64_t time_ms = 0;
-    RecordId id{};  ///< in the form of masked_id()
-    PgRow rest;     ///< the remaining columns
+    RecordId id{};  ///< In the form of masked_id().
+    PgRow rest;     ///< The remaining columns.
 };
 
 /// Describes one step of a scan.
@@ -37,10 +37,10 @@ struct Scan {
     /// time, the latest time, an array of IDs to omit, the row limit, and `parameters`.
     Sql find{};
     std::vector<PgParameter> parameters{};
-    std::int64_t now_ms = 0;    ///< the store's time
-    std::int64_t until_ms = 0;  ///< the latest time of a row to process, inclusive
-    milliseconds overlap{0};    ///< how far before `until_ms` the next step starts, to find rows that commit late
-    std::size_t limit = 0;      ///< the maximum number of rows to process
+    std::int64_t now_ms = 0;    ///< The store's time.
+    std::int64_t until_ms = 0;  ///< The latest time of a row to process, inclusive.
+    milliseconds overlap{0};    ///< How far before `until_ms` the next step starts, to find rows that commit late.
+    std::size_t limit = 0;      ///< The maximum number of rows to process.
     /// Processes rows and returns how many of the first ones are finished. The next step finds the others again. After
     /// an error of the kind `locked`, it is called with fewer rows, and a single locked row is skipped.
     std::function<Task<StoreResult<std::size_t>>(std::span<const ScanRow>)> process{};
@@ -60,7 +60,7 @@ class ScanCursor {
  private:
     struct Position {
         std::int64_t from_ms = 0;
-        std::vector<RecordId> finished{};  ///< the rows with the time `from_ms` that were processed or skipped
+        std::vector<RecordId> finished{};  ///< The rows with the time `from_ms` that were processed or skipped.
     };
     struct Page;
 
@@ -72,11 +72,11 @@ class ScanCursor {
 
     Position head_;
     Position sweep_;
-    std::int64_t sweep_range_ms_ = unlimited;  ///< the length of the sweep's next piece
-    std::int64_t swept_ms_ = 0;                ///< the store's time at the last sweep
+    std::int64_t sweep_range_ms_ = unlimited;  ///< The length of the sweep's next piece.
+    std::int64_t swept_ms_ = 0;                ///< The store's time at the last sweep.
     milliseconds sweep_pause_{0};
-    bool is_sweep_urgent_ = false;                ///< the head has skipped a range that it could not read in time
-    milliseconds latency_ = milliseconds::max();  ///< the shortest duration of a search
+    bool is_sweep_urgent_ = false;                ///< The head has skipped a range that it could not read in time.
+    milliseconds latency_ = milliseconds::max();  ///< The shortest duration of a search.
 };
 
 }  // namespace oncegate::store

@@ -16,7 +16,7 @@ namespace {
 
 /// The limit on body bytes per DequeueDue result. The last request may exceed it. Any remaining requests are left for
 /// the next call.
-constexpr std::size_t due_bytes_max = 16U << 20;
+constexpr std::size_t max_due_bytes = 16U << 20;
 
 /// The maximum number of rows scanned for one page of ListRecords, which takes a few milliseconds. Claims run on the
 /// same thread and wait until it returns.
@@ -190,7 +190,7 @@ class SqliteCall {
             const auto id = row.full_id();
             requests.push_back(read_due_request(id, row.text(), row));
             bytes += requests.back().request.body.size();
-            return bytes < due_bytes_max;
+            return bytes < max_due_bytes;
         };
         const auto until_ms = std::min(now_ms_, call.until_ms.value_or(now_ms_));
         const auto found = db_.query_while(SqliteSql::find_due_requests, collect, now_ms_, call.from_ms, until_ms,
@@ -299,7 +299,7 @@ class SqliteCall {
             counts.open_only = true;
             return counts;
         };
-        return call_result(db_.query_one(SqliteSql::count_open_records, read, now_ms_, exact_count_max));
+        return call_result(db_.query_one(SqliteSql::count_open_records, read, now_ms_, max_exact_count));
     }
 
     CallResult run(const ListRoutes&) { return call_result(db_.query_all(SqliteSql::list_routes, read_stored_route)); }
@@ -391,12 +391,12 @@ class SqliteCall {
         const auto expired = db_.query_all(SqliteSql::find_expired_records, read, cutoff_ms, limit);
         if (!expired) return expired.error();
         Reaped reaped;
-        std::size_t chunks_left = reap_chunks_max;
+        std::size_t chunks_left = max_reap_chunks;
         std::uint64_t bytes = 0;
         for (const auto& [row, row_bytes] : *expired) {
             const auto removal = decide_removal(row.stored, cutoff_ms);
             if (removal == Removal::keep) continue;
-            if (bytes >= reap_bytes_max) return Reaped{reaped.records, true};
+            if (bytes >= max_reap_bytes) return Reaped{reaped.records, true};
             auto changes = db_.execute(SqliteSql::delete_expired_chunks, row.id, chunks_left);
             if (!changes) return changes.error();
             chunks_left -= *changes;

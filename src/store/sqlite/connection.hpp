@@ -22,10 +22,10 @@ namespace oncegate::store {
 /// The category of an SQLite result code, which determines how the caller recovers.
 enum class ErrorClass : std::uint8_t {
     none,
-    operation,   ///< only this operation failed, for example because of a size limit or a constraint
-    busy,        ///< another process is writing
-    unwritable,  ///< only reads are possible, for example on a full disk or a read-only file system
-    fatal,       ///< the connection must be closed
+    operation,   ///< Only this operation failed, for example because of a size limit or a constraint.
+    busy,        ///< Another process is writing.
+    unwritable,  ///< Only reads are possible, for example on a full disk or a read-only file system.
+    fatal,       ///< The connection must be closed.
 };
 ErrorClass classify_sqlite_error(int code);
 
@@ -201,7 +201,7 @@ class SqliteConnection {
     static SqliteStatement& prepared(SqliteStatement& statement) { return statement; }
 
     std::unique_ptr<sqlite3, Close> handle_;
-    std::vector<SqliteStatement> named_;  ///< indexed by SqliteSql, and destroyed before `handle_`
+    std::vector<SqliteStatement> named_;  ///< Indexed by SqliteSql, and destroyed before `handle_`.
     std::string path_;
     std::int64_t page_bytes_ = 0;
     ErrorClass error_class_ = ErrorClass::none;

@@ -11,9 +11,9 @@
 namespace oncegate::store {
 namespace {
 
-constexpr std::int64_t reserve_bytes_max = 16 << 20;
+constexpr std::int64_t max_reserve_bytes = 16 << 20;
 /// The limit on the space that a large disk keeps for the responses of attempts in flight.
-constexpr std::int64_t headroom_bytes_max = 64 << 20;
+constexpr std::int64_t max_headroom_bytes = 64 << 20;
 /// The WAL index has 32 KiB.
 constexpr std::int64_t open_bytes = 64 << 10;
 
@@ -37,7 +37,7 @@ struct Disk {
         available = static_cast<std::int64_t>(status.f_bavail * status.f_frsize);
     }
 
-    std::int64_t full_reserve() const { return std::min(capacity / 4, reserve_bytes_max); }
+    std::int64_t full_reserve() const { return std::min(capacity / 4, max_reserve_bytes); }
 
     bool resize_reserve(std::int64_t size) const {
         // Exceeding the process's file size limit would raise SIGXFSZ.
@@ -79,9 +79,9 @@ DiskSpace measure_disk_space(const std::string& path, std::int64_t used_bytes) {
     // The WAL is reused, but a large one does not help the database file to grow.
     const auto wal = std::min(size_of_file(path + "-wal"), disk.full_reserve() / 4);
     const auto unused = disk.available + disk.reserve + wal + size_of_file(path) - used_bytes;
-    const auto headroom = std::max(disk.full_reserve() * 7 / 8, std::min(disk.capacity / 32, headroom_bytes_max));
+    const auto headroom = std::max(disk.full_reserve() * 7 / 8, std::min(disk.capacity / 32, max_headroom_bytes));
     const auto file_limit = file_size_limit();
-    const auto below_file_limit = file_limit - std::min(file_limit / 4, headroom_bytes_max) - used_bytes;
+    const auto below_file_limit = file_limit - std::min(file_limit / 4, max_headroom_bytes) - used_bytes;
     return {std::min(disk.capacity, file_limit),
             std::max<std::int64_t>(0, std::min(unused - headroom, below_file_limit)), used_bytes};
 }

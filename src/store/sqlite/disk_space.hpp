@@ -9,10 +9,10 @@
 namespace oncegate::store {
 
 struct DiskSpace {
-    std::int64_t capacity = 0;  ///< the bytes of the file system or RLIMIT_FSIZE if that is less; 0 if unknown
+    std::int64_t capacity = 0;  ///< The bytes of the file system or RLIMIT_FSIZE if that is less; 0 if unknown.
     /// The bytes that new keys can still use. It excludes the space that is kept for attempts in flight and for expiry.
     std::int64_t free = 0;
-    std::int64_t used = 0;  ///< the size of the pages that hold data
+    std::int64_t used = 0;  ///< The size of the pages that hold data.
 
     bool is_full() const { return capacity > 0 && free == 0; }
 };

@@ -13,7 +13,7 @@ namespace {
 
 /// The number of operations at which a transaction stops accepting jobs. It is large enough to amortize an fsync and
 /// small enough to keep latency low.
-constexpr std::size_t group_operations_max = 512;
+constexpr std::size_t max_group_operations = 512;
 
 /// Above this free space, measuring it once per interval is sufficient. Below it, each transaction measures it.
 constexpr std::int64_t ample_disk_bytes = 1 << 30;
@@ -104,7 +104,7 @@ void Writer::serve(Group& group) {
 Writer::Group Writer::take_group() {
     std::size_t operations = 0;
     auto last = waiting_.begin();
-    while (last != waiting_.end() && operations < group_operations_max) {
+    while (last != waiting_.end() && operations < max_group_operations) {
         const bool runs_alone = reap_of(**last) != nullptr;
         if (runs_alone && last != waiting_.begin()) break;
         operations += (*last++)->batch.size() + 1;

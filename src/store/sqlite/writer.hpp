@@ -63,10 +63,10 @@ class EventFd {
 /// A unit of work for the writer thread. After submitting a job, the backend must not access it until `done` is set.
 struct WriterJob {
     Batch batch;
-    std::vector<CallResult> results;  ///< one result per operation in `batch`
+    std::vector<CallResult> results;  ///< One result per operation in `batch`.
     std::shared_ptr<EventFd> finished;
     std::chrono::steady_clock::time_point submitted_at;
-    std::atomic<bool> done = false;  ///< the writer does not access the job after setting this
+    std::atomic<bool> done = false;  ///< The writer does not access the job after setting this.
 };
 
 class Writer {
@@ -113,7 +113,7 @@ class Writer {
     // Only the writer thread uses these members.
     std::unique_ptr<SqliteSession> session_;
     std::optional<std::int64_t> checked_data_version_;
-    std::optional<FileIdentity> wal_identity_;  ///< the WAL file that this connection writes to
+    std::optional<FileIdentity> wal_identity_;  ///< The WAL file that this connection writes to.
     DiskSpace space_;
     std::chrono::steady_clock::time_point measured_at_;
 

@@ -16,8 +16,8 @@ using std::chrono::milliseconds;
 namespace {
 
 constexpr milliseconds export_interval{200};
-constexpr milliseconds export_backoff_min{1'000};
-constexpr milliseconds export_backoff_max{15'000};
+constexpr milliseconds min_export_backoff{1'000};
+constexpr milliseconds max_export_backoff{15'000};
 constexpr std::chrono::seconds export_retry_timeout{60};  ///< The total retry time for one batch.
 constexpr milliseconds export_connect_timeout{5'000};
 constexpr codec::FetchLimits limits{milliseconds(10'000), milliseconds(10'000), 64U << 10};
@@ -64,7 +64,7 @@ Task<async::NextStep> SpanExporter::export_spans() {
         co_return async::no_more_steps;
     }
     if (!collector_) co_return std::chrono::hours(1);
-    co_return open_pool() ? export_interval : export_backoff_max;
+    co_return open_pool() ? export_interval : max_export_backoff;
 }
 
 Task<void> SpanExporter::finish(milliseconds timeout) {
@@ -99,7 +99,7 @@ Task<void> SpanExporter::deliver(SpanBuffer::Batch batch) {
     const auto body = export_request(batch.text, source_);
     const auto deadline = base::SteadyClock::now() + export_retry_timeout;
     auto result = SendResult::retry;
-    for (auto backoff = export_backoff_min;; backoff = std::min(backoff * 2, export_backoff_max)) {
+    for (auto backoff = min_export_backoff;; backoff = std::min(backoff * 2, max_export_backoff)) {
         result = co_await send(body);
         const auto wait = std::max<milliseconds>(with_jitter(backoff), retry_after_);
         if (result != SendResult::retry || !is_current() || base::SteadyClock::now() + wait > deadline) break;

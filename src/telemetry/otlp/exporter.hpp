@@ -24,7 +24,7 @@ namespace oncegate::telemetry {
 /// Collects the encoded spans of all workers. Thread-safe.
 class SpanBuffer {
  public:
-    static constexpr std::size_t bytes_max = 8U << 20;
+    static constexpr std::size_t max_bytes = 8U << 20;
 
     struct Batch {
         std::string text;  ///< Comma-separated JSON objects written by append_spans().
@@ -32,7 +32,7 @@ class SpanBuffer {
     };
 
     /// Returns false if the buffer is full. The caller must check this first, because put() does not enforce the limit.
-    bool has_capacity() const { return bytes_.load(std::memory_order_relaxed) < bytes_max; }
+    bool has_capacity() const { return bytes_.load(std::memory_order_relaxed) < max_bytes; }
 
     void put(std::string_view spans, std::size_t count) {
         const std::lock_guard lock(mutex_);

@@ -14,7 +14,7 @@ namespace oncegate::telemetry {
 
 namespace {
 
-constexpr std::size_t value_bytes_max = 1024;
+constexpr std::size_t max_value_bytes = 1024;
 
 /// Appends one span to a comma-separated list of spans. Construct it, add the attributes, and then call end().
 class SpanEncoder {
@@ -46,7 +46,7 @@ class SpanEncoder {
     void attribute(std::string_view key, std::string_view value) {
         begin_attribute(key);
         out_.append(R"({"stringValue":)");
-        base::append_quoted(out_, value.substr(0, value_bytes_max));
+        base::append_quoted(out_, value.substr(0, max_value_bytes));
         out_.append("}}");
     }
 

@@ -94,7 +94,7 @@ TEST_CASE("different JSON values have different digests") {
                                           "\"a\"",
                                           "\"A\"",
                                           "\"\\u00e9\"",
-                                          "\"e\\u0301\"",  // Unicode normalisation is not applied.
+                                          "\"e\\u0301\"",  // Unicode normalization is not applied.
                                           "\"\\u0000\"",
                                           "\" \"",
                                           "\"]\"",
@@ -238,7 +238,7 @@ TEST_CASE("digest equality agrees with Boost.JSON for simple values") {
 // The following tests would time out with a quadratic algorithm or overflow the stack with unbounded recursion.
 TEST_CASE("worst-case documents of the maximum size are hashed or rejected") {
     const auto fill_to_limit = [](std::string text, const std::string& filler, const std::string& end) {
-        while (text.size() + filler.size() + end.size() <= json_bytes_max) text += filler;
+        while (text.size() + filler.size() + end.size() <= max_json_bytes) text += filler;
         return text + end;
     };
     CHECK(json_digest(fill_to_limit("1", "1", "")));

@@ -190,10 +190,10 @@ TEST_CASE("duplicate member names are rejected regardless of escaping") {
 }
 
 TEST_CASE("JSON depth and size limits are enforced") {
-    CHECK(parses(nested(json_depth_max)));
-    CHECK_FALSE(parses(nested(json_depth_max + 1)));
-    CHECK(parses("\"" + std::string(json_bytes_max - 2, 'x') + "\""));
-    CHECK_FALSE(parses("\"" + std::string(json_bytes_max - 1, 'x') + "\""));
+    CHECK(parses(nested(max_json_depth)));
+    CHECK_FALSE(parses(nested(max_json_depth + 1)));
+    CHECK(parses("\"" + std::string(max_json_bytes - 2, 'x') + "\""));
+    CHECK_FALSE(parses("\"" + std::string(max_json_bytes - 1, 'x') + "\""));
     std::string wide_array = "[[]";
     for (int i = 0; i < 1000; ++i) wide_array += ",[[]]";
     CHECK(parses(wide_array + "]"));

@@ -75,7 +75,7 @@ TEST_CASE("the distinct numbers in RFC 8785 Appendix B compare as different") {
     }
 }
 
-TEST_CASE("a number is normalised to its significant digits and an exponent") {
+TEST_CASE("a number is normalized to its significant digits and an exponent") {
     CHECK(exact_decimal("12.3400e+5").exponent == "6");
     CHECK(digits(exact_decimal("12.3400e+5")) == "1234");
     CHECK(exact_decimal("-0.00012").exponent == "-4");
@@ -106,7 +106,7 @@ TEST_CASE("a million-digit exponent is adjusted exactly") {
     CHECK((exact_decimal("1e" + std::string(nines.size(), '0') + "5").exponent == "5"));
 }
 
-TEST_CASE("numbers with a million leading or trailing zeros are normalised correctly") {
+TEST_CASE("numbers with a million leading or trailing zeros are normalized correctly") {
     const std::string zeros(1U << 20, '0');
     CHECK(same_number(exact_decimal("1" + zeros), exact_decimal("1e1048576")));
     CHECK(same_number(exact_decimal("0." + zeros + "1"), exact_decimal("1e-1048577")));

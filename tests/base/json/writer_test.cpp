@@ -16,7 +16,7 @@ std::string round_trip(std::string_view text) {
 
 }  // namespace
 
-TEST_CASE("serialising JSON preserves member order and number notation") {
+TEST_CASE("serializing JSON preserves member order and number notation") {
     CHECK(round_trip(R"( {"b" : [1.10, 12345678901234567890, 1e2, []], "a":{"c":null,"d":true,"e":false}, "": {}} )") ==
           R"({"b":[1.10,12345678901234567890,1e2,[]],"a":{"c":null,"d":true,"e":false},"":{}})");
     CHECK(round_trip("[[[7]]]") == "[[[7]]]");

@@ -176,7 +176,7 @@ TEST_CASE("malformed and ambiguous tokens are rejected") {
     CHECK(is_rejected(valid.substr(0, valid.find('.')), rules));
     CHECK(is_rejected("", rules));
     CHECK(is_rejected("..", rules));
-    CHECK(is_rejected(valid + std::string(token_bytes_max, 'A'), rules));
+    CHECK(is_rejected(valid + std::string(max_token_bytes, 'A'), rules));
     std::string deep(2'000, '[');
     CHECK(is_rejected(signer.sign("{\"a\":" + deep + "}"), rules));
 }

@@ -155,7 +155,7 @@ TEST_CASE_METHOD(Server, "an invalid head is rejected and ends the connection") 
     CHECK(requests.empty());
 }
 
-TEST_CASE_METHOD(Server, "a response uses only the body framing and keep-alive behaviour that the client supports") {
+TEST_CASE_METHOD(Server, "a response uses only the body framing and keep-alive behavior that the client supports") {
     struct Row {
         std::string version, connection;
         codec::BodyLength length;

@@ -83,7 +83,7 @@ TEST_CASE("the explain command shows the authorize and jwt settings") {
             "  forward     [X-User]\n"
             "jwt:\n"
             "  keys        [/dev/null]\n"
-            "  issuer      any\n"
+            "  issuer      any issuer\n"
             "  audience    [pay]\n"
             "  algorithms  [ES256, RS256]\n"
             "  header      Authorization\n"));

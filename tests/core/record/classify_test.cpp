@@ -219,6 +219,8 @@ TEST_CASE("a redirect that may follow the effect never lets the request be sent 
     CHECK(classify(Policy(), redirect, {1}) == Disposition::complete);
     CHECK(classify(Policy(), redirect, {2}) == Disposition::unknown);
     CHECK(classify(async, redirect, {1}) == Disposition::unknown);
+    redirect.storability = Storability::no_store;
+    CHECK(classify(Policy(), redirect, {1}) == Disposition::complete);
     Policy deciding;
     deciding.record.upstream_decides = true;
     redirect.outcome_field = "free";

@@ -138,7 +138,7 @@ TEST_CASE("message ordering reports a missing or invalid entity or sequence valu
     CHECK(error_message(message("1", "null")) == "the request body has no string or number at /created");
     CHECK(error_message(message("{}", "1")) == "the request body has no string or number at /data/id");
     CHECK(error_message(message("1", R"("")")) == "the request body has no string or number at /created");
-    CHECK(error_message(message("1", "\"" + std::string(sequence_bytes_max + 1, 'a') + "\"")) ==
+    CHECK(error_message(message("1", "\"" + std::string(max_sequence_bytes + 1, 'a') + "\"")) ==
           "the value at /created is too long");
 }
 

@@ -69,7 +69,7 @@ TEST_CASE("labels are read from each kind of source, and unusable values are omi
     CHECK(summary.labels ==
           std::vector<Label>{{"account", "acme"}, {"order", "7001"}, {"shop", "9"}, {"user", "alice"}, {"key", "k1"}});
 
-    const auto large = R"({"order_id":1,"padding":")" + std::string(label_body_bytes_max, 'x') + "\"}";
+    const auto large = R"({"order_id":1,"padding":")" + std::string(max_label_body_bytes, 'x') + "\"}";
     CHECK(summarize({head, "api", "", "", large}, {labels[2]}).labels.empty());
 }
 

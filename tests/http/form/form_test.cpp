@@ -229,11 +229,11 @@ TEST_CASE("form fields and query parameters are looked up by their decoded name"
 TEST_CASE("form lookup limits the number and size of returned values") {
     std::string body;
     for (int i = 0; i < 1000; ++i) body += "k=v&";
-    CHECK(form_values(urlencoded, body, "k")->size() == form_values_max);
+    CHECK(form_values(urlencoded, body, "k")->size() == max_form_values);
     CHECK(
         form_values(multipart("b"), crlf(field("k", "1") + field("k", "1") + field("k", "2") + "--b--"), "k")->size() ==
-        form_values_max);
-    CHECK(form_values(urlencoded, "k=" + std::string((1 << 20) - 2, 'v'), "k")->front().size() == form_value_bytes_max);
+        max_form_values);
+    CHECK(form_values(urlencoded, "k=" + std::string((1 << 20) - 2, 'v'), "k")->front().size() == max_form_value_bytes);
 }
 
 TEST_CASE("adversarial multipart bodies are parsed in linear time") {

@@ -9,7 +9,7 @@ namespace routing_connection_options_test {
 
 using namespace oncegate::http;
 
-TEST_CASE("standard hop-by-hop fields are recognised by name") {
+TEST_CASE("standard hop-by-hop fields are recognized by name") {
     for (const auto* name :
          {"Connection", "keep-alive", "Proxy-Connection", "TE", "Trailer", "TRANSFER-ENCODING", "Upgrade",
           "Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization", "HTTP2-Settings", "Close"}) {

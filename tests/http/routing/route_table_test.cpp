@@ -1,4 +1,4 @@
-// Tests for route matching, path normalisation and the rejection of ambiguous separators.
+// Tests for route matching, path normalization and the rejection of ambiguous separators.
 
 #include "http/routing/route_table.hpp"
 
@@ -46,9 +46,9 @@ int find_route(const RouteTable& table, const RequestHead& head) {
 
 }  // namespace
 
-TEST_CASE("paths are normalised according to RFC 3986 and duplicate slashes are merged") {
+TEST_CASE("paths are normalized according to RFC 3986 and duplicate slashes are merged") {
     struct Row {
-        std::string_view raw, normalised, section;
+        std::string_view raw, normalized, section;
     };
     const auto row = GENERATE(values<Row>({
         {"/", "/", ""},
@@ -82,8 +82,8 @@ TEST_CASE("paths are normalised according to RFC 3986 and duplicate slashes are 
         {"example.com:443", "example.com:443", "no path"},
     }));
     INFO(row.raw << " RFC 3986 " << row.section);
-    CHECK(normalise_path(row.raw) == row.normalised);
-    CHECK(normalise_path(row.normalised) == row.normalised);
+    CHECK(normalize_path(row.raw) == row.normalized);
+    CHECK(normalize_path(row.normalized) == row.normalized);
 }
 
 TEST_CASE("path patterns match exact paths, subtrees and placeholders") {

@@ -303,7 +303,7 @@ TEST_CASE("an expired record with many body chunks is deleted in several steps s
     claim.ttl = 1h;
     claim.tombstone = GENERATE(store::milliseconds(0), store::milliseconds(24h));
     require_claimed(client.claim(claim));
-    const std::size_t chunks = 3 * store::reap_chunks_max + 8;
+    const std::size_t chunks = 3 * store::max_reap_chunks + 8;
     for (std::uint32_t index = 0; index < chunks; ++index)
         REQUIRE(write_status(client.put_chunk(make_token(claim), index, "chunk")) == WriteResult::applied);
     REQUIRE(write_status(client.complete(make_completion(make_token(claim), ""))) == WriteResult::applied);
@@ -317,7 +317,7 @@ TEST_CASE("an expired record with many body chunks is deleted in several steps s
         records += reaped_count(step);
         more = step->more;
         const auto remaining = sut->chunks();
-        CHECK(before - remaining <= store::reap_chunks_max);
+        CHECK(before - remaining <= store::max_reap_chunks);
         CHECK((remaining < before || step->records == 1));
         CHECK((step->records == 0 || remaining == 0));
         CHECK(require_claimed(client.claim(make_claim(make_id(1000 + steps)))).attempt == 1);
@@ -329,10 +329,10 @@ TEST_CASE("an expired record with many body chunks is deleted in several steps s
     CHECK(require_claimed(client.claim(make_claim(make_id(1)))).after_expiry == (claim.tombstone > 0ms));
 }
 
-TEST_CASE("an expiry cleanup step stops after reap_bytes_max bytes of response bodies") {
+TEST_CASE("an expiry cleanup step stops after max_reap_bytes bytes of response bodies") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const std::string body(store::reap_bytes_max / 2, 'x');
+    const std::string body(store::max_reap_bytes / 2, 'x');
     for (std::uint32_t number = 0; number < 3; ++number) {
         auto claim = make_claim(make_id(number));
         claim.id[8] = claim.id[9] = 0;  // On Citus, the limit applies to each partition, which these bytes select.

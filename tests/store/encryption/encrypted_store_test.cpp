@@ -16,7 +16,7 @@ using store::WriteResult;
 const std::string key_1 = "k1:AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=\n";
 const std::string key_2 = "k2:AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI=\n";
 const std::string wrong_key_1 = "k1:AwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwM=\n";
-const std::string secret = "a recognisable secret";
+const std::string secret = "a recognizable secret";
 
 /// One database with two clients: `encrypted` uses the encryption layer and `raw` bypasses it.
 class EncryptionFixture {

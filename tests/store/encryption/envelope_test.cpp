@@ -52,7 +52,7 @@ TEST_CASE("values of various sizes round-trip through encryption") {
 
 TEST_CASE("encrypting the same value always produces a different ciphertext") {
     RecordCipher cipher(make_key_ring({key_1}));
-    const std::string plaintext = "a recognisable secret";
+    const std::string plaintext = "a recognizable secret";
     std::set<std::string> ciphertexts;
     for (int i = 0; i < 100; ++i) {
         const auto value = encrypt_value(cipher, sample_aad(), plaintext);

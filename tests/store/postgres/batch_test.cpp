@@ -389,7 +389,7 @@ TEST_CASE("a failed commit on Citus is reported as possibly applied for all its 
 TEST_CASE("a deadlock is retried a limited number of times and then reported as not applied") {
     Batch batch = {make_claim(1), make_claim(2)};
     PgBatch run(batch);
-    for (unsigned tries = 0; tries <= transaction_retries_max; ++tries) {
+    for (unsigned tries = 0; tries <= max_transaction_retries; ++tries) {
         REQUIRE(describe(run.next_round()) == "claim_batch");
         run.handle_replies(make_replies(error_reply("40P01")));
     }

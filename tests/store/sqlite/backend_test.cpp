@@ -1,4 +1,4 @@
-// Tests behaviour specific to the SQLite backend: file permissions, migrations and lock contention.
+// Tests behavior specific to the SQLite backend: file permissions, migrations and lock contention.
 #include <sys/stat.h>
 
 #include <atomic>

@@ -1,4 +1,4 @@
-// Tests command behaviour specific to SQLite: reads work on a full disk, dependent rows are deleted with their record,
+// Tests command behavior specific to SQLite: reads work on a full disk, dependent rows are deleted with their record,
 // and statements use indexes.
 #include <sys/resource.h>
 
@@ -125,7 +125,7 @@ TEST_CASE("stored requests count towards the byte limit of an expiry cleanup ste
     const auto sut = make_store(Kind::sqlite);
     Client client(sut->database());
     for (std::uint32_t number = 0; number < 3; ++number) {
-        auto claim = with_request(make_claim(make_id(number)), std::string(store::reap_bytes_max / 2, 'x'));
+        auto claim = with_request(make_claim(make_id(number)), std::string(store::max_reap_bytes / 2, 'x'));
         claim.ttl = 1h;
         require_claimed(client.claim(claim));
     }
@@ -170,7 +170,7 @@ TEST_CASE("a late completion is stale once SQLite has deleted some chunks of its
     Client client(sut->database());
     const auto claim = make_claim(make_id(1));
     require_claimed(client.claim(claim));
-    for (std::uint32_t index = 0; index <= store::reap_chunks_max; ++index)
+    for (std::uint32_t index = 0; index <= store::max_reap_chunks; ++index)
         REQUIRE(write_status(client.put_chunk(make_token(claim), index, "chunk")) == WriteResult::applied);
     sut->advance(48h);
     REQUIRE(reaped_count(client.reap(100)) == 0);

@@ -114,7 +114,7 @@ class Stream:
 class FrameConnection:
     """One end of a connection. It acknowledges SETTINGS and PING frames, and sends nothing else by itself.
 
-    `goaways` lists (last stream ID, error code) pairs, and `pongs` the payloads of PING acknowledgements."""
+    `goaways` lists (last stream ID, error code) pairs, and `pongs` the payloads of PING acknowledgments."""
 
     def __init__(self, sock):
         self.sock = sock

@@ -1,7 +1,7 @@
 """Types and helpers for defining test cases. This module does no I/O.
 
 A case contains the bytes that the client and the upstream send, and one or more expectations. Oncegate must meet the
-first expectation. The others describe behaviour that the standard also allows, and apply only to other proxies.
+first expectation. The others describe behavior that the standard also allows, and apply only to other proxies.
 README.md explains the levels MUST, SHOULD and STRICT.
 
 Requests use the target /wire and the placeholder key "K", which is replaced with a unique key in each run. A request

@@ -92,7 +92,7 @@ CASES = [
          (Expect(status=({200, 204}, 200), hits=1, closes=False),), methods=("OPTIONS", "GET"), keyed=None),
 
     # When the proxy responds without forwarding, it must consume the body instead of parsing it as the next request.
-    Case("body-consumed-on-policy-page", "RFC 9112 §6.3, §9.3; Oncegate behaviour",
+    Case("body-consumed-on-policy-page", "RFC 9112 §6.3, §9.3; Oncegate behavior",
          get(b"Content-Length: %d" % len(SMUGGLED), line=b"GET /.well-known/idempotency HTTP/1.1", body=SMUGGLED)
          + SECOND,
          (Expect(status=(200, 200), hits=1, closes=False, line=b"GET /wire/second HTTP/1.1"),

@@ -138,6 +138,6 @@ CASES = [
     response_case("response-close-does-not-close-the-client", "Connection: close", client_lacks=("Connection",),
                   source="RFC 9112 §9.6", closes=False, level=STRICT, alternatives=(Expect(),), reuses_upstream=False),
     response_case("response-outcome-field-is-removed", "Idempotency-Outcome: record",
-                  client_lacks=("Idempotency-Outcome",), source="Oncegate behaviour", level=STRICT,
+                  client_lacks=("Idempotency-Outcome",), source="Oncegate behavior", level=STRICT,
                   alternatives=(Expect(),)),
 ]

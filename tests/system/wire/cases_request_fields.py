@@ -106,7 +106,7 @@ CASES = [
     rejected("head-too-large-long-name", "RFC 9110 §5.4; RFC 6585 §5", sized(b"", "X" * 70_000 + ": v"), 431,
              level=STRICT, allow_repair=True),
     # Only the proxy may set these headers, so it removes the client's values.
-    forwarded("forwarded-attempt-from-client", "Oncegate behaviour",
+    forwarded("forwarded-attempt-from-client", "Oncegate behavior",
               sized(b"", "Idempotency-Attempt: 7", "Idempotency-Token: x", "Idempotency-Recovery-Point: y"),
               upstream_lacks=("Idempotency-Attempt", "Idempotency-Token", "Idempotency-Recovery-Point"), level=STRICT,
               alternatives=(Expect(),)),

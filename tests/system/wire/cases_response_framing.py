@@ -225,7 +225,7 @@ CASES = [
             reuses_upstream=False),
     relayed("stray-interim-after", EXTRA, sized_response(b"ok") + b"HTTP/1.1 103 E\r\n\r\n", body=b"ok", closes=False,
             reuses_upstream=False),
-    relayed("close-is-honoured", "RFC 9112 §9.6", sized_response(b"ok", "Connection: close"), body=b"ok", closes=False,
+    relayed("close-is-honored", "RFC 9112 §9.6", sized_response(b"ok", "Connection: close"), body=b"ok", closes=False,
             reuses_upstream=False),
     relayed("close-in-a-list", "RFC 9112 §9.6", sized_response(b"ok", "Connection: x, Close"), body=b"ok",
             reuses_upstream=False),

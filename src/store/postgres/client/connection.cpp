@@ -15,7 +15,7 @@ namespace oncegate::store {
 namespace {
 
 /// After a pooler has switched sessions this often, unnamed statements are cheaper than retries.
-constexpr unsigned session_switches_max = 3;
+constexpr unsigned max_session_switches = 3;
 
 PgError read_pg_error(const PgResult& result) {
     const char* sqlstate = PQresultErrorField(result.get(), PG_DIAG_SQLSTATE);
@@ -173,11 +173,11 @@ bool PgConnection::send_sync(Sent::Kind kind) {
 }
 
 bool PgConnection::send_query(const PgQuery& query, Sent::Kind kind) {
-    constexpr std::size_t parameters_max = 16;
-    std::array<Oid, parameters_max> types{};
-    std::array<const char*, parameters_max> values{};
-    std::array<int, parameters_max> lengths{};
-    std::array<int, parameters_max> formats{};
+    constexpr std::size_t max_parameters = 16;
+    std::array<Oid, max_parameters> types{};
+    std::array<const char*, max_parameters> values{};
+    std::array<int, max_parameters> lengths{};
+    std::array<int, max_parameters> formats{};
     formats.fill(1);
     for (std::size_t index = 0; index < query.parameters.size(); ++index) {
         const auto& [type, bytes] = query.parameters[index];
@@ -188,7 +188,7 @@ bool PgConnection::send_query(const PgQuery& query, Sent::Kind kind) {
     const auto count = static_cast<int>(query.parameters.size());
     auto* handle = handle_.get();
     const StatementKey key(query.statement, query.partition);
-    if (session_switches_ >= session_switches_max || std::ranges::count(preparing_, key) > 0) {
+    if (session_switches_ >= max_session_switches || std::ranges::count(preparing_, key) > 0) {
         sent_.push_back({kind});
         return PQsendQueryParams(handle, sql_text(query.statement).c_str(), count, types.data(), values.data(),
                                  lengths.data(), formats.data(), 1) == 1;

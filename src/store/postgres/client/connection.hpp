@@ -31,7 +31,7 @@ using PgDeadline = std::chrono::steady_clock::time_point;
 struct PgReply {
     std::vector<PgResult> rows;
     std::optional<PgError> error;
-    std::size_t failed_query = 0;  ///< the number of queries that succeeded before the error
+    std::size_t failed_query = 0;  ///< The number of queries that succeeded before the error.
 };
 
 /// The results of a pipeline. `received` has one reply, in order, for each transaction that has ended. If
@@ -80,7 +80,7 @@ class PgConnection {
     /// The notices of the current transaction. The object is heap-allocated so that its address survives a move.
     struct Notices {
         bool commit_not_replicated = false;
-        std::string warning;  ///< the text of the last warning
+        std::string warning;  ///< The text of the last warning.
     };
     /// A statement has one plan for each partition.
     using StatementKey = std::pair<Sql, std::string>;
@@ -88,7 +88,7 @@ class PgConnection {
     struct Sent {
         enum class Kind : std::uint8_t { control, commit, prepare, query, sync, final_sync };
         Kind kind = Kind::control;
-        StatementKey statement{};  ///< for Kind::prepare
+        StatementKey statement{};  ///< For Kind::prepare.
         bool in_partition = false;
     };
 
@@ -110,19 +110,19 @@ class PgConnection {
     StoreError connection_error(StoreError::Kind kind) const;
 
     std::size_t server_ = 0;
-    std::unique_ptr<Notices> notices_;  ///< must outlive handle_
+    std::unique_ptr<Notices> notices_;  ///< Must outlive handle_.
     // This member order closes the duplicate descriptor before libpq closes the original.
     PgConn handle_;
     PgSocket socket_;
-    std::vector<StatementKey> preparing_;  ///< the statements that the current pipeline prepares, which can still fail
-    std::map<StatementKey, std::string> prepared_;  ///< the names of the prepared statements
-    std::optional<PgQuery> transaction_settings_;   ///< set if the connection goes through a pooler
-    std::string schema_;                            ///< quoted
-    bool waits_for_apply_ = false;                  ///< synchronous_commit is remote_apply
+    std::vector<StatementKey> preparing_;  ///< The statements that the current pipeline prepares, which can still fail.
+    std::map<StatementKey, std::string> prepared_;  ///< The names of the prepared statements.
+    std::optional<PgQuery> transaction_settings_;   ///< Set if the connection goes through a pooler.
+    std::string schema_;                            ///< Quoted.
+    bool waits_for_apply_ = false;                  ///< synchronous_commit is remote_apply.
     std::int64_t server_started_at_ = 0;
     std::deque<Sent> sent_;
     unsigned name_counter_ = 0;
-    unsigned session_switches_ = 0;  ///< how often a pooler has switched sessions after a statement was prepared
+    unsigned session_switches_ = 0;  ///< How often a pooler has switched sessions after a statement was prepared.
 };
 
 }  // namespace oncegate::store

@@ -15,8 +15,8 @@ using PgKeywords = std::vector<std::pair<std::string, std::string>>;
 
 /// One entry of the URL's host list.
 struct PgServer {
-    PgKeywords keywords;  ///< all connection parameters, including host and port
-    std::string resolve;  ///< the host name to resolve; empty for an IP address, a socket directory or the default
+    PgKeywords keywords;  ///< All connection parameters, including host and port.
+    std::string resolve;  ///< The host name to resolve; empty for an IP address, a socket directory or the default.
     std::string port;
 };
 

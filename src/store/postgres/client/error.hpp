@@ -10,24 +10,24 @@ namespace oncegate::store {
 
 /// How to recover from a failed statement.
 enum class RecoveryAction : std::uint8_t {
-    retry,             ///< after a deadlock, a serialization failure or an unusable prepared statement
-    run_individually,  ///< one operation is invalid; run them separately to find it
-    find_locked,       ///< another transaction holds a lock; find the operations that need it
-    reconnect,         ///< the server is shutting down or is read-only
-    fail,              ///< a retry cannot help, for example with missing privileges or a full disk
+    retry,             ///< After a deadlock, a serialization failure or an unusable prepared statement.
+    run_individually,  ///< One operation is invalid; run them separately to find it.
+    find_locked,       ///< Another transaction holds a lock; find the operations that need it.
+    reconnect,         ///< The server is shutting down or is read-only.
+    fail,              ///< A retry cannot help, for example with missing privileges or a full disk.
 };
 
 /// The maximum number of times that a transaction is repeated for RecoveryAction::retry.
-inline constexpr unsigned transaction_retries_max = 2;
+inline constexpr unsigned max_transaction_retries = 2;
 
 struct PgError {
-    std::string sqlstate;  ///< five characters, or empty for an error that libpq generated
+    std::string sqlstate;  ///< Five characters, or empty for an error that libpq generated.
     std::string message;
     /// The COMMIT of a Citus transaction failed, which may have committed on another node anyway.
     bool maybe_committed = false;
     /// A type in the result of the prepared statement was created again, as in a restore. It must be prepared again.
     bool is_statement_outdated = false;
-    bool in_partition = false;  ///< the transaction used a partition of a Citus store
+    bool in_partition = false;  ///< The transaction used a partition of a Citus store.
 };
 
 RecoveryAction recovery_action(const PgError& error);

@@ -60,7 +60,7 @@ struct PgFormat<std::chrono::milliseconds> {
 /// A parameter in binary format.
 struct PgParameter {
     PgType type = PgType::bytea;
-    std::optional<std::string> bytes;  ///< nullopt for NULL
+    std::optional<std::string> bytes;  ///< Nullopt for NULL.
 };
 
 /// Encodes a value. nullopt becomes NULL, and a vector becomes an array.
@@ -116,7 +116,7 @@ PgParameter pg_parameter(const std::vector<T>& values) {
 struct PgQuery {
     Sql statement{};
     std::vector<PgParameter> parameters;
-    std::string partition{};  ///< the schema of the partition, or empty for the store's own schema
+    std::string partition{};  ///< The schema of the partition, or empty for the store's own schema.
 };
 
 template <class... Values>
@@ -130,7 +130,7 @@ PgQuery make_query(Sql statement, const Values&... values) {
 /// Statements that take effect together or not at all.
 struct PgTransaction {
     std::vector<PgQuery> queries;
-    bool rolls_back = false;  ///< the transaction only checks that the statements can run
+    bool rolls_back = false;  ///< The transaction only checks that the statements can run.
     /// Input moves the deadline to at least this far in the future, so that a large result can cross a slow link.
     std::chrono::milliseconds input_grace{0};
 };

@@ -93,7 +93,7 @@ const std::string& sql_text(Sql statement);
 
 struct SqlFile {
     Sql statement;
-    std::string_view path;  ///< relative to this folder, such as "records/claim.sql"
+    std::string_view path;  ///< Relative to this folder, such as "records/claim.sql".
 };
 
 /// Lists all statements, sorted by path.
