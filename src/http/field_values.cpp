@@ -4,8 +4,6 @@
 
 #include <algorithm>
 
-#include "base/clock.hpp"
-
 namespace oncegate::http {
 
 namespace {
@@ -67,17 +65,6 @@ std::optional<std::string> take_quoted_string(std::string_view& text) {
 std::string http_date(std::int64_t unix_seconds) {
     // HTTP requires English day and month names. fmt produces them because it uses the "C" locale by default.
     return fmt::format("{:%a, %d %b %Y %H:%M:%S} GMT", fmt::gmtime(unix_seconds));
-}
-
-std::string_view http_date_now() {
-    thread_local std::int64_t cached_second = -1;
-    thread_local std::string cached_text;
-    const auto now = base::unix_time_ms() / 1000;
-    if (now != cached_second) {
-        cached_text = http_date(now);
-        cached_second = now;
-    }
-    return cached_text;
 }
 
 std::chrono::seconds retry_after(const Fields& fields) {

@@ -59,8 +59,6 @@ std::optional<std::string> take_quoted_string(std::string_view& text);
 
 /// Formats a Unix time as an HTTP date, such as "Thu, 01 Jan 1970 00:00:00 GMT" (RFC 9110, section 5.6.7).
 std::string http_date(std::int64_t unix_seconds);
-/// Returns the current time in that format. The text is cached and is valid until the next call on this thread.
-std::string_view http_date_now();
 
 /// Returns the Retry-After delay (RFC 9110, section 10.2.3), capped at 24 hours. Returns zero if the header is missing
 /// or invalid. Also returns zero if the header contains a date instead of a number of seconds, because the sender's

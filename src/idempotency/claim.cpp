@@ -1,7 +1,6 @@
 #include "idempotency/claim.hpp"
 
 #include "core/record/tokens.hpp"
-#include "idempotency/finalizer.hpp"
 
 namespace oncegate::idempotency {
 
@@ -43,7 +42,7 @@ store::Claim claim_for(const config::Route& route, const core::RecordId& id, cor
     return claim;
 }
 
-Task<ClaimResult> claim_key(store::Store& store, Finalizer* finalizer, store::Claim operation, RecordPtr previous) {
+Task<ClaimResult> claim_key(store::Store& store, ClaimCleanup* cleanup, store::Claim operation, RecordPtr previous) {
     operation.owner = core::new_owner_token(base::SystemClock::now());
     if (previous) {
         operation.take_over_unknown = true;
@@ -62,8 +61,8 @@ Task<ClaimResult> claim_key(store::Store& store, Finalizer* finalizer, store::Cl
     if (!outcome) {
         // An asynchronous message must remain, because a duplicate may have seen its record and been acknowledged.
         if (outcome.error().certainty == store::StoreError::Certainty::uncertain && !is_acknowledged) {
-            if (finalizer != nullptr) finalizer->abandon(claim);
-            if (finalizer == nullptr) co_await claim.undo();
+            if (cleanup != nullptr) cleanup->abandon(claim);
+            if (cleanup == nullptr) co_await claim.undo();
         }
         co_return std::move(outcome).error();
     }
@@ -77,13 +76,13 @@ Task<ClaimResult> claim_key(store::Store& store, Finalizer* finalizer, store::Cl
     co_return std::move(claim);
 }
 
-Task<ClaimResult> take_over(store::Store& store, Finalizer* finalizer, store::Claim operation,
+Task<ClaimResult> take_over(store::Store& store, ClaimCleanup* cleanup, store::Claim operation,
                             const core::Record& previous) {
     operation.id = previous.id;
     operation.route = previous.route;
     operation.trace = previous.trace;
     auto record = std::make_shared<const core::Record>(previous);
-    auto result = co_await claim_key(store, finalizer, std::move(operation), std::move(record));
+    auto result = co_await claim_key(store, cleanup, std::move(operation), std::move(record));
     const auto* claim = result ? std::get_if<Claim>(&*result) : nullptr;
     if (claim == nullptr || claim->took_over()) co_return std::move(result);
     const Ending release = Release();

@@ -8,7 +8,6 @@
 
 namespace oncegate::idempotency {
 
-class Finalizer;
 using RecordPtr = std::shared_ptr<const core::Record>;
 
 /// Returns true if the record has its final result.
@@ -36,6 +35,16 @@ struct GiveBack {
 };
 using Ending = std::variant<Completion, Release, UnknownOutcome, GiveBack>;
 
+class Claim;
+
+/// Undoes claims in the background.
+class ClaimCleanup {
+ public:
+    virtual ~ClaimCleanup() = default;
+    /// Undoes a claim under which nothing was sent, and whose last store call failed but may still take effect.
+    virtual void abandon(const Claim& claim) = 0;
+};
+
 /// A claim that the store has granted. A caller that sends the request gives it to an Attempt. If it is destroyed
 /// before it has ended, the outcome becomes unknown when the lease expires. The store must outlive it.
 class Claim {
@@ -56,8 +65,8 @@ class Claim {
 
  private:
     friend class Finalizer;
-    friend Task<store::StoreResult<std::variant<Claim, RecordPtr>>> claim_key(store::Store&, Finalizer*, store::Claim,
-                                                                              RecordPtr);
+    friend Task<store::StoreResult<std::variant<Claim, RecordPtr>>> claim_key(store::Store&, ClaimCleanup*,
+                                                                              store::Claim, RecordPtr);
     Claim(store::Store& store, const store::FencingToken& token, RecordPtr previous)
         : store_(&store), token_(token), previous_(std::move(previous)) {}
     Claim(const Claim&) = default;
@@ -81,13 +90,13 @@ store::Claim claim_for(const config::Route& route, const core::RecordId& id, cor
 /// Claims a key with a new owner token. If `previous` is not null, it is an `unknown` record that the claim takes over,
 /// provided that no attempt has changed the record since it was read. If it has expired, a new record is created.
 ///
-/// A claim that fails but may have taken effect is undone: by `finalizer` in the background, or with a single try if
-/// `finalizer` is null. The arguments must stay valid until the task ends.
-Task<ClaimResult> claim_key(store::Store& store, Finalizer* finalizer, store::Claim operation, RecordPtr previous);
+/// A claim that fails but may have taken effect is undone: by `cleanup` in the background, or with a single try if
+/// `cleanup` is null. The arguments must stay valid until the task ends.
+Task<ClaimResult> claim_key(store::Store& store, ClaimCleanup* cleanup, store::Claim operation, RecordPtr previous);
 
 /// Like claim_key(), for a caller that has no request of its own. It takes over `previous` and keeps its route and
 /// trace. If the record no longer exists, the key stays free and the result is a null RecordPtr.
-Task<ClaimResult> take_over(store::Store& store, Finalizer* finalizer, store::Claim operation,
+Task<ClaimResult> take_over(store::Store& store, ClaimCleanup* cleanup, store::Claim operation,
                             const core::Record& previous);
 
 }  // namespace oncegate::idempotency

@@ -25,15 +25,14 @@ struct PendingWrite {
 
 /// Retries failed store writes for up to an hour. Results count towards the budget, so new keys are refused while they
 /// fill it. Other writes are dropped if too many are pending. Not thread-safe: each worker has its own finalizer.
-class Finalizer {
+class Finalizer final : public ClaimCleanup {
  public:
     Finalizer(store::Store& store, async::TaskSet& tasks, proxy::ProcessContext& process, async::Event& draining)
         : store_(store), tasks_(tasks), process_(process), draining_(draining) {}
 
     void retry(const Claim& claim, PendingWrite pending) { tasks_.spawn(retry_write(claim, std::move(pending))); }
     void retry(store::Reschedule command) { tasks_.spawn(retry_reschedule(std::move(command))); }
-    /// Undoes a claim under which nothing was sent, and whose last store call failed but may still take effect.
-    void abandon(const Claim& claim) { tasks_.spawn(retry_undo(claim)); }
+    void abandon(const Claim& claim) override { tasks_.spawn(retry_undo(claim)); }
 
  private:
     Task<void> retry_write(Claim claim, PendingWrite pending);

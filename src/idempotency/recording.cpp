@@ -85,7 +85,7 @@ Recording::Recording(const proxy::RouteContext& request, http::ResponseHead rece
     : policy_(&*request.route.policy),
       account_(request.new_account()),
       received_(std::move(received)),
-      head_(http::for_client(received_, http::http_date_now())),
+      head_(http::for_client(received_, proxy::http_date_now())),
       declared_length_(length),
       delay_(delay),
       outcome_field_(received_.fields.combined("Idempotency-Outcome").value_or("")),

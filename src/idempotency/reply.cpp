@@ -48,7 +48,7 @@ Task<void> send_stored(proxy::RequestContext& request, store::Store& store, cons
 }
 
 http::Fields replay_fields(const proxy::RequestContext& request, const http::Fields& fields) {
-    return core::for_replay(fields, request.route.policy->replay, http::http_date_now());
+    return core::for_replay(fields, request.route.policy->replay, proxy::http_date_now());
 }
 
 std::optional<std::string> created_resource(const proxy::RequestContext& request, const core::StoredResponse& stored) {
@@ -82,7 +82,7 @@ Task<std::optional<codec::BufferedResponse>> fetch_current_state(const proxy::Re
         co_return std::nullopt;
     }
     auto& head = response->head;
-    head = http::for_client(head, http::http_date_now());
+    head = http::for_client(head, proxy::http_date_now());
     request.mark_if_private(head.fields);
     // If the GET matched a different route, apply that route's `response_headers` settings. The caller applies those of
     // the original request's route.

@@ -112,7 +112,7 @@ void Downstream::set_trailers(http::Fields trailers) {
 }
 
 Task<void> Downstream::send(http::ResponseHead head, std::string_view body, http::Fields trailers) {
-    if (!head.fields.contains("Date")) head.fields.add("Date", http::http_date_now());
+    if (!head.fields.contains("Date")) head.fields.add("Date", http_date_now());
     // Do not send Content-Length: 0 with a 304. In that response, the header would state the size of the cached
     // resource (RFC 9110, section 8.6).
     const auto length = head.status == 304 ? codec::BodyLength() : body.size();
@@ -143,6 +143,17 @@ codec::BufferedResponse render(const core::Problem& problem, const config::Route
     const bool has_format = policy != nullptr && policy->mode != core::Mode::off;
     auto rendered = has_format ? core::render(problem, page, policy->errors) : core::render(problem, page);
     return {http::response_head(rendered.status, std::move(rendered.fields)), std::move(rendered.body)};
+}
+
+std::string_view http_date_now() {
+    thread_local std::int64_t cached_second = -1;
+    thread_local std::string cached_text;
+    const auto now = base::unix_time_ms() / 1000;
+    if (now != cached_second) {
+        cached_text = http::http_date(now);
+        cached_second = now;
+    }
+    return cached_text;
 }
 
 }  // namespace oncegate::proxy

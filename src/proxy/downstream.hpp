@@ -110,4 +110,7 @@ std::string built_in_policy_page(const Downstream& client);
 codec::BufferedResponse render(const core::Problem& problem, const config::Route* route,
                                const http::RequestHead& request, const Downstream* client);
 
+/// Returns the current time in that format. The text is cached and is valid until the next call on this thread.
+std::string_view http_date_now();
+
 }  // namespace oncegate::proxy

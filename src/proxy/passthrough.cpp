@@ -171,7 +171,7 @@ Task<Result<void, core::Failure>> relay_response(RequestContext& request, Upstre
     if (!part) co_return part.error();
 
     const bool upgrades = received.status == 101;
-    auto head = http::for_client(received, upgrades ? std::string_view() : http::http_date_now(),
+    auto head = http::for_client(received, upgrades ? std::string_view() : http_date_now(),
                                  request.route.upgrade ? http::Upgrade::keep : http::Upgrade::drop);
     request.edit_response(head);
     client.start_response(std::move(head), upstream.stream().declared_length());

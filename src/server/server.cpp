@@ -29,6 +29,7 @@ constexpr milliseconds final_export_timeout{2'000};
 constexpr milliseconds duplicate_signal_window{1'000};
 /// The pause after an exception in the handling of a signal. Signals that arrive in the meantime are queued.
 constexpr milliseconds signal_retry_delay{100};
+constexpr milliseconds admin_probe_interval{2'000};
 constexpr std::size_t max_admin_connections = 1000;
 
 using Subject = StartupError::Subject;
@@ -55,6 +56,12 @@ std::string random_secret() {
 }
 
 Task<void> check_routes_once(RouteCheck& check) { co_await check.refresh(); }
+
+Task<async::NextStep> probe_store(store::Store& store) {
+    const store::Probe probe;
+    co_await store.execute(probe);
+    co_return std::nullopt;
+}
 
 /// Keys are refused until the routes have been checked, so the check must soon follow the end of an outage.
 Task<async::NextStep> wait_for_store() { co_return milliseconds(50); }
@@ -184,6 +191,10 @@ bool Server::run() {
     if (store_) store_->limit_cache(services_, process_.budget);
     const auto check_routes = [this] { return store_->status() ? route_check_->refresh() : wait_for_store(); };
     if (store_) services_.every("route check", std::chrono::seconds(1), check_routes);
+    // An idle connection would stay on a demoted primary, and the admin API would read outdated records from it.
+    const auto probe = [this] { return store_->status() ? probe_store(*admin_store_) : wait_for_store(); };
+    if (store_)
+        services_.every("admin store probe", admin_probe_interval, probe, {.first_delay = admin_probe_interval});
     reloader_.start(
         services_, [this] { apply_config(); },
         [this](const std::string& url) {

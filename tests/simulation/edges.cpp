@@ -2,7 +2,6 @@
 // linker prefers these definitions to those in the libraries, so the production code needs no hooks.
 
 #include <map>
-#include <new>
 
 #include "async/work_queue.hpp"
 #include "simulation/world.hpp"
@@ -25,13 +24,10 @@ void start_thread() { create_thread(); }
 
 namespace oncegate::async {
 
-/// Replaces the constructor of BlockingThread. The object has no thread, so it never runs a call.
-void construct_without_thread(BlockingThread* object, const std::string&) __asm__(
-    "__wrap__ZN8oncegate5async14BlockingThreadC1ERKNSt7__cxx1112basic_stringIcSt11char_traitsIcESaIcEEE");
-void construct_without_thread(BlockingThread* object, const std::string&) {
-    static_assert(sizeof(BlockingThread) == sizeof(asio::thread_pool));
-    new (object) asio::thread_pool(0);
-}
+/// Replaces the constructor of the pool in BlockingThread. The pool has no thread, so it never runs a call.
+void construct_pool(asio::thread_pool* pool, std::size_t threads) __asm__("__real__ZN5boost4asio11thread_poolC1Em");
+void construct_empty_pool(asio::thread_pool* pool, std::size_t) __asm__("__wrap__ZN5boost4asio11thread_poolC1Em");
+void construct_empty_pool(asio::thread_pool* pool, std::size_t) { construct_pool(pool, 0); }
 
 namespace {
 

@@ -198,6 +198,7 @@ class Migration:
 
     def test_target_in_use_is_refused(self):
         [first] = self.record('"k"')
+        self.expire_leases()
         self.on_target({"scope": ["route", "header:Tenant"]})
         self.assertIn("the target is in use", self.copy(2))
         self.assert_replay_of(first, self.on_source().post('"k"', BODY))
@@ -211,6 +212,7 @@ class Migration:
         self.require_own_server()
         [first] = self.record('"k"')
         self.migrate()
+        self.expire_leases()
         with spawn([os.path.join(bin_directory(), "psql"), "-qX", self.store_url()], stdin=subprocess.PIPE) as lock:
             lock.stdin.write(b"BEGIN; LOCK oncegate.responses IN EXCLUSIVE MODE;\n")
             lock.stdin.flush()
@@ -225,6 +227,7 @@ class Migration:
                     old.kill()
                 finally:
                     copy.kill()
+        self.expire_leases()
         wait_until(lambda: run_command(*self.arguments()).returncode == 0, "the second copy succeeds")
         self.assert_replay_of(first, self.on_target().post('"k"', BODY))
 

@@ -67,7 +67,7 @@ class Failover(StandbyCase):
                 self.standby.sql("postgres", "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
                                              f"WHERE datname = '{self._name}'")
                 load.wait_for(20)
-            # The connection that renews the instance's row notices the change with its next write.
+            # The connection of the admin API notices the change with its next probe.
             wait_until(lambda: self.sessions_on(self.primary) == 0, "all connections have left the old primary")
         self.assertLess(seconds, MAX_RECOVERY_SECONDS)
         unknown = load.verify(self)

@@ -10,6 +10,7 @@
 #include "http/content_coding.hpp"
 #include "http/field_values.hpp"
 #include "http/routing/rewrite.hpp"
+#include "proxy/downstream.hpp"
 
 namespace oncegate::admin {
 
@@ -108,7 +109,7 @@ SuppliedResponse read_response(JsonBody& body) {
     received.status = read_status(body);
     received.reason = http::reason_phrase(received.status);
     received.fields = read_fields(body, "headers");
-    auto head = http::for_client(received, http::http_date_now());
+    auto head = http::for_client(received, proxy::http_date_now());
     auto response = std::make_shared<core::StoredResponse>();
     response->status = head.status;
     response->reason = std::move(head.reason);

@@ -26,6 +26,7 @@
 #include "http/message.hpp"
 #include "http/target.hpp"
 #include "net/listener.hpp"
+#include "proxy/downstream.hpp"
 
 namespace oncegate::cli {
 
@@ -212,7 +213,7 @@ class DemoServer final : public codec::RequestHandler {
             last = part->last;
         }
         auto response = payments_.handle(stream.request(), body);
-        response.head.fields.add("Date", http::http_date_now());
+        response.head.fields.add("Date", proxy::http_date_now());
         Timer delay(co_await asio::this_coro::executor, response.delay);
         if (response.delay.count() > 0) co_await delay.async_wait(as_result);
         stream.start_response(std::move(response.head), response.body.size());

@@ -2,7 +2,7 @@
 // Records the 307 and 308 responses that release a key. The client repeats the request at the new target, which then
 // uses the key. A retry starts at the old target again, and the recorded redirect leads it to that record.
 
-#include "idempotency/comparison.hpp"
+#include "idempotency/retries/comparison.hpp"
 
 namespace oncegate::idempotency {
 

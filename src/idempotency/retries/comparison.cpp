@@ -1,4 +1,4 @@
-#include "idempotency/comparison.hpp"
+#include "idempotency/retries/comparison.hpp"
 
 #include <fmt/format.h>
 
