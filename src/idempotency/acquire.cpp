@@ -240,7 +240,7 @@ class Acquisition {
 
     Task<Step> on(core::Wait, RecordPtr) {
         if (auto* leader = std::get_if<Leader>(&role_)) co_return co_await poll_store(*leader);
-        auto& follower = std::get<Follower>(role_);
+        auto& follower = std::get<Follower>(role_);  // Without a role, the record is finished.
         if (!follower.reserve(core::InFlightRule::max_waiters)) co_return reject(ProblemKind::in_flight);
         auto wakeup = co_await follower.wait(remaining_wait(), &engine_.draining);
         auto* record = std::get_if<RecordPtr>(&wakeup);

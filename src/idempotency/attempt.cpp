@@ -62,12 +62,13 @@ std::uint64_t stored_response_bytes(const UpstreamResult& result, Disposition di
     return chunks + response_storage_bytes(response);
 }
 
-Ending ending_for(const Finished& finished, UpstreamResult& result) {
+Ending ending_for(const Finished& finished, const UpstreamResult& result) {
     switch (finished.disposition) {
         case Disposition::complete:
             base::require(!result.failure, "only a complete response can be replayed");
+            // Only a redirect is recorded although it cannot be stored in full.
             if (result.response->outcome().storability != core::Storability::replayable)
-                return Completion{location_only(result.response->head())};
+                return Completion{location_only(*result.response->stored())};
             [[fallthrough]];
         case Disposition::complete_failure: return Completion{result.response->stored()};
         case Disposition::complete_unreplayable:
@@ -226,8 +227,7 @@ void Attempt::release_local_state(const RecordPtr& for_followers) {
     throttle_.reset();
     permit_.reset();
     lease_.drop();
-    if (for_followers) leader_.leave(for_followers);
-    leader_.leave(SingleFlight::KeyFreed());
+    leader_.leave(for_followers ? SingleFlight::Wakeup(for_followers) : SingleFlight::KeyFreed());
 }
 
 RecordPtr Attempt::completed_record(const config::Route& route, const Completion& completion) const {

@@ -33,6 +33,7 @@ struct UnknownOutcome {
 struct GiveBack {
     std::string reason = {};
 };
+/// end_claim() relies on the order.
 using Ending = std::variant<Completion, Release, UnknownOutcome, GiveBack>;
 
 class Claim;
@@ -46,7 +47,8 @@ class ClaimCleanup {
 };
 
 /// A claim that the store has granted. A caller that sends the request gives it to an Attempt. If it is destroyed
-/// before it has ended, the outcome becomes unknown when the lease expires. The store must outlive it.
+/// before it has ended, the outcome becomes unknown when the lease expires. The store must outlive it. Only the
+/// Finalizer copies a claim, in order to repeat a write.
 class Claim {
  public:
     Claim(Claim&&) = default;

@@ -32,10 +32,10 @@ core::Storability response_storability(const core::Policy& policy, const http::F
     return storability;
 }
 
-std::shared_ptr<const core::StoredResponse> location_only(const http::ResponseHead& redirect) {
+std::shared_ptr<const core::StoredResponse> location_only(const core::StoredResponse& redirect) {
     auto response = std::make_shared<core::StoredResponse>();
     response->status = redirect.status;
-    response->fields.add("Location", redirect.fields.find("Location").value_or(""));
+    if (const auto location = redirect.fields.find("Location")) response->fields.add("Location", *location);
     return response;
 }
 

@@ -26,11 +26,11 @@ class SingleFlight {
         running,   ///< A request with this key is in flight, here or on another instance.
     };
 
-    /// Why a follower woke. The record is the finished one. In all other cases, the follower may call join() again.
     struct NowRunning {};
     struct KeyFreed {};  ///< The leader has left without a final result.
     struct StoreFailed {};
     struct TimedOut {};  ///< The wait has timed out or was interrupted.
+    /// Why a follower woke. Unless it has received the finished record, the follower may call join() again.
     using Wakeup = std::variant<RecordPtr, NowRunning, KeyFreed, StoreFailed, TimedOut>;
 
     /// The only request in this process that queries the store for a given key.

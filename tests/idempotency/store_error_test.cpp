@@ -185,4 +185,18 @@ TEST_CASE("a large response is sent in full despite a store failure and is recor
     CHECK(proxy.metrics().find("oncegate_unrecorded_total{route=\"pay\"} 1") != std::string::npos);
 }
 
+TEST_CASE("a redirect to another path is not sent to the client before it is recorded") {
+    const auto when = GENERATE(When::before_applying, When::after_applying);
+    CountingUpstream upstream;
+    upstream.status_line = "HTTP/1.1 307 Temporary Redirect\r\nLocation: /receipts";
+    ProxyUnderTest proxy(upstream.peer.port());
+    proxy.store().fail_next(make_store_error(when), when, "complete");
+
+    CHECK(status_code(proxy.send(pay("k")).head) == 503);
+    const auto retry = retry_while_in_flight(proxy, pay("k"));
+    CHECK(status_code(retry.head) == 307);
+    CHECK(has_line(retry.head, "Location: /receipts"));
+    CHECK(upstream.executions == 1);
+}
+
 }  // namespace store_error_test

@@ -27,6 +27,8 @@ MEASURED = {
     "store": ["store/batcher.cpp", "store/call_queue.cpp", "store/connection_pool.cpp", "store/transitions.cpp", "store/cache/*.cpp"],
 }
 UNIT_TESTS = {"idempotency": ["idempotency_tests"], "core": ["core_tests", "idempotency_tests"], "store": ["store_tests"]}
+# The other tests of the store need PostgreSQL and take minutes.
+FILTERS = {"store_tests": ["--filenames-as-tags", "[#batcher_test],[#transitions_test],[#cached_store_test],[#response_cache_test]"]}
 # The environment selects one mutation, so that one build serves all of them.
 SWITCH = """#include <cstdlib>
 inline bool mutated(int number, bool negates, bool value) {
@@ -99,7 +101,8 @@ def conditions(path):
 
 def fails(program, number):
     try:
-        result = subprocess.run([program, "--abort"], env={**os.environ, "MUTATION": str(number)}, capture_output=True, timeout=180, check=False)
+        result = subprocess.run([program, "--abort", *FILTERS.get(program.name, [])],
+                                env={**os.environ, "MUTATION": str(number)}, capture_output=True, timeout=120, check=False)
     except subprocess.TimeoutExpired:
         return True
     return result.returncode != 0

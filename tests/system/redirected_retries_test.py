@@ -169,6 +169,13 @@ class Redirects(RedirectCase):
             self.assertEqual((retry.status, retry.get("Location")), (307, location))
             self.assertNotIn(b"secret", retry.raw)
 
+    def test_excluded_location_of_a_no_store_redirect_is_not_stored(self):
+        upstream, proxy = self.setup_pair(policy={"record": {"respect_no_store": True, "exclude_headers": ["Location"]}})
+        upstream.respond_once(response_bytes(307, b"", [("Location", "/done?t=secret"), ("Cache-Control", "no-store")]))
+        proxy.post("k")
+        self.assertNotIn(b"secret", proxy.post("k").raw)
+        self.assertEqual(upstream.hits(), 1)
+
     def test_different_request_is_rejected(self):
         proxy = self.proxy(self.config(self.application()))
         self.redirects = {"/pay": redirect("/pay/"), "/pay/old": redirect("/pay/")}

@@ -183,7 +183,7 @@ bool is_copy(const Policy& policy, const Record& record, std::chrono::nanosecond
     const auto completed_ms = record.completed_ms.value_or(record.created_ms);
     auto period = copy_period(policy, record.response ? effective_status(policy, *record.response) : 200);
     // The outcome was unknown at first, so the client may be waiting for the Retry-After of a 409. A lease that has
-    // expired can also have been renewed afterwards.
+    // expired can have been renewed afterwards, so any request that ran longer than a lease counts too.
     if (record.attempt > 1 || completed_ms >= std::min(record.lease_until_ms, record.created_ms + policy.lease.count()))
         period = std::max(failure_period(policy), 2 * held_retry_after);
     return period.count() > 0 && milliseconds(record.now_ms - completed_ms) - age < period;

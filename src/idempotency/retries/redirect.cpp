@@ -32,9 +32,9 @@ Task<ClaimResult> claim_when_settled(Engine& engine, const proxy::RequestContext
 }
 
 /// Returns false if the store failed.
-Task<bool> store_redirect(Engine& engine, const KeyedRequest& keyed, const FirstResponse& response) {
+Task<bool> store_redirect(Engine& engine, const KeyedRequest& keyed,
+                          std::shared_ptr<const core::StoredResponse> redirect) {
     const auto& request = keyed.request;
-    auto redirect = response.stored;
     const auto location = redirect->fields.find("Location");
     if (!location) co_return true;
     const bool takes_key =
@@ -60,7 +60,7 @@ Task<bool> store_redirect(Engine& engine, const KeyedRequest& keyed, const First
     const auto* granted = outcome ? std::get_if<Claim>(&*outcome) : nullptr;
     if (granted == nullptr) co_return outcome.has_value();
     if (response_storability(*request.route.policy, redirect->fields) != core::Storability::replayable)
-        redirect = location_only(response.head);
+        redirect = location_only(*redirect);
     engine.shared.storage.add(request.client.account().client(),
                               stored_record_bytes + with_page_overhead(response_storage_bytes(*redirect)), claim.ttl);
     const Ending completion = Completion{redirect};
@@ -92,7 +92,7 @@ proxy::Rejection unrecorded_redirect() {
 }
 
 Task<Reply> record_redirect(Engine& engine, const KeyedRequest& keyed, Reply reply) {
-    const bool is_recorded = co_await store_redirect(engine, keyed, std::get<FirstResponse>(reply));
+    const bool is_recorded = co_await store_redirect(engine, keyed, std::get<FirstResponse>(reply).stored);
     if (is_recorded || keyed.request.route.policy->store_down == core::StoreDown::pass) co_return std::move(reply);
     // Without the record, a retry would be told to use a new key after the new target has executed it.
     co_return unrecorded_redirect();

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "core/record/probe.hpp"
+#include "core/record/redirect.hpp"
 #include "support/catch.hpp"
 
 namespace record_classify_test {
@@ -225,6 +226,20 @@ TEST_CASE("a redirect that may follow the effect never lets the request be sent 
     deciding.record.upstream_decides = true;
     redirect.outcome_field = "free";
     CHECK(classify(deciding, redirect, {1}) == Disposition::release);
+}
+
+TEST_CASE("a redirect whose target cannot be resolved does not release the key") {
+    oncegate::http::RequestHead request;
+    request.target = "/pay";
+    const auto leads_elsewhere = [&](std::string_view location) {
+        oncegate::http::ResponseHead response;
+        response.status = 307;
+        response.fields.add("Location", location);
+        return redirects_elsewhere(Policy(), request, response);
+    };
+    CHECK(leads_elsewhere("myapp:paid"));
+    CHECK(leads_elsewhere("not a reference"));
+    CHECK_FALSE(leads_elsewhere("pay/"));
 }
 
 }  // namespace record_classify_test

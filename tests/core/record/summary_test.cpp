@@ -107,4 +107,12 @@ TEST_CASE("a label cannot use a location that may hold a secret") {
     CHECK_FALSE(may_hold_secret(policy, {Kind::json, "/order_id"}));
 }
 
+TEST_CASE("a label can use the location of the idempotency key, whatever its name is") {
+    Policy policy;
+    const KeyLocation location{Kind::json, "/ClientToken"};
+    CHECK(may_hold_secret(policy, location));
+    policy.key.from = {{location}};
+    CHECK_FALSE(may_hold_secret(policy, location));
+}
+
 }  // namespace record_summary_test

@@ -411,4 +411,15 @@ TEST_CASE("messages for one entity are delivered serially and never after a newe
     }
 }
 
+TEST_CASE("an ordered message that may have been processed is never queued again with unknown_outcome 'hold'") {
+    Receiver upstream({0});
+    const auto ordered = [](core::Policy& policy) { policy.order = core::OrderRule{"/id", "/at"}; };
+    ProxyUnderTest proxy(upstream.peer.port(), inbox(ordered, UnknownOutcome::hold));
+    CHECK(status_code(proxy.send(pay("k", "{\"id\":1,\"at\":1}")).head) == 202);
+    proxy.wait_for_metric(undelivered(1));
+    // The message is marked as a dead letter before and after the attempt. A crash after any write between these two
+    // would cause a second delivery.
+    CHECK(proxy.store().call_count("reschedule") == 2);
+}
+
 }  // namespace delivery_inbox_test
