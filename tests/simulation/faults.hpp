@@ -38,7 +38,8 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"store-down-passes", Kind::hold, "invariant 1"},
     {"lease-not-checked", Kind::hold, "invariant 2", has_interruptions},
     {"unknown-releases-key", Kind::hold, "executed twice"},
-    {"later-attempt-releases-key", Kind::retry, "executed twice", has_failures},
+    // An assertion in the production code ends the run before the second execution.
+    {"later-attempt-releases-key", Kind::retry, "signal 6", has_failures},
     {"redirect-releases-key", Kind::hold, "executed twice", has_redirects},
     {"unsent-request-holds-key", Kind::hold, "the key is held"},
     {"expired-lease-runs-again", Kind::hold, "executed twice", has_interruptions},
