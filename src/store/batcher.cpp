@@ -140,7 +140,9 @@ class Batcher {
         arm_timeout();
     }
 
-    Instant next_batch_at() const { return queue_.has_runnable_operation() ? pool_.next_batch_at() : never; }
+    Instant next_batch_at() const {
+        return queue_.has_runnable_operation() ? pool_.next_batch_at(queue_.has_full_batch()) : never;
+    }
     Instant next_background_at() const { return pool_.has_background_slot() ? queue_.next_background_at() : never; }
     Instant next_work_at() const { return std::min(next_batch_at(), next_background_at()); }
 

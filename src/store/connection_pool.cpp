@@ -70,14 +70,17 @@ bool ConnectionPool::is_usable(const Slot& slot) const {
 }
 
 /// Smaller batches cost the database more CPU time, so they are worthwhile only if the network causes much of the wait,
-/// or if a batch has stalled. The constants were chosen with tests/bench/shared_database.py.
-Instant ConnectionPool::next_batch_at() const {
+/// or if a batch has stalled. If several are slow, the server is busy, and each further one waits longer for a full
+/// batch. The constants were chosen with tests/bench/shared_database.py and citus.py.
+Instant ConnectionPool::next_batch_at(bool is_full) const {
     using namespace std::chrono_literals;
     const auto nearness = 1ms / std::clamp<std::chrono::microseconds>(latency_, 100us, 1ms);
-    return last_batch_at_ + std::min<Instant::duration>(static_cast<int>(operations_) * nearness * 150us, 20ms);
+    const auto longest = is_full ? 20ms : 20ms * batches_ * batches_;
+    return last_batch_at_ + std::min<Instant::duration>(static_cast<int>(operations_) * nearness * 150us, longest);
 }
 
 void ConnectionPool::start_batch(std::size_t operations, Instant now) {
+    ++batches_;
     operations_ += operations;
     last_batch_at_ = now;
     latency_ = std::chrono::microseconds::max();
@@ -87,6 +90,7 @@ void ConnectionPool::start_batch(std::size_t operations, Instant now) {
 }
 
 void ConnectionPool::end_batch(std::size_t operations, const Slot& slot) {
+    --batches_;
     operations_ -= operations;
     may_grow_ = may_grow_ || is_open(slot);
 }

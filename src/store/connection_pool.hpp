@@ -39,8 +39,8 @@ class ConnectionPool {
     /// Returns true if `slot` may run more work. During an outage, one backend fails all calls.
     bool is_usable(const Slot& slot) const;
 
-    /// Returns the time from which another batch may overlap the running ones.
-    Instant next_batch_at() const;
+    /// Returns the time from which another batch may overlap the running ones. `is_full` means that it cannot grow.
+    Instant next_batch_at(bool is_full) const;
     void start_batch(std::size_t operations, Instant now);
     void end_batch(std::size_t operations, const Slot& slot);
 
@@ -57,6 +57,7 @@ class ConnectionPool {
     std::deque<Slot> slots_;
     Instant next_connect_at_{};
     bool may_grow_ = true;        ///< A batch has ended normally since the last additional connection.
+    int batches_ = 0;             ///< The running batches.
     std::size_t operations_ = 0;  ///< The running operations, without retries.
     std::size_t background_ = 0;  ///< The slots that are running a command or a retry.
     Instant last_batch_at_{};

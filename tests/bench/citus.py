@@ -2,6 +2,7 @@
 """Compares Oncegate on Citus clusters with Oncegate on one PostgreSQL server. See tests/bench/README.md."""
 
 import argparse
+import concurrent.futures
 import contextlib
 import itertools
 import math
@@ -9,12 +10,13 @@ import os
 import statistics
 import sys
 import tempfile
+import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
 
 from cases import wrk  # noqa: E402
-from cpu import cpu_seconds  # noqa: E402
+from cpu import CPU_GROUPS, cpu_quota, cpu_seconds  # noqa: E402
 from harness.citus import CITUS_BINDIR, CitusCluster  # noqa: E402
 from harness.postgres import Postgres  # noqa: E402
 from nginx import Nginx  # noqa: E402
@@ -23,6 +25,7 @@ from proxies import Proxy  # noqa: E402
 from report import Figure, median, print_figures, progress  # noqa: E402
 
 CLIENTS = 64
+CAPACITY_CLIENTS = 1_024
 FIXED_RATE = 200
 REPLAYED_KEYS = 2_000
 SETTINGS = ["max_connections=300", "shared_buffers=128MB"]  # All servers keep the default durability settings.
@@ -56,7 +59,7 @@ class Store(contextlib.ExitStack):
         return server.start().new_database(), {"server": server}
 
     def _start_cluster(self):
-        cluster = CitusCluster(self._workers, self._options.shard_count, SETTINGS)
+        cluster = CitusCluster(self._workers, self._options.partitions, SETTINGS)
         self.callback(cluster.stop)
         cluster.start()
         workers = {f"worker {number}": worker for number, worker in enumerate(cluster.workers, 1)}
@@ -67,13 +70,13 @@ class Store(contextlib.ExitStack):
             node.pause()
 
     @contextlib.contextmanager
-    def proxy(self, **settings):
+    def proxy(self, ttl="1h", **settings):
         """Resumes the servers and runs a new proxy during a `with` block. `settings` are members of `store`."""
         for node in self.nodes.values():
             node.resume()
         os.environ["ONCEGATE_BIN"] = os.path.abspath(self.binary)
         proxy = Proxy(self._directory, self._upstream, f"proxy-{next(self._numbers)}", {"url": self._url, **settings},
-                      handoff="auto")
+                      ttl=ttl)
         try:
             yield proxy
         finally:
@@ -84,34 +87,51 @@ class Store(contextlib.ExitStack):
         """Returns the arguments of load.lua for keys that this store has not seen."""
         return ["first", f"k{next(self._numbers)}"]
 
-    def measure(self, clients, replays=False):
-        """Runs a warm-up and a measured load. Returns `rate`, `errors`, and the CPU microseconds per request of the
-        `proxy`, of each node by its name, of all nodes (`database`) and of the `busiest` node."""
-        with self.proxy(**({"cache": {"size": 0}} if replays else {})) as proxy:
+    def measure(self, clients, load="keys", quota=None):
+        """Runs a warm-up and a measured load of `keys`, `replays` or `expiry`, with `quota` cores for each node. Returns
+        `rate`, `errors`, and the CPU microseconds per request of the `proxy`, of each node by its name, and of all
+        nodes (`database`)."""
+        replays = load == "replays"
+        # A node under a quota is slow by design, so requests must wait instead of timing out.
+        settings = {**({"cache": {"size": 0}} if replays else {}), **({"timeout": "10s"} if quota else {})}
+        with (self.proxy("1s" if load == "expiry" else "1h", **settings) as proxy,
+              concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as quotas):
             if replays:
                 proxy.record_keys("replayed", REPLAYED_KEYS)
-            warm_up, script = (["replay", "replayed", REPLAYED_KEYS] if replays else self.new_keys() for _ in range(2))
-            # Each connection caches a plan only after several executions of the statement in each partition.
-            wrk(proxy.port, clients, self._options.warm_up, warm_up)
-            pids = {"proxy": proxy.pid, **{name: node.pid for name, node in self.nodes.items()}}
-            earlier_errors = proxy.store_errors()
-            before = {name: cpu_seconds(pid) for name, pid in pids.items()}
-            load = wrk(proxy.port, clients, self._options.seconds, script)
-            used = {name: cpu_seconds(pid) - before[name] for name, pid in pids.items()}
-            errors = load["failed"] + load["refused"] + proxy.store_errors() - earlier_errors
-        if not (served := load["requests"] - load["refused"]):
+            script = ["replay", "replayed", REPLAYED_KEYS] if replays else self.new_keys()
+            # Records are deleted ten seconds after they expire.
+            warm_up, settling = self._options.warm_up, (10 if load == "expiry" else 2) if quota else 0
+            # One load spans all phases, because many requests are unfinished when wrk starts or stops.
+            running = pool.submit(wrk, proxy.port, clients, warm_up + settling + self._options.seconds + 1, script)
+            if load != "expiry":  # A fast start would leave a backlog of expired records.
+                time.sleep(warm_up)
+            for node in self.nodes.values() if quota else ():
+                quotas.enter_context(cpu_quota(node.pid, quota))
+            time.sleep(settling + (warm_up if load == "expiry" else 0))
+            before = self._counters(proxy)
+            time.sleep(self._options.seconds)
+            used = {name: value - before[name] for name, value in self._counters(proxy).items()}
+            quotas.close()
+            errors = used.pop("errors") + running.result()["failed"] + running.result()["refused"]
+        seconds, served = used.pop("seconds"), used.pop("served")
+        if not served:
             raise SystemExit(f"{self.binary}, {self.name}: no request succeeded")
-        cpu = {name: seconds * 1e6 / served for name, seconds in used.items()}
+        cpu = {name: value * 1e6 / served for name, value in used.items()}
         nodes = [cpu[name] for name in self.nodes]
-        return {"rate": served / load["seconds"], **cpu, "database": sum(nodes), "busiest": max(nodes),
-                "errors": errors}
+        return {"rate": served / seconds, **cpu, "database": sum(nodes), "errors": errors}
+
+    def _counters(self, proxy):
+        served = sum(proxy.metric("oncegate_requests_total", route="pay", outcome=outcome)
+                     for outcome in ("forwarded", "replayed"))
+        return {"served": served, "seconds": time.monotonic(), "errors": proxy.store_errors(),
+                "proxy": cpu_seconds(proxy.pid), **{name: cpu_seconds(node.pid) for name, node in self.nodes.items()}}
 
 
-def interleave(options, stores, clients, replays=False):
+def interleave(options, stores, *arguments):
     """Measures each store once per round. Returns one list of runs for each store."""
     results = [[] for _ in stores]
     for index, (store, runs) in itertools.product(range(options.rounds), zip(stores, results)):
-        runs.append(store.measure(clients, replays))
+        runs.append(store.measure(*arguments))
         progress(f"{store.binary}, {store.name}, round {index + 1}", runs[-1])
     return results
 
@@ -132,28 +152,27 @@ def details(title, store, runs):
 # --- Capacity
 
 
-def capacity(options, binary, replays):
-    with contextlib.ExitStack() as stack:
-        stores = [stack.enter_context(Store(options, binary, workers)) for workers in (0, 2, 4)]
-        plain, two, four = results = interleave(options, stores, CLIENTS, replays)
-
-    def relative(title, runs, name, at_most, goal):
-        bounds = {} if replays else {"at_most": at_most, "goal": goal}
-        return Figure(f"{title} / plain", ratio(runs, name, plain, "database"), **bounds)
-
-    return [relative("2 workers: coordinator CPU", two, "coordinator", 0.2, 0.02),
-            relative("4 workers: coordinator CPU", four, "coordinator", 0.2, 0.02),
-            relative("2 workers: database CPU", two, "database", 3, 1.5),
-            relative("4 workers: CPU of the busiest node", four, "busiest", 0.9, 0.5),
-            *(figure for store, runs in zip(stores, results) for figure in details(store.name, store, runs))]
+def capacity(options, load):
+    for binary in options.binaries:
+        with contextlib.ExitStack() as stack:
+            stores = [stack.enter_context(Store(options, binary, workers)) for workers in (0, 1, 4)]
+            server, one, four = results = interleave(options, stores, CAPACITY_CLIENTS, load, options.quota)
+        to_server, to_one = ({"at_least": 1.5, "goal": 2}, {"at_least": 3, "goal": 3.6}) if load == "keys" else ({}, {})
+        yield [Figure("rate of 4 workers / one server", ratio(four, "rate", server, "rate"), **to_server),
+               Figure("rate of 4 workers / 1 worker", ratio(four, "rate", one, "rate"), **to_one),
+               *(figure for store, runs in zip(stores, results) for figure in details(store.name, store, runs))]
 
 
 def keys(options):
-    return [capacity(options, binary, replays=False) for binary in options.binaries]
+    return capacity(options, "keys")
 
 
 def replays(options):
-    return [capacity(options, binary, replays=True) for binary in options.binaries]
+    return capacity(options, "replays")
+
+
+def expiry(options):
+    return capacity(options, "expiry")
 
 
 # --- A hung worker
@@ -209,15 +228,16 @@ def plain(options):
 
 
 # A condition produces one list of figures for each binary.
-CONDITIONS = {condition.__name__: condition for condition in (keys, replays, hung, plain)}
+CONDITIONS = {condition.__name__: condition for condition in (keys, replays, expiry, hung, plain)}
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binaries", nargs="+", help="paths to oncegate; the first is the baseline for plain")
     parser.add_argument("--only", nargs="+", choices=CONDITIONS, default=list(CONDITIONS), help="conditions to run")
-    parser.add_argument("--shard-count", type=int, default=32, help="citus.shard_count (default: 32, as in Citus)")
-    parser.add_argument("--seconds", type=int, default=4, help="duration of each run; hung takes three times as long")
+    parser.add_argument("--partitions", type=int, help="citus.shard_count (default: as for any new store)")
+    parser.add_argument("--quota", type=float, default=0.15, help="cores for each node when measuring capacity")
+    parser.add_argument("--seconds", type=int, default=8, help="duration of each run; hung takes three times as long")
     parser.add_argument("--warm-up", type=int, default=3, help="seconds of load before each run")
     parser.add_argument("--rounds", type=int, default=3, help="number of runs of each case, except for hung")
     parser.add_argument("--smoke", action="store_true", help="run each case for one second, to test this script")
@@ -226,6 +246,8 @@ def main():
         options.seconds = options.warm_up = options.rounds = 1
     if not CITUS_BINDIR and options.only != ["plain"]:
         parser.error("all conditions except plain require ONCEGATE_TEST_CITUS_BINDIR")
+    if {"keys", "replays", "expiry"} & set(options.only) and not os.access(CPU_GROUPS / "cpu.cfs_quota_us", os.W_OK):
+        parser.error(f"keys, replays and expiry require write access to the cgroup v1 controller in {CPU_GROUPS}")
     for name in options.only:
         print_figures(name, options.binaries, list(CONDITIONS[name](options)))
 

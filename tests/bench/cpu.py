@@ -1,10 +1,14 @@
-"""Measures the CPU time of process trees, including children that have exited."""
+"""Measures and limits the CPU time of process trees."""
 
+import contextlib
 import glob
 import os
+import pathlib
 import resource
 
 TICK = os.sysconf("SC_CLK_TCK")
+CPU_GROUPS = pathlib.Path("/sys/fs/cgroup/cpu")
+QUOTA_PERIOD_US = 100_000  # The default of the kernel, Docker and Kubernetes.
 
 
 def _process_table():
@@ -20,18 +24,43 @@ def _process_table():
     return table
 
 
-def cpu_seconds(root):
-    """Returns the user and system time of the process `root` and all its descendants."""
-    table = _process_table()
-    total, members = 0, {root}
+def _family(table, root):
+    members = {root}
     changed = True
     while changed:
         children = {pid for pid, (parent, _) in table.items() if parent in members} - members
         changed = bool(children)
         members |= children
-    for pid in members:
-        total += table.get(pid, (0, 0))[1]
-    return total / TICK
+    return members
+
+
+def cpu_seconds(root):
+    """Returns the user and system time of the process `root` and all its descendants, including those that exited."""
+    table = _process_table()
+    return sum(table.get(pid, (0, 0))[1] for pid in _family(table, root)) / TICK
+
+
+@contextlib.contextmanager
+def cpu_quota(root, cores):
+    """Limits the process `root` and its descendants to `cores` during a `with` block. Needs root and cgroup v1."""
+    group = CPU_GROUPS / f"oncegate-bench-{root}"
+
+    def move(pids, target):
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                (target / "cgroup.procs").write_text(str(pid))
+
+    group.mkdir()
+    try:
+        (group / "cpu.cfs_period_us").write_text(str(QUOTA_PERIOD_US))
+        (group / "cpu.cfs_quota_us").write_text(str(round(cores * QUOTA_PERIOD_US)))
+        move([root], group)  # Later children inherit the group.
+        move(_family(_process_table(), root), group)
+        yield
+    finally:
+        while pids := (group / "cgroup.procs").read_text().split():
+            move(pids, CPU_GROUPS)
+        group.rmdir()
 
 
 def children_cpu_seconds():

@@ -4,6 +4,7 @@
 #include <boost/asio/bind_cancellation_slot.hpp>
 #include <boost/asio/cancellation_signal.hpp>
 
+#include "store/connection_pool.hpp"
 #include "support/catch.hpp"
 #include "support/store/memory_backend.hpp"
 #include "support/store/stores.hpp"
@@ -360,6 +361,19 @@ TEST_CASE("the next batch starts on another connection while a slow one is runni
     run_until(client, [&] { return database.blocked_calls() == 2; });
     database.resume();
     run_until(client, [&] { return claims.size() == 40; });
+}
+
+TEST_CASE("each slow batch lengthens the wait of the next one, unless that batch is full") {
+    using namespace std::chrono_literals;
+    MemoryDatabase database;
+    boost::asio::io_context io;
+    store::ConnectionPool pool(8, [&] { return database.connect(io.get_executor()); });
+    const store::Instant start{1h};
+    pool.start_batch(1000, start);
+    const auto after_one = pool.next_batch_at(false);
+    pool.start_batch(1000, start);
+    CHECK(pool.next_batch_at(false) > after_one);
+    CHECK(pool.next_batch_at(true) == after_one);
 }
 
 TEST_CASE("a locked call is retried, and later calls for its record wait for it") {

@@ -80,6 +80,13 @@ class Placement(CitusCase):
         self.assert_replay_of(first, self.retry_while_in_flight(lambda: proxy.post("locked", BODY)))
 
 
+class DefaultPartitions(CitusCase):
+    cluster_options = {"workers": 3, "shard_count": None}
+
+    def test_new_store_has_two_partitions_for_each_worker(self):
+        self.assertEqual([len(self.partitions_on(worker)) for worker in self.cluster.workers], [2, 2, 2])
+
+
 class Passwords(CitusCase):
     cluster_options = {"passwords": True}
 
@@ -107,7 +114,12 @@ class MigrateFrom(CitusCase):
         config = {**self.config(self.app), "store": target, "server": {"listeners": [{"bind": "127.0.0.1:1"}]}}
         path.write_text(json.dumps(config), encoding="utf-8")
         schema = ["--from-schema", source["schema"]] if "schema" in source else []
-        result = run_command("migrate", "-c", path, "--from", source["url"], *schema, seconds=120)
+
+        def attempt():
+            result = run_command("migrate", "-c", path, "--from", source["url"], *schema, seconds=120)
+            return None if "the source is in use" in result.stderr else result
+
+        result = wait_until(attempt, "the lease of the stopped instance expires", 60, 1)
         self.assertEqual(result.returncode, 0, result)
 
     def check_round_trip(self, source):

@@ -24,6 +24,9 @@ constexpr milliseconds reconnect_delay{200};
 /// doubles after each failure, up to store.timeout, so that a slow connection eventually succeeds.
 constexpr milliseconds first_reconnect_timeout{250};
 
+/// How long a connection keeps a LockWait other than the normal one.
+constexpr milliseconds lock_wait_period{5'000};
+
 RecordId random_id() {
     std::random_device random;
     RecordId id{};
@@ -119,12 +122,16 @@ class PgBackend final : public Backend, private QueryRunner {
         if (!connected) co_return std::vector<CallResult>(batch.size(), connected.error());
         const auto placement = setup_->placement.get();
         PgBatch execution(batch, strategy_, placement ? placement->schemas : std::span<const std::string>());
+        if (base::SteadyClock::now() > lock_wait_until_) lock_wait_ = LockWait::normal;
+        execution.set_lock_wait(lock_wait_, setup_->timeout / 4);
         while (execution.has_work()) {
             const auto transactions = execution.next_round();
             const auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
             execution.handle_replies(replies);
             if (!connection_) execution.fail_remaining(*first_error(replies));
         }
+        if (std::exchange(lock_wait_, execution.lock_wait()) != execution.lock_wait())
+            lock_wait_until_ = base::SteadyClock::now() + lock_wait_period;
         auto results = execution.results();
         strategy_ = next_strategy(results, strategy_);
         co_return results;
@@ -344,7 +351,9 @@ class PgBackend final : public Backend, private QueryRunner {
     std::chrono::microseconds latency_{};
     RecordId probe_id_ = random_id();                       ///< Replaced after a failed probe, which may still lock it.
     ClaimStrategy strategy_ = ClaimStrategy::insert_first;  ///< For the next batch.
-    unsigned failures_ = 0;                                 ///< Consecutive failures.
+    LockWait lock_wait_ = LockWait::normal;
+    base::SteadyClock::time_point lock_wait_until_;
+    unsigned failures_ = 0;  ///< Consecutive failures.
     steady_clock::time_point retry_at_;
     StoreError last_error_;
 };

@@ -140,7 +140,7 @@ PgBatch::Stage PgBatch::stage(std::size_t index) const {
 
 /// Forms up to three shared transactions: plain claims and completions, reads, and the remaining writes. Each one
 /// inserts first and locks existing rows afterwards, both in ID order, so that instances do not deadlock. On Citus, it
-/// does so for one partition after another, and with one statement for each write.
+/// does so for one partition after another.
 std::vector<PgTransaction> PgBatch::next_round() {
     const auto transaction_of = [](Stage value) { return static_cast<int>(value) / 2; };
     const auto is_alone = [this](std::size_t index) { return progress_[index].isolated || progress_[index].is_trial; };
@@ -153,13 +153,13 @@ std::vector<PgTransaction> PgBatch::next_round() {
             is_alone(index), transaction_of(step_stage), progress_[index].partition, step_stage, id(index));
     });
 
+    sent_wait_ = lock_wait_;
     Stage previous{};
     for (const auto& [current, index] : steps) {
         if (sent_.empty() || is_alone(index) || transaction_of(current) != transaction_of(previous))
             sent_.emplace_back();
         auto& jobs = sent_.back();
-        const bool can_share = partitions_.empty() ? current <= Stage::lookups : current == Stage::lookups;
-        if (jobs.empty() || current != previous || !can_share ||
+        if (jobs.empty() || current != previous || current > Stage::lookups ||
             progress_[index].partition != progress_[jobs.back().indexes.front()].partition)
             jobs.emplace_back();
         jobs.back().indexes.push_back(index);
@@ -171,6 +171,8 @@ std::vector<PgTransaction> PgBatch::next_round() {
         auto& transaction = transactions[position];
         transaction.rolls_back = progress_[sent_[position].front().indexes.front()].is_trial;
         if (transaction.rolls_back) transaction.queries.push_back(make_query(Sql::shorten_lock_timeout));
+        if (!transaction.rolls_back && lock_wait_ == LockWait::extended)
+            transaction.queries.push_back(make_query(Sql::extend_lock_timeout, extended_wait_));
         std::size_t next_query = 0;
         for (auto& job : sent_[position]) {
             add_queries(job, transaction.queries);
@@ -195,9 +197,9 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
     const auto job_stage = stage(first);
     job.result_query = queries.size();
     if (job_stage == Stage::claims) {
-        queries.push_back(claim_query(operations<Claim>(job)));
+        queries.push_back(claim_query(operations<Claim>(job), !partitions_.empty()));
     } else if (job_stage == Stage::completions) {
-        queries.push_back(complete_query(operations<Complete>(job)));
+        queries.push_back(complete_query(operations<Complete>(job), !partitions_.empty()));
     } else if (job_stage == Stage::lookups) {
         std::vector<RecordId> ids;
         for (const auto index : job.indexes) ids.push_back(id(index));
@@ -374,12 +376,16 @@ void PgBatch::handle_error(std::span<const Job> jobs, const PgReply& reply) {
     const auto failed = std::ranges::find_if(jobs, [&](const Job& job) { return job.end_query > reply.failed_query; });
     const auto action = recovery_action(error);
     const bool is_shared = jobs.size() > 1 || jobs.front().indexes.size() > 1;
+    const bool waits_longer = error.is_table_lock && is_shared && sent_wait_ == LockWait::normal;
+    if (waits_longer) lock_wait_ = LockWait::extended;
+    if (action == RecoveryAction::find_locked && sent_wait_ == LockWait::extended)
+        lock_wait_ = LockWait::never_extended;
     for (const auto& job : jobs) {
         // A response should still be recorded if, for example, a claim in its transaction was cancelled.
         const bool is_unaffected = action == RecoveryAction::fail && failed != jobs.end() && &job != &*failed;
         for (const auto index : job.indexes) {
             auto& progress = progress_[index];
-            if (action == RecoveryAction::retry && progress.retries++ < max_transaction_retries) {
+            if (waits_longer || (action == RecoveryAction::retry && progress.retries++ < max_transaction_retries)) {
                 pending_.push_back(index);
             } else if (action == RecoveryAction::find_locked && is_shared &&
                        progress.trials++ < max_transaction_retries) {

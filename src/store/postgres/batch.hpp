@@ -22,11 +22,27 @@ enum class ClaimStrategy : std::uint8_t { insert_first, lookup_first };
 /// outage, nearly all keys exist and starting with the lookup halves the work.
 ClaimStrategy next_strategy(const std::vector<CallResult>& results, ClaimStrategy previous);
 
+/// How long statements wait for a lock. The wait is normally short, so that a locked record does not delay its batch.
+/// A server that lacks CPU time, however, often suspends a session while it extends a table. Searching for a locked
+/// record would then multiply the load.
+enum class LockWait : std::uint8_t {
+    normal,
+    extended,        ///< A wait for a table has timed out.
+    never_extended,  ///< An extended wait has timed out too, so the lock is held for another reason.
+};
+
 class PgBatch {
  public:
     /// `partitions` has the schemas of a Citus store. It and `batch` must outlive this object.
     explicit PgBatch(Batch& batch, ClaimStrategy strategy = ClaimStrategy::insert_first,
                      std::span<const std::string> partitions = {});
+
+    /// Sets the state that an earlier batch left, and the length of an extended wait.
+    void set_lock_wait(LockWait state, milliseconds extended) {
+        lock_wait_ = state;
+        extended_wait_ = extended;
+    }
+    LockWait lock_wait() const { return lock_wait_; }
 
     /// Returns whether another round is needed.
     bool has_work() const { return !pending_.empty(); }
@@ -102,6 +118,9 @@ class PgBatch {
     std::vector<std::size_t> pending_;
     std::vector<std::vector<Job>> sent_;  ///< The jobs of each transaction in the current round.
     std::vector<CallResult> results_;
+    LockWait lock_wait_ = LockWait::normal;
+    LockWait sent_wait_ = LockWait::normal;  ///< The state at the start of the current round.
+    milliseconds extended_wait_{0};
 };
 
 }  // namespace oncegate::store

@@ -49,13 +49,14 @@ PgQuery bind_batch(Sql batch, const std::vector<const Op*>& operations) {
 
 }  // namespace
 
-PgQuery claim_query(const std::vector<const Claim*>& claims) {
-    if (claims.size() > 1) return bind_batch(Sql::claim_batch, claims);
+PgQuery claim_query(const std::vector<const Claim*>& claims, bool in_partition) {
+    if (claims.size() > 1) return bind_batch(in_partition ? Sql::claim_partition : Sql::claim_batch, claims);
     return bind_tuple(Sql::claim, parameter_values(*claims.front()));
 }
 
-PgQuery complete_query(const std::vector<const Complete*>& completions) {
-    if (completions.size() > 1) return bind_batch(Sql::complete_batch, completions);
+PgQuery complete_query(const std::vector<const Complete*>& completions, bool in_partition) {
+    if (completions.size() > 1)
+        return bind_batch(in_partition ? Sql::complete_partition : Sql::complete_batch, completions);
     return bind_tuple(Sql::complete, parameter_values(*completions.front()));
 }
 

@@ -1,6 +1,6 @@
 #pragma once
-// Binds claims and completions to their statements. One operation uses the single-row statement, which is cheaper and
-// whose plans Citus can reuse. Several use the batch statement and must be sorted by ID.
+// Binds claims and completions to their statements. One operation uses the single-row statement, which is cheaper.
+// Several use a batch statement and must be sorted by ID.
 
 #include <vector>
 
@@ -9,8 +9,9 @@
 
 namespace oncegate::store {
 
-PgQuery claim_query(const std::vector<const Claim*>& claims);
-PgQuery complete_query(const std::vector<const Complete*>& completions);
+/// `in_partition` selects the batch statement for Citus.
+PgQuery claim_query(const std::vector<const Claim*>& claims, bool in_partition = false);
+PgQuery complete_query(const std::vector<const Complete*>& completions, bool in_partition = false);
 
 /// Appends statements after which a successful commit proves that the synchronous standbys have everything that the
 /// preceding statements read about the record `id`. A read alone does not prove that: a commit becomes visible without

@@ -14,13 +14,19 @@ DO $$
 DECLARE
     names   text[] := '{}';
     name    text;
+    total   integer;
     skew_ms bigint := 0;
 BEGIN
     IF EXISTS (SELECT FROM pg_extension WHERE extname = 'citus') THEN
         -- Citus requires one connection per worker in a transaction that also creates types and functions.
         SET LOCAL citus.multi_shard_modify_mode = 'sequential';
         skew_ms := coalesce(nullif(current_setting('oncegate.clock_skew_ms', true), ''), '5000');
-        FOR number IN 0..current_setting('citus.shard_count')::integer - 1 LOOP
+        -- A batch needs separate statements for each partition, so Citus's default of 32 is too high for few workers.
+        SELECT CASE source WHEN 'default' THEN greatest(2 * workers, 4) ELSE setting::integer END INTO total
+        FROM pg_settings, (SELECT count(*) AS workers FROM pg_dist_node
+                           WHERE noderole = 'primary' AND shouldhaveshards AND groupid <> 0) AS cluster
+        WHERE pg_settings.name = 'citus.shard_count';
+        FOR number IN 0..total - 1 LOOP
             name := format('%s_p%s', current_schema(), number);
             IF octet_length(name) > 63 THEN
                 RAISE EXCEPTION 'store.schema is too long for the partition name %', name;

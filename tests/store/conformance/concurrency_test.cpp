@@ -89,6 +89,41 @@ TEST_CASE("one queued claim for a key succeeds and the others return its record"
     CHECK(lost == 99);
 }
 
+TEST_CASE("each completion of a batch has its own token, state and response") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    constexpr std::uint32_t ids = 48;
+    const auto body = [](std::uint32_t number) { return std::string(number * 400, static_cast<char>('A' + number)); };
+    const auto is_stale = [](std::uint32_t number) { return number % 5 == 1; };
+    const auto has_response = [](std::uint32_t number) { return number % 7 != 2; };
+    std::vector<store::Complete> completions;
+    for (std::uint32_t number = 0; number < ids; ++number) {
+        const auto claim = make_claim(make_id(number));
+        require_claimed(client.claim(claim));
+        auto& completion = completions.emplace_back(make_completion(make_token(claim), body(number)));
+        if (is_stale(number)) completion.token.owner[0] ^= 1;
+        if (!has_response(number)) completion = {completion.token, State::not_replayable, nullptr, {}};
+    }
+    std::map<std::uint32_t, store::StoreResult<WriteResult>> results;
+    for (std::uint32_t number = 0; number < ids; ++number) {
+        boost::asio::co_spawn(client.io, client.store->execute(completions[number]),
+                              [&, number](const std::exception_ptr&, store::StoreResult<WriteResult> result) {
+                                  results.emplace(number, std::move(result));
+                              });
+    }
+    client.io.restart();
+    while (results.size() < ids) client.io.run_one();
+
+    for (const auto& [number, result] : results) {
+        INFO("record " << number);
+        CHECK(write_status(result) == (is_stale(number) ? WriteResult::stale : WriteResult::applied));
+        const auto record = require_record(client.lookup(make_id(number)));
+        const auto finished = has_response(number) ? State::completed : State::not_replayable;
+        REQUIRE(record.state == (is_stale(number) ? State::in_flight : finished));
+        if (record.state == State::completed) CHECK(record.response->body == body(number));
+    }
+}
+
 TEST_CASE("records stay consistent under concurrent claims and completions") {
     const auto sut = make_store(GENERATE(values(every_store)));
     constexpr std::uint32_t ids = 40;

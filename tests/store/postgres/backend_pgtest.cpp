@@ -385,6 +385,30 @@ TEST_CASE("commits are durable even if synchronous_commit is off by default") {
         CHECK(require_record(client.lookup(make_id(number))).attempt == 1);
 }
 
+TEST_CASE("a batch waits for a lock on a table instead of searching for a locked record") {
+    auto& server = PostgresServer::shared();
+    const auto schema = new_schema();
+    const auto database = open(server, 60s, schema);
+    REQUIRE(database->migrate().has_value());
+    Client client(*database);
+    require_claimed(client.claim(make_claim(make_id(100))));
+    store::PgConn holder(PQconnectdb(server.url().c_str()));
+    const store::PgResult locked(PQexec(holder.get(), ("BEGIN; LOCK " + schema + ".records IN SHARE MODE").c_str()));
+    REQUIRE(PQresultStatus(locked.get()) == PGRES_COMMAND_OK);
+
+    std::vector<ClaimResult> results;
+    start_claims(client, 0, 8, results);
+    const auto deadline = Clock::now() + 10s;
+    client.io.restart();
+    while (server.query("SELECT 1 FROM pg_locks WHERE waitstart < now() - interval '200 ms'").empty()) {
+        REQUIRE(Clock::now() < deadline);
+        client.io.poll();
+    }
+    holder.reset();
+    run_until(client, [&] { return results.size() == 8; });
+    for (const auto& result : results) require_claimed(result.outcome);
+}
+
 TEST_CASE("an operation that the database rejects does not fail the rest of its batch") {
     auto& server = PostgresServer::shared();
     const auto schema = new_schema();

@@ -192,6 +192,29 @@ TEST_CASE("after a lock timeout, trial runs find the locked record and the other
     CHECK(require_error(results, 1).certainty == Certainty::not_applied);
 }
 
+TEST_CASE("after a timeout on a table lock, the whole transaction is repeated once with a longer wait") {
+    const auto table_lock = [] {
+        auto reply = error_reply("55P03");
+        reply.error->is_table_lock = true;
+        return make_replies(std::move(reply));
+    };
+    Batch batch = {make_claim(1), make_claim(2)};
+    PgBatch run(batch);
+    run.next_round();
+    run.handle_replies(table_lock());
+    REQUIRE(describe(run.next_round()) == "extend_lock_timeout claim_batch");
+    SECTION("the lock is released") {
+        run.handle_replies(make_replies(committed({Rows(), Rows{claimed_row(1), claimed_row(2)}})));
+        CHECK(std::ranges::all_of(run.results(), is_claimed));
+        CHECK(run.lock_wait() == LockWait::extended);
+    }
+    SECTION("the table stays locked") {
+        run.handle_replies(table_lock());
+        CHECK(describe(run.next_round()) == "shorten_lock_timeout claim | shorten_lock_timeout claim");
+        CHECK(run.lock_wait() == LockWait::never_extended);
+    }
+}
+
 TEST_CASE("a claim fails instead of replaying the record of another key with the same short ID") {
     auto claim = make_claim(1);
     claim.id.back() = 2;
@@ -348,16 +371,16 @@ std::string partitions_of(const PgTransaction& transaction) {
     return text;
 }
 
-TEST_CASE("on Citus, writes share a transaction but no statement, and lookups share one for each partition") {
+TEST_CASE("on Citus, claims, completions and lookups share one statement each for each partition") {
     Batch batch = {make_claim(3),      make_claim(2),      make_claim(1),
                    make_completion(4), make_completion(5), Lookup{make_id(7)},
                    Lookup{make_id(8)}, Lookup{make_id(9)}, Release{fencing_token(11)}};
     PgBatch run(batch, ClaimStrategy::insert_first, two_partitions);
     const auto round = run.next_round();
     REQUIRE(describe(round) ==
-            "claim complete claim claim complete | lookup lookup_batch | "
+            "claim complete claim_partition complete | lookup lookup_batch | "
             "release delete_orphaned_requests delete_orphaned_chunks");
-    CHECK(partitions_of(round[0]) == "even even odd odd odd");
+    CHECK(partitions_of(round[0]) == "even even odd odd");
     CHECK(partitions_of(round[1]) == "even odd");
     CHECK(partitions_of(round[2]) == "odd odd odd");
 }

@@ -31,8 +31,10 @@ constexpr const char* sample = "Sample Scan";
 const std::map<Sql, Expectation> expectations = {
     {Sql::claim, {"bytea, bytea, text, bytea, text, int8, int8, int8, bytea, bytea"}},
     {Sql::claim_batch, {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[], bytea[], bytea[]"}},
+    {Sql::claim_partition, {"bytea[], bytea[], text[], bytea[], text[], int8[], int8[], int8[], bytea[], bytea[]"}},
     {Sql::complete, {"bytea, bytea, int8, text, text, bool, int8, int8, bytea, bytea"}},
     {Sql::complete_batch, {"bytea[], bytea[], int8[], text[], text[], bool[], int8[], int8[], bytea[], bytea[]"}},
+    {Sql::complete_partition, {"bytea[], bytea[], int8[], text[], text[], bool[], int8[], int8[], bytea[], bytea[]"}},
     {Sql::lookup, {"bytea"}},
     {Sql::lookup_batch, {"bytea[], bool"}},
     {Sql::take_over, {"bytea, bytea, bytea, text, int8, int8"}},

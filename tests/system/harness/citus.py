@@ -23,13 +23,14 @@ NODE_SETTINGS = [
 class CitusCluster:
     """A coordinator and `workers` workers, each of which is a Postgres object.
 
-    `shard_count` is also the number of partitions of a new store. `settings` lists name=value strings for all nodes.
+    `shard_count` is the number of partitions of a new store, or None for the default. `settings` lists name=value
+    strings for all nodes.
     If `passwords` is true, every connection requires SCRAM authentication, and `url` names a role that is not a
     superuser."""
 
     def __init__(self, workers=2, shard_count=4, settings=(), passwords=False):
         self._initial_workers = workers
-        self._settings = [*NODE_SETTINGS, f"citus.shard_count={shard_count}", *settings]
+        self._settings = [*NODE_SETTINGS, *([f"citus.shard_count={shard_count}"] if shard_count else []), *settings]
         self._passwords = passwords
         self._servers = []
         self.coordinator = None

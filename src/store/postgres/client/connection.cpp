@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "base/clock.hpp"
+#include "base/text/ascii.hpp"
 #include "net/resolver.hpp"
 
 namespace oncegate::store {
@@ -27,6 +28,11 @@ PgError read_pg_error(const PgResult& result) {
     const char* raised_in = PQresultErrorField(result.get(), PG_DIAG_SOURCE_FUNCTION);
     error.is_statement_outdated =
         error.sqlstate == "0A000" && raised_in != nullptr && raised_in == std::string_view("RevalidateCachedQuery");
+    // In every language, the context of a wait for a row has the row's position, such as "(12,3)".
+    const auto context = pg_message(PQresultErrorField(result.get(), PG_DIAG_CONTEXT));
+    const auto starts_position = [](char first, char second) { return first == '(' && base::is_digit(second); };
+    error.is_table_lock =
+        error.sqlstate == "55P03" && std::ranges::adjacent_find(context, starts_position) == context.end();
     return error;
 }
 

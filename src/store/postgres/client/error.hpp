@@ -28,6 +28,8 @@ struct PgError {
     /// A type in the result of the prepared statement was created again, as in a restore. It must be prepared again.
     bool is_statement_outdated = false;
     bool in_partition = false;  ///< The transaction used a partition of a Citus store.
+    /// A lock timeout occurred without a wait for a particular row, for example while a table was being extended.
+    bool is_table_lock = false;
 };
 
 RecoveryAction recovery_action(const PgError& error);

@@ -19,14 +19,17 @@ enum class Sql : std::uint8_t {
     list_partitions,
     identify_holder,
     shorten_lock_timeout,
+    extend_lock_timeout,
     set_timeout,
     commit_asynchronously,
 
     // records/
     claim,
     claim_batch,
+    claim_partition,
     complete,
     complete_batch,
+    complete_partition,
     lookup,
     lookup_batch,
     take_over,
