@@ -82,7 +82,6 @@ class TcpPeer final : public PeerSocket {
     TcpPeer(int descriptor, const SocketAddress& local, const SocketAddress& remote) : descriptor_(descriptor) {
         request_.sdiag_family = static_cast<std::uint8_t>(local.any.sa_family);
         request_.sdiag_protocol = IPPROTO_TCP;
-        request_.idiag_ext = 1U << (INET_DIAG_INFO - 1);
         auto& id = request_.id;
         std::ranges::fill(id.idiag_cookie, INET_DIAG_NOCOOKIE);
         id.idiag_sport = remote.v4.sin_port;  // The port has the same offset in both address families.
@@ -101,8 +100,8 @@ class TcpPeer final : public PeerSocket {
     bool has_unread(std::uint64_t bytes_written) const override {
         // The kernel samples the receive queue before the byte count. If the data arrives in between, one reply
         // describes it as read. The queue in the next reply is reliable.
-        if (reports_unread(bytes_written)) return true;
-        return reports_unread(bytes_written);
+        const bool had_arrived = bytes_arrived_ >= bytes_written;
+        return reports_unread(bytes_written) || (!had_arrived && reports_unread(bytes_written));
     }
 
     bool is_queued() const override {
@@ -113,15 +112,18 @@ class TcpPeer final : public PeerSocket {
  private:
     bool reports_unread(std::uint64_t bytes_written) const {
         constexpr std::size_t bytes_received_offset = 128;  // In the kernel's tcp_info; glibc's version is shorter.
-        const auto reply = sock_diag.query(request_);
+        auto request = request_;
+        if (bytes_arrived_ < bytes_written) request.idiag_ext = 1U << (INET_DIAG_INFO - 1);
+        const auto reply = sock_diag.query(request);
         const auto peer = open_socket(reply);
         // A socket leaves the established state before it sends its FIN or reset. Until that arrives, the caller would
         // take the connection for open and its data for read.
         if (!peer) return !has_received_close();
-        if (peer->idiag_state == TCP_SYN_RECV || peer->idiag_rqueue > 0) return true;
+        if (peer->idiag_state == TCP_SYN_RECV) return true;
         // The receive queue is also empty if a busy kernel has not delivered the data yet.
         const auto info = diag_attribute(reply, sizeof(inet_diag_msg), INET_DIAG_INFO);
-        return struct_at<std::uint64_t>(info, bytes_received_offset).value_or(bytes_written) < bytes_written;
+        bytes_arrived_ = struct_at<std::uint64_t>(info, bytes_received_offset).value_or(bytes_written);
+        return peer->idiag_rqueue > 0 || bytes_arrived_ < bytes_written;
     }
 
     bool has_received_close() const {
@@ -138,6 +140,7 @@ class TcpPeer final : public PeerSocket {
 
     int descriptor_;
     inet_diag_req_v2 request_{};
+    mutable std::uint64_t bytes_arrived_ = 0;  ///< According to the last reply.
 };
 
 class UnixPeer final : public PeerSocket {

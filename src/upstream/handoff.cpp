@@ -25,6 +25,11 @@ Task<HandoffResult> wait_until_read(PooledConnection& connection, HandoffTimeout
     const auto position = waits.started++;
     auto result = HandoffResult::ready;
     Timer timer(socket.executor());
+    if (position > waits.finished) {
+        // The server has not read an earlier request yet, so a check would only cost CPU time.
+        timer.expires_at(start + std::chrono::microseconds(100));
+        co_await timer.async_wait(use_task);
+    }
     while (result == HandoffResult::ready && peer.has_unread(socket.bytes_written())) {
         const auto now = base::SteadyClock::now();
         if (now < deadline) {

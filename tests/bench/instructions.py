@@ -90,14 +90,18 @@ def pass_through(_key):
     return request_bytes("GET", "/plain")
 
 
+def pass_through_post(key):
+    return request_bytes("POST", "/plain", [("Content-Type", "application/json")], f'{{"order":"{key}"}}'.encode())
+
+
 def post(key):
     return request_bytes("POST", "/pay", keyed(f'"{key}"'), BODY)
 
 
 # Each case has a name, a function that returns one request, and whether the response must be a replay. The cases of a
 # round use the same keys, so their order matters: the first replay reads the store and fills the response cache.
-CASES = (("pass-through", pass_through, False), ("new key", post, False), ("first replay", post, True),
-         ("cached replay", post, True))
+CASES = (("pass-through", pass_through, False), ("pass-through POST", pass_through_post, False),
+         ("new key", post, False), ("first replay", post, True), ("cached replay", post, True))
 
 
 def expect_response(proxy, connection, name, replayed):
@@ -169,7 +173,8 @@ def measure(store, kind, count, options, directory, upstream):
             own = tempfile.mkdtemp(dir=directory)
             url = server.new_database() if store == "postgres" else f"sqlite:{own}/bench.db"
             # Valgrind is too slow for the default timeout on a busy machine.
-            proxy = kind(own, configuration(upstream, {"url": url, "timeout": "10s"}), binary)
+            # The default handoff polls the upstream's socket, so its counts would depend on timing.
+            proxy = kind(own, configuration(upstream, {"url": url, "timeout": "10s"}, handoff="reuse"), binary)
             try:
                 results.append(count(proxy.start(), options, f"{number}-{store}"))
             finally:

@@ -1,5 +1,6 @@
 -- A wrk script that generates requests and prints a one-line JSON summary. The arguments select a mode:
 --   get PATH             Repeat the same GET request.
+--   post PATH            Send POST requests without a key, each with another body.
 --   spread PATH KEYS     Cycle through KEYS paths of the form PATH/N.
 --   first PREFIX         Send each POST with a new key.
 --   replay PREFIX KEYS   Send POST requests that cycle through KEYS keys.
@@ -25,6 +26,12 @@ end
 
 local function keyed_request(number) return before_key .. id .. "-" .. number .. after_key end
 
+local function plain_post(number)
+  local body = '{"amount":' .. number .. ',"currency":"eur"}'
+  return "POST " .. name .. " HTTP/1.1\r\nHost: bench.example\r\nContent-Type: application/json\r\nContent-Length: " ..
+      #body .. "\r\n\r\n" .. body
+end
+
 local function mixed()
   if sent % 10 < 7 or fresh == 0 then
     fresh = fresh + 1
@@ -36,6 +43,7 @@ end
 function request()
   if mode == "get" then return plain end
   sent = sent + 1
+  if mode == "post" then return plain_post(sent) end
   if mode == "spread" then return before_path .. "/" .. sent % count .. after_path end
   if mode == "first" then return keyed_request(sent) end
   if mode == "replay" then return before_key .. sent % count .. after_key end

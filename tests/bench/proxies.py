@@ -9,7 +9,7 @@ from harness.proxy import Oncegate
 INITIAL_SECONDS = 1  # record_keys() doubles this duration until all keys are recorded.
 
 
-def configuration(upstream, store, threads=1, ttl="1h", handoff="reuse", protocol=None, listeners=(), lease="60s",
+def configuration(upstream, store, threads=1, ttl="1h", handoff="auto", protocol=None, listeners=(), lease="60s",
                   slow_upstream=None):
     """Returns a configuration with a keyed route (POST /pay) and a pass-through route.
 
@@ -30,7 +30,7 @@ def configuration(upstream, store, threads=1, ttl="1h", handoff="reuse", protoco
 class Proxy:
     """Oncegate with the benchmark configuration. Like Nginx, it has `pid`, `port` and `stop`."""
 
-    def __init__(self, directory, upstream, name, store, threads=1, ttl="1h", handoff="reuse", protocol=None, tls=None,
+    def __init__(self, directory, upstream, name, store, threads=1, ttl="1h", handoff="auto", protocol=None, tls=None,
                  **settings):
         """`protocol` is the upstream's protocol. `tls` holds the paths of a certificate and its key for `port`."""
         tls_port = tls and free_port()

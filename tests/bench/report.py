@@ -16,13 +16,11 @@ class Target:
     """A bound on the median ratio of a case to its baseline.
 
     `bound` is a maximum, or a minimum if `at_least` is set. `goal` is a stricter bound that is only reported.
-    `default` is the same case with the default handoff. Its ratio is reported, but the bound does not apply to it.
     """
 
-    def __init__(self, name, case, column, baseline, bound, at_least=False, goal=None, default=None):
+    def __init__(self, name, case, column, baseline, bound, at_least=False, goal=None):
         self.name, self.bound, self.at_least, self.goal = name, bound, at_least, goal
         self._case, self._column, self._baseline = case, column, baseline
-        self._default = default
 
     def _ratio(self, case):
         baseline = self._baseline.column(self._column)
@@ -34,8 +32,7 @@ class Target:
         missed_by = self.bound / ratio if self.at_least else ratio / self.bound
         verdict = "met" if is_met else f"missed by {100 * (missed_by - 1):.0f}%"
         bound = f"{'>=' if self.at_least else '<='} {self.bound:g}" + (f", goal {self.goal:g}" if self.goal else "")
-        default = f"{self._ratio(self._default):.2f}" if self._default else ""
-        return f"| {self.name} | {self._baseline.name} | {bound} | {ratio:.2f} | {verdict} | {default} |"
+        return f"| {self.name} | {self._baseline.name} | {bound} | {ratio:.2f} | {verdict} |"
 
 
 def _cell(value, spec):
@@ -51,7 +48,7 @@ def print_cases(cases):
 
 
 def print_targets(targets):
-    print("\n| measurement | baseline | target | result | | default handoff |\n|---|---|---:|---:|---|---:|")
+    print("\n| measurement | baseline | target | result | |\n|---|---|---:|---:|---|")
     for target in targets:
         print(target.row())
 

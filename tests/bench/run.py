@@ -62,11 +62,11 @@ class Bench:
     def on_sqlite(self):
         return self.proxy("sqlite", {"url": f"sqlite:{self.directory}/bench.db"})
 
-    def on_postgres(self, mode="reuse"):
+    def on_postgres(self, mode="auto"):
         """Returns the proxy with the handoff mode `mode`. Each mode has its own database."""
         return self._servers.get(mode) or self.proxy(mode, {"url": self.cluster().new_database()}, handoff=mode)
 
-    def first_seen(self, clients, mode="reuse"):
+    def first_seen(self, clients, mode="auto"):
         """Returns the case for new keys on PostgreSQL. Groups that pass the same arguments share one case."""
         name = f"first seen, PostgreSQL, {count(clients)}, handoff {mode}"
         existing = next((case for case in self.cases if case.name == name), None)
@@ -90,8 +90,8 @@ def count(clients):
 
 def cpu(bench):
     """Adds the three main cases, each directly after its nginx baseline."""
-    same_work = bench.load("nginx, the same work", bench.nginx("same-work", SAME_WORK), ["get", "/plain"])
-    plain = bench.load("pass-through", bench.on_sqlite(), ["get", "/plain"])
+    same_work = bench.load("nginx, the same work", bench.nginx("same-work", SAME_WORK), ["post", "/plain"])
+    plain = bench.load("pass-through", bench.on_sqlite(), ["post", "/plain"])
     bench.target("pass-through: proxy CPU", plain, "proxy", same_work, 1.0, goal=0.85)
     bare = bench.load("nginx, bare, the same POST", bench.nginx("bare", BARE), ["first", "r{}"])
     bench.target("first seen: proxy CPU", bench.first_seen(bench.options.connections), "proxy", bare, 2.8, goal=2.0)
@@ -122,9 +122,9 @@ def postgres(bench):
     """Adds the cases for new keys and concurrent duplicates on PostgreSQL."""
     clients = bench.options.connections
     naive = bench.add(PgBench("pgbench, claim and complete", bench.cluster(), CLAIM_AND_COMPLETE, clients))
-    first, default = bench.first_seen(clients), bench.first_seen(clients, "auto")
+    first = bench.first_seen(clients)
     storm = bench.load("duplicate storm, PostgreSQL", bench.on_postgres(), ["storm", "s{}"], bench.cluster(), kind=Storm)
-    bench.target(f"{count(clients)}: PostgreSQL CPU", first, "store", naive, 0.2, default=default)
+    bench.target(f"{count(clients)}: PostgreSQL CPU", first, "store", naive, 0.2)
     bench.target("duplicate storm: requests/s", storm, "rate", first, 1, at_least=True)
 
 
@@ -140,8 +140,8 @@ def replay(bench):
 def single(bench):
     """Adds the single-client cases, which cannot benefit from batching."""
     commits = bench.add(PgBench("pgbench, claim and complete, one client", bench.cluster(), CLAIM_AND_COMPLETE, 1))
-    first, default = bench.first_seen(1), bench.first_seen(1, "auto")
-    bench.target("one client: PostgreSQL CPU", first, "store", commits, 1.3, default=default)
+    first = bench.first_seen(1)
+    bench.target("one client: PostgreSQL CPU", first, "store", commits, 1.3)
 
 
 def sqlite(bench):

@@ -223,7 +223,7 @@ def distance(options):
 def throughput(options):
     with Servers() as servers:
         cluster, load = servers.cluster, (["first", "r{}"], CLIENTS, servers.upstream)
-        cases = [Recorded(binary, servers.proxy(binary, cluster.new_database(), "reuse"), *load, cluster)
+        cases = [Recorded(binary, servers.proxy(binary, cluster.new_database()), *load, cluster)
                  for binary in options.binaries]
         redis = servers.keep(redis_peer.Redis(servers.directory).start())
         nginx = servers.keep(redis_peer.NginxLua(servers.directory, servers.upstream.port, redis.port))
@@ -240,12 +240,13 @@ def throughput(options):
 
     for case in cases:
         yield [Figure("requests/s", case.median("rate")),
-               Figure("rate / first binary", math.nan if case is cases[0] else ratio(case, cases[0]), at_least=1.25),
+               Figure("rate / first binary", math.nan if case is cases[0] else ratio(case, cases[0])),
                Figure(f"requests/s of {peer.name}", peer.median("rate")),
-               Figure(f"rate / {peer.name}", ratio(case, peer), goal=2),
+               Figure(f"rate / {peer.name}", ratio(case, peer), at_least=1.3, goal=2),
                Figure("idle CPU, %", case.median("idle")), Figure("p99, ms", case.median("p99")),
                Figure("proxy CPU per key, us", case.median("proxy")),
-               Figure("database CPU per key, us", case.median("store"))]
+               Figure("database CPU per key, us", case.median("store")),
+               Figure("nginx CPU per key, us", peer.median("proxy")), Figure("Redis CPU per key, us", peer.median("store"))]
 
 
 # A condition yields one list of figures for each binary.

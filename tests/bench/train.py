@@ -52,17 +52,18 @@ class Training:
         print(f"{name}: {run['requests']} requests", flush=True)
 
     def run(self):
-        with self.proxy("reuse") as proxy:
+        with self.proxy("default") as proxy:
             proxy.record_keys("recorded", KEYS)
-            self.load("pass-through", proxy, GET, 4)
+            self.load("pass-through", proxy, GET, 2)
+            self.load("pass-through POST", proxy, ["post", "/plain"], 2)
             self.load("new key", proxy, ["first", "new"], 8)
             self.load("replay", proxy, REPLAY, 3)
             self.load("duplicates", proxy, ["storm", "storm"], 1, kind=Storm)
             self.load("new key, one client", proxy, ["first", "single"], 1, clients=1)
             self.load("HTTP/2", proxy, ("http", "/plain"), 1, kind=Http2Load)
-        with self.proxy("uncached", {"cache": {"size": 0}}, handoff="auto") as proxy:
+        with self.proxy("uncached", {"cache": {"size": 0}}, handoff="reuse") as proxy:
             proxy.record_keys("recorded", KEYS)
-            self.load("new key, default handoff", proxy, ["first", "new"], 2)
+            self.load("new key, no handoff", proxy, ["first", "new"], 2)
             self.load("replay from the store", proxy, REPLAY, 1)
         with self.proxy("sqlite", {"url": f"sqlite:{self.directory}/train.db"}, handoff="fresh") as proxy:
             self.load("new key, SQLite, new upstream connections", proxy, ["first", "new"], 2)
