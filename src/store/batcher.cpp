@@ -130,6 +130,8 @@ class Batcher {
     void fail_overdue() {
         const auto items = queue_.overdue(Clock::now());
         for (const auto& item : items) {
+            // A lock may have delayed this call too. Reporting an outage would let `store_down: pass` forward a retry.
+            if (item->queued_at <= locked_at_) item->met_lock = true;
             if (item->is_running && item->is_batched && !item->met_lock) is_reachable_ = false;
             auto error = timeout_error(*item);
             error.lacks_space = item->backlog_position && is_reachable_;
@@ -238,6 +240,7 @@ class Batcher {
             item->is_running = false;
             const auto* error = std::get_if<StoreError>(&results[index]);
             const bool is_locked = error != nullptr && error->kind == StoreError::Kind::locked;
+            if (is_locked) locked_at_ = Clock::now();
             if (is_locked && observer_ && queue_.retry_later(item, batch[index], Clock::now())) continue;
             queue_.done(*item);
             if (is_batched && error != nullptr && is_connection_error(*error)) is_reachable_ = false;
@@ -257,6 +260,7 @@ class Batcher {
     Timer timeout_timer_{executor_};
     Timer wake_timer_{executor_};  ///< Fires at `wake_at_`, when queued work may start.
     Instant wake_at_ = never;
+    Instant locked_at_ = Instant::min();  ///< When a call last failed because of a lock.
 };
 
 class BatchedStore final : public Store {

@@ -65,7 +65,9 @@ class CallQueue {
     bool push(const std::shared_ptr<Pending>& item, async::ClientId client, Instant now);
 
     bool has_runnable_operation() const;
-    bool has_full_batch() const { return operations_.size() + backlog_.size() >= limits_.batch_operations; }
+    bool has_full_batch() const {
+        return operations_.size() + backlog_.size() >= limits_.batch_operations || bytes_ >= limits_.batch_bytes;
+    }
     /// Returns the time from which take_background() has a result.
     Instant next_background_at() const;
     /// Returns the time at which the oldest unfinished call times out.

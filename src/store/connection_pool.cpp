@@ -70,8 +70,8 @@ bool ConnectionPool::is_usable(const Slot& slot) const {
 }
 
 /// Smaller batches cost the database more CPU time, so they are worthwhile only if the network causes much of the wait,
-/// or if a batch has stalled. If several are slow, the server is busy, and each further one waits longer for a full
-/// batch. The constants were chosen with tests/bench/shared_database.py and citus.py.
+/// or if a batch has stalled. If several batches are running, the server is busy, so the next one waits longer unless
+/// it is full. The constants were chosen with tests/bench/shared_database.py and citus.py.
 Instant ConnectionPool::next_batch_at(bool is_full) const {
     using namespace std::chrono_literals;
     const auto nearness = 1ms / std::clamp<std::chrono::microseconds>(latency_, 100us, 1ms);

@@ -39,7 +39,8 @@ class ConnectionPool {
     /// Returns true if `slot` may run more work. During an outage, one backend fails all calls.
     bool is_usable(const Slot& slot) const;
 
-    /// Returns the time from which another batch may overlap the running ones. `is_full` means that it cannot grow.
+    /// Returns the time from which another batch may overlap the running ones. `is_full` means that it has its maximum
+    /// size.
     Instant next_batch_at(bool is_full) const;
     void start_batch(std::size_t operations, Instant now);
     void end_batch(std::size_t operations, const Slot& slot);

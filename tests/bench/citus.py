@@ -70,13 +70,13 @@ class Store(contextlib.ExitStack):
             node.pause()
 
     @contextlib.contextmanager
-    def proxy(self, ttl="1h", **settings):
+    def proxy(self, ttl="1h", lease="60s", **settings):
         """Resumes the servers and runs a new proxy during a `with` block. `settings` are members of `store`."""
         for node in self.nodes.values():
             node.resume()
         os.environ["ONCEGATE_BIN"] = os.path.abspath(self.binary)
         proxy = Proxy(self._directory, self._upstream, f"proxy-{next(self._numbers)}", {"url": self._url, **settings},
-                      ttl=ttl)
+                      ttl=ttl, lease=lease)
         try:
             yield proxy
         finally:
@@ -94,13 +94,15 @@ class Store(contextlib.ExitStack):
         replays = load == "replays"
         # A node under a quota is slow by design, so requests must wait instead of timing out.
         settings = {**({"cache": {"size": 0}} if replays else {}), **({"timeout": "10s"} if quota else {})}
-        with (self.proxy("1s" if load == "expiry" else "1h", **settings) as proxy,
+        if load == "expiry":
+            settings.update(ttl="5s", lease="5s")
+        with (self.proxy(**settings) as proxy,
               concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as quotas):
             if replays:
                 proxy.record_keys("replayed", REPLAYED_KEYS)
             script = ["replay", "replayed", REPLAYED_KEYS] if replays else self.new_keys()
             # Records are deleted ten seconds after they expire.
-            warm_up, settling = self._options.warm_up, (10 if load == "expiry" else 2) if quota else 0
+            warm_up, settling = self._options.warm_up, (16 if load == "expiry" else 2) if quota else 0
             # One load spans all phases, because many requests are unfinished when wrk starts or stops.
             running = pool.submit(wrk, proxy.port, clients, warm_up + settling + self._options.seconds + 1, script)
             if load != "expiry":  # A fast start would leave a backlog of expired records.
@@ -152,11 +154,11 @@ def details(title, store, runs):
 # --- Capacity
 
 
-def capacity(options, load):
+def capacity(options, load, clients=CAPACITY_CLIENTS):
     for binary in options.binaries:
         with contextlib.ExitStack() as stack:
             stores = [stack.enter_context(Store(options, binary, workers)) for workers in (0, 1, 4)]
-            server, one, four = results = interleave(options, stores, CAPACITY_CLIENTS, load, options.quota)
+            server, one, four = results = interleave(options, stores, clients, load, options.quota)
         to_server, to_one = ({"at_least": 1.5, "goal": 2}, {"at_least": 3, "goal": 3.6}) if load == "keys" else ({}, {})
         yield [Figure("rate of 4 workers / one server", ratio(four, "rate", server, "rate"), **to_server),
                Figure("rate of 4 workers / 1 worker", ratio(four, "rate", one, "rate"), **to_one),
@@ -172,7 +174,8 @@ def replays(options):
 
 
 def expiry(options):
-    return capacity(options, "expiry")
+    # With more clients, requests would take long enough to renew the short lease that a short TTL requires.
+    return capacity(options, "expiry", CAPACITY_CLIENTS // 4)
 
 
 # --- A hung worker

@@ -403,6 +403,32 @@ TEST_CASE("calls for a record that stays locked do not report an outage") {
     require_claimed(client.claim(make_claim(make_id(0))));
 }
 
+TEST_CASE("a call that times out in the queue behind a locked batch does not report an outage") {
+    MemoryDatabase database;
+    store::BatcherLimits limits;
+    limits.operation_timeout = 1s;
+    limits.batch_operations = 1;
+    Client client(database, limits);
+    const auto locked = make_error(StoreError::Kind::locked, StoreError::Certainty::not_applied);
+    database.fail_next(locked, MemoryDatabase::When::before_applying);
+    database.before_takeover([&] { database.pause(); });
+    database.pause();
+    std::vector<store::StoreResult<store::ClaimOutcome>> results;
+    start_claims(client, 0, 1, results);
+    auto takeover = make_claim(make_id(1));
+    takeover.take_over_unknown = true;
+    boost::asio::co_spawn(client.io, client.store->execute(takeover), [](const std::exception_ptr&, auto) {});
+    start_claims(client, 2, 3, results);
+    poll(client);
+    database.resume();  // The first claim meets the lock, and the database then stalls after the second.
+    run_until(client, [&] { return results.size() == 4; });
+    database.resume();
+    for (const auto& result : results) {
+        REQUIRE(result.has_error());
+        CHECK(result.error().kind == StoreError::Kind::locked);
+    }
+}
+
 TEST_CASE("the timeout applies to both queued and running operations") {
     MemoryDatabase database;
     store::BatcherLimits limits;

@@ -26,6 +26,8 @@ constexpr milliseconds first_reconnect_timeout{250};
 
 /// How long a connection keeps a LockWait other than the normal one.
 constexpr milliseconds lock_wait_period{5'000};
+/// An extended wait spans two periods of a CPU quota. It also delays the batch of a partition that Citus is moving.
+constexpr milliseconds max_lock_wait{250};
 
 RecordId random_id() {
     std::random_device random;
@@ -123,7 +125,7 @@ class PgBackend final : public Backend, private QueryRunner {
         const auto placement = setup_->placement.get();
         PgBatch execution(batch, strategy_, placement ? placement->schemas : std::span<const std::string>());
         if (base::SteadyClock::now() > lock_wait_until_) lock_wait_ = LockWait::normal;
-        execution.set_lock_wait(lock_wait_, setup_->timeout / 4);
+        execution.set_lock_wait(lock_wait_, std::min(setup_->timeout / 4, max_lock_wait));
         while (execution.has_work()) {
             const auto transactions = execution.next_round();
             const auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);

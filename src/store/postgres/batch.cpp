@@ -376,10 +376,10 @@ void PgBatch::handle_error(std::span<const Job> jobs, const PgReply& reply) {
     const auto failed = std::ranges::find_if(jobs, [&](const Job& job) { return job.end_query > reply.failed_query; });
     const auto action = recovery_action(error);
     const bool is_shared = jobs.size() > 1 || jobs.front().indexes.size() > 1;
-    const bool waits_longer = error.is_table_lock && is_shared && sent_wait_ == LockWait::normal;
+    const bool waits_longer =
+        action == RecoveryAction::find_locked && error.is_table_lock && is_shared && sent_wait_ == LockWait::normal;
     if (waits_longer) lock_wait_ = LockWait::extended;
-    if (action == RecoveryAction::find_locked && sent_wait_ == LockWait::extended)
-        lock_wait_ = LockWait::never_extended;
+    if (action == RecoveryAction::find_locked && sent_wait_ == LockWait::extended) lock_wait_ = LockWait::suspended;
     for (const auto& job : jobs) {
         // A response should still be recorded if, for example, a claim in its transaction was cancelled.
         const bool is_unaffected = action == RecoveryAction::fail && failed != jobs.end() && &job != &*failed;

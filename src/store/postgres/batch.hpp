@@ -27,8 +27,8 @@ ClaimStrategy next_strategy(const std::vector<CallResult>& results, ClaimStrateg
 /// record would then multiply the load.
 enum class LockWait : std::uint8_t {
     normal,
-    extended,        ///< A wait for a table has timed out.
-    never_extended,  ///< An extended wait has timed out too, so the lock is held for another reason.
+    extended,   ///< A wait for a table has timed out.
+    suspended,  ///< An extended wait has timed out too, so the lock is held for another reason.
 };
 
 class PgBatch {

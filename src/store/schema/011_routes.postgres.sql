@@ -7,9 +7,9 @@ CREATE TABLE routes (
 );
 COMMENT ON TABLE routes IS 'the settings from which the routes with each ID derive their record IDs';
 
--- insert_record and finish_record for several records of a Citus partition. A statement costs Citus more than a row
--- does, and Citus reuses the plans of these statements, unlike those of INSERT ... SELECT and UPDATE ... FROM. Each
--- array has one element for each record, sorted by ID so that concurrent batches cannot deadlock.
+-- These functions do the work of insert_record and finish_record for several records of a Citus partition, because a
+-- statement costs Citus more than a row does. Citus can reuse their plans, but not those of INSERT ... SELECT and
+-- UPDATE ... FROM. Each array has one element for each record, sorted by ID so that concurrent inserts cannot deadlock.
 SELECT in_each_partition($partition$
 
 -- Returns the IDs of the inserted records.
@@ -69,7 +69,7 @@ BEGIN
     LOOP
         RETURN NEXT ids[i];
         CONTINUE WHEN heads[i] IS NULL;
-        -- Citus converts each parameter to text, which takes about ten times as long for the elements of an array.
+        -- Citus converts each parameter to text. That is slower for an array, so a large body is inserted separately.
         IF length(bodies[i]) > 8192 THEN
             new_id := ids[i];
             new_head := heads[i];

@@ -400,7 +400,7 @@ TEST_CASE("a batch waits for a lock on a table instead of searching for a locked
     start_claims(client, 0, 8, results);
     const auto deadline = Clock::now() + 10s;
     client.io.restart();
-    while (server.query("SELECT 1 FROM pg_locks WHERE waitstart < now() - interval '200 ms'").empty()) {
+    while (server.query("SELECT 1 FROM pg_locks WHERE waitstart < now() - interval '50 ms'").empty()) {
         REQUIRE(Clock::now() < deadline);
         client.io.poll();
     }

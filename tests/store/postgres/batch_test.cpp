@@ -211,7 +211,7 @@ TEST_CASE("after a timeout on a table lock, the whole transaction is repeated on
     SECTION("the table stays locked") {
         run.handle_replies(table_lock());
         CHECK(describe(run.next_round()) == "shorten_lock_timeout claim | shorten_lock_timeout claim");
-        CHECK(run.lock_wait() == LockWait::never_extended);
+        CHECK(run.lock_wait() == LockWait::suspended);
     }
 }
 

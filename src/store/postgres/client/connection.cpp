@@ -28,7 +28,7 @@ PgError read_pg_error(const PgResult& result) {
     const char* raised_in = PQresultErrorField(result.get(), PG_DIAG_SOURCE_FUNCTION);
     error.is_statement_outdated =
         error.sqlstate == "0A000" && raised_in != nullptr && raised_in == std::string_view("RevalidateCachedQuery");
-    // In every language, the context of a wait for a row has the row's position, such as "(12,3)".
+    // In every language, the context has a position such as "(12,3)" if the session was the first to wait for a row.
     const auto context = pg_message(PQresultErrorField(result.get(), PG_DIAG_CONTEXT));
     const auto starts_position = [](char first, char second) { return first == '(' && base::is_digit(second); };
     error.is_table_lock =

@@ -7,7 +7,7 @@ SELECT set_config('search_path', $1, $2),
                   CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, $2),
        -- At a higher level, concurrent claims of one key would fail instead of waiting for each other.
        set_config('default_transaction_isolation', 'read committed', $2),
-       -- One locked row, or one partition that Citus is moving, must not delay its whole batch.
+       -- One locked row, or one partition that Citus is moving, must delay its batch only briefly.
        set_config('lock_timeout', '10ms', $2),
        -- Statements are planned once, and a plan made for an empty table must remain efficient as the table grows.
        -- Citus has no generic plan for INSERT ... SELECT.
