@@ -106,12 +106,12 @@ class Store(contextlib.ExitStack):
             # One load spans all phases, because many requests are unfinished when wrk starts or stops.
             running = pool.submit(wrk, proxy.port, clients, warm_up + settling + self._options.seconds + 1, script)
             if load != "expiry":  # A fast start would leave a backlog of expired records.
-                time.sleep(warm_up)
+                concurrent.futures.wait([running], warm_up)
             for node in self.nodes.values() if quota else ():
                 quotas.enter_context(cpu_quota(node.pid, quota))
-            time.sleep(settling + (warm_up if load == "expiry" else 0))
+            concurrent.futures.wait([running], settling + (warm_up if load == "expiry" else 0))
             before = self._counters(proxy)
-            time.sleep(self._options.seconds)
+            concurrent.futures.wait([running], self._options.seconds)
             used = {name: value - before[name] for name, value in self._counters(proxy).items()}
             quotas.close()
             errors = used.pop("errors") + running.result()["failed"] + running.result()["refused"]
