@@ -44,11 +44,14 @@ Task<Response> show_console(const Request& request) {
 }
 
 json::array events_json(const std::vector<telemetry::RecentRequest>& requests) {
+    using namespace std::chrono_literals;
     json::array events;
     for (const auto& event : requests) {
-        const auto at = std::chrono::duration_cast<std::chrono::milliseconds>(event.at.time_since_epoch());
-        events.push_back(json::object{{"time", format_time(at.count())},
+        events.push_back(json::object{{"time", format_time(event.at.time_since_epoch() / 1ms)},
                                       {"key_hash", event.key_hash()},
+                                      {"method", event.method},
+                                      {"path", as_utf8(event.path)},
+                                      {"duration_ms", std::chrono::duration<double>(event.duration) / 1ms},
                                       {"outcome", telemetry::name_of(event.outcome)},
                                       {"status", event.status},
                                       {"attempt", event.attempt},

@@ -1,6 +1,6 @@
 #pragma once
-// An in-memory history of this process's most recent keyed requests. The admin API shows it with a record, because the
-// store holds only the record's current state.
+// An in-memory history of this process's most recent keyed requests. The admin API lists them and shows them with a
+// record, because the store holds only the record's current state.
 
 #include <array>
 #include <boost/circular_buffer.hpp>
@@ -26,6 +26,9 @@ struct RecentRequest {
     std::string differing_credential;
     std::string rejection;  ///< The problem detail, if the request was rejected because of its key's record.
     std::size_t key_digest = 0;
+    std::chrono::nanoseconds duration{0};
+    std::string method{};
+    std::string path{};  ///< At most 256 bytes, up to any semicolon or query. They may not be valid UTF-8.
     std::array<char, 32> key_hash_digits{};  ///< Not a string, which would need an allocation for each request.
 
     std::string_view key_hash() const { return {key_hash_digits.data(), key_hash_digits.size()}; }
@@ -40,15 +43,15 @@ class RecentRequests {
     std::vector<RecentRequest> find(std::string_view key_hash) const;
     /// Returns the `key_hash` of each request with this idempotency key, in any scope.
     std::set<std::string> key_hashes(std::string_view key) const;
+    /// Returns up to `count` of the requests that ended last, newest first.
+    std::vector<RecentRequest> latest(std::size_t count) const;
     /// Returns the latest rejected retries, newest first, with one entry for each record and outcome.
     std::vector<RecentRequest> rejections() const;
 
  private:
     struct Shard {
         mutable std::mutex mutex;
-        /// Pairs each request with the std::hash of its `key_hash` string, which find() searches for. Clients cannot
-        /// cause collisions on purpose, because `key_hash` is computed with a secret.
-        boost::circular_buffer<std::pair<std::size_t, RecentRequest>> ring{1024};
+        boost::circular_buffer<RecentRequest> ring{1024};
     };
     std::array<Shard, 16> shards_;
     mutable std::mutex rejections_mutex_;

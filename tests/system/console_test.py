@@ -2,10 +2,12 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import unittest
 
+from harness.browser import Browser
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.http import request_bytes
@@ -69,6 +71,74 @@ class Console(SystemCase):
         self.assertEqual(upstream["servers"], [{"address": f"127.0.0.1:{self.app.port}", "up": True}])
         self.assertEqual(upstream["failures"], 1)
 
+    def test_recent_requests_contain_no_secret(self):
+        fields = keyed("secret-key", [("Authorization", "Bearer secret-token"), ("Cookie", "id=secret-cookie")])
+        for target in ("/pay/1?token=secret-query", "/pay/1;JSESSIONID=secret-session", "/pay/" + "x" * 2000):
+            self.instance.request("POST", target, fields, b"secret-body")
+        self.instance.request("GET", "/elsewhere")
+        self.wait_for_requests(4)
+        overview = wait_until(lambda: len((found := self.overview())["requests"]) == 3 and found, "3 listed requests")
+        self.assertCountEqual([(event["method"], event["path"]) for event in overview["requests"]],
+                              [("POST", "/pay/1"), ("POST", "/pay/1"), ("POST", "/pay/" + "x" * 251)])
+        self.assertEqual(len(overview["rejections"]), 1)
+        self.assertNotIn("secret", json.dumps(overview))
+
+    def open_console(self):
+        self.browser = Browser()
+        self.addCleanup(self.browser.stop)
+        self.browser.reset()
+        self.browser.visit(f"http://127.0.0.1:{self.instance.admin_port}/console")
+        self.wait_for_texts("#login h1", 1)
+        self.browser.evaluate(f"document.querySelector('#login input').value = {json.dumps(TOKEN)}")
+        self.click("#login button")
+
+    def wait_for_texts(self, selector, count):
+        """Waits until `count` visible elements match `selector`, and returns their texts with single spaces."""
+        script = f"""[...document.querySelectorAll({json.dumps(selector)})]
+            .filter((element) => element.offsetParent).map((element) => element.innerText)"""
+        texts = wait_until(lambda: len(found := self.browser.evaluate(script)) == count and found,
+                           f"{count} of {selector}")
+        return [" ".join(text.split()) for text in texts]
+
+    def click(self, selector):
+        self.wait_for_texts(selector, 1)
+        self.browser.evaluate(f"document.querySelector({json.dumps(selector)}).click()")
+
+    def test_records_opens_on_the_latest_records(self):
+        self.assertEqual(self.pay("old").status, 201)
+        self.assertEqual(self.pay("new").status, 201)
+        self.open_console()
+        self.click("[data-page=records]")
+        self.assertCountEqual(self.wait_for_texts("#results td.request", 2), ["POST /pay/old", "POST /pay/new"])
+
+    def test_the_first_record_appears_on_an_open_page(self):
+        self.open_console()
+        self.click("[data-page=records]")
+        self.assertEqual(self.wait_for_texts("#results .empty", 1), ["The store has no records."])
+        self.assertEqual(self.pay("first").status, 201)
+        self.assertEqual(self.wait_for_texts("#results td.request", 1), ["POST /pay/first"])
+
+    def test_recent_requests_link_to_their_records(self):
+        path = "/pay/<img/src=x/onerror=alert(1)>"
+        for count, (target, body) in enumerate([(path, b"1"), (path, b"1"), (path, b"2"), ("/trial", b"1")], 1):
+            self.instance.request("POST", target, keyed("k"), body)
+            wait_until(lambda: len(self.overview()["requests"]) == count, f"{count} listed requests")
+        self.open_console()
+        rows = self.wait_for_texts("#recent tbody tr", 4)
+        expected = ["/trial 201 pass-through", f"{path} 422 key reused", f"{path} 201 replayed",
+                    f"{path} 201 forwarded"]
+        for row, start in zip(rows, expected):
+            self.assertRegex(row, rf"^POST {re.escape(start)} (?!0 )[\d.]+ m?s ")
+        self.assertEqual(self.wait_for_texts("#rejections a, #rejections p", 2),
+                         [f"POST {path}", "422: The key was used for a different request."])
+
+        self.click("[data-page=requests]")
+        self.assertEqual(self.wait_for_texts("#request-list tbody tr", 4), rows)
+        self.assertEqual(self.wait_for_texts("#request-list a", 3), [f"POST {path}"] * 3)
+        self.assertEqual(self.browser.evaluate("document.querySelectorAll('main img').length"), 0)
+        self.click("#request-list tr:last-child a")
+        self.assertEqual(self.wait_for_texts("#record h1", 1), [f"POST {path}"])
+
     def crash(self):
         """Kills the proxy while three payments are running."""
         for key in "bcd":
@@ -121,7 +191,7 @@ class Console(SystemCase):
         self.assertIn("restarted", observed["restart"])
         self.assertEqual((observed["duplicates"], observed["duplicates_after_restart"]), ("1", "0"))
         self.assertCountEqual([row.split()[1] for row in observed["attention"]], [f"/pay/{key}" for key in "abcd"])
-        self.assertEqual(observed["phone_overflow"], 0)
+        self.assertEqual(observed["phone_overflow"], [0] * 5)
         crashed, truncated = observed["groups"]
         self.assertIn("instance stopped", crashed)
         self.assertRegex(truncated, r"^1 key: connection failure after .* from app")
@@ -129,8 +199,7 @@ class Console(SystemCase):
         self.assertIn("may have executed", observed["group_warning"])
 
         rejection, = observed["rejections"]
-        for text in ("409 outcome unknown", "GMT+9", self.pay("d").json()["detail"][:40]):
-            self.assertIn(text, rejection)
+        self.assertRegex(rejection, r"^POST /pay/a\n.* GMT\+9\n+409: The outcome of the first request is unknown\.$")
         self.assertEqual(observed["found"], [1, 1])
         self.assertIn("No record", observed["not_found"])
         for text in ("POST /pay/a", "pay <b>all</b>", r"order=<img src=x onerror=alert(1)>\u{202e}", "account=acme",

@@ -566,7 +566,8 @@ components:
         notes: {$ref: "#/components/schemas/Strings"}
     Overview:
       type: object
-      required: [instance, store, routes, upstreams, window, rejections, keyless_repeats, step_seconds, history]
+      required: [instance, store, routes, upstreams, window, requests, rejections, keyless_repeats, step_seconds,
+                 history]
       properties:
         instance:
           type: object
@@ -620,6 +621,7 @@ components:
               failures: {type: integer}
               latency_ms: {$ref: "#/components/schemas/Latency"}
         window: {$ref: "#/components/schemas/Interval"}
+        requests: {type: array, maxItems: 50, items: {$ref: "#/components/schemas/Event"}}
         rejections: {type: array, items: {$ref: "#/components/schemas/Event"}}
         keyless_repeats: {type: integer, description: Repeats without a key that were forwarded since startup.}
         step_seconds: {type: integer}
@@ -646,9 +648,12 @@ components:
             request_id: {type: string}
     Event:
       type: object
-      required: [time, key_hash, outcome, status, attempt, replayed]
+      required: [time, key_hash, method, path, duration_ms, outcome, status, attempt, replayed]
       properties:
         time: {type: string, format: date-time}
+        method: {type: string}
+        path: {type: string, description: At most 256 bytes before any semicolon or query.}
+        duration_ms: {type: number}
         outcome: {type: string}
         status: {type: integer}
         attempt: {type: integer}

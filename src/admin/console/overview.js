@@ -2,7 +2,8 @@
 import { call_api, list_records } from './api.js';
 import { count_group, draw_charts, outcome_groups } from './charts.js';
 import { $, $$, fill, format_count, format_ms, make, make_table, make_time, plural, words } from './dom.js';
-import { attention_states, make_record_table, no_owner, records_url, rejection_reason } from './record_table.js';
+import { attention_states, make_record_table, no_owner, records_url } from './record_table.js';
+import { show_request_panels } from './requests.js';
 
 const { replayed, failed } = outcome_groups;
 export const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
@@ -99,14 +100,7 @@ function show_observed({ routes }) {
       `Would have replayed ${format_count(replays)}`,
       rejections.map(([outcome, count]) => `Would have rejected ${format_count(count)}: ${words(outcome)}`));
   });
-  fill($('#observed'), entries.length > 0 ? entries : make('li.muted', 'No route has mode: observe.'));
-}
-
-function show_rejections({ rejections }) {
-  const entries = rejections.map((event) => make_entry(
-    make('a', `${event.status} ${words(event.outcome)}`, { href: `#/records/${event.key_hash}` }),
-    make('span.muted', make_time(event.time)), rejection_reason(event)));
-  fill($('#rejections'), entries.length > 0 ? entries : make('li.muted', 'No retry has been rejected.'));
+  fill($('#observed'), entries.length > 0 ? entries : make('li.muted', 'No route is in observe mode.'));
 }
 
 export function show_overview(overview, window) {
@@ -117,7 +111,7 @@ export function show_overview(overview, window) {
   show_health(overview);
   show_routes(overview);
   show_observed(overview);
-  show_rejections(overview);
+  show_request_panels(overview);
 }
 
 /** Returns the largest groups of unknown outcomes. Each links to its records, where the bulk actions are. */

@@ -3,8 +3,9 @@ import { ApiError, call_api, forget_token, has_token, set_token } from './api.js
 import { $, $$, fill, format_clock, format_count } from './dom.js';
 import { count_attention, show_attention, show_overview } from './overview.js';
 import { open_record, refresh_record, set_up_record } from './record.js';
-import { open_records, refresh_records, set_up_records, show_route_names } from './records.js';
+import { open_records, refresh_records, set_up_records, show_attention_link, show_route_names } from './records.js';
 import { show_report } from './report.js';
+import { show_requests } from './requests.js';
 import { open_policies, set_up_search } from './search.js';
 
 const poll_ms = 2000;
@@ -14,8 +15,9 @@ const list_max_age_ms = 30000;
 /** `open` loads a page for a URL. `refresh` is called after each poll; `stale` says whether lists may be outdated. */
 const pages = {
   overview: { title: 'Overview', open: show_attention, refresh: (stale) => stale && show_attention() },
+  requests: { title: 'Requests', open: async () => { $('#pause').checked = false; }, refresh: () => {} },
   report: { title: 'Repeats', open: show_report, refresh: show_report },
-  records: { title: 'Records', open: open_records, refresh: (stale) => stale && refresh_records() },
+  records: { title: 'Records', open: open_records, refresh: refresh_records },
   record: { title: 'Record', open: open_record, refresh: refresh_record },
   policies: { title: 'Policies', open: open_policies, refresh: () => {} },
 };
@@ -31,7 +33,7 @@ let poll_number = 0;
 function read_url() {
   const [, path, search] = /^#?\/?([^?]*)\??(.*)$/.exec(location.hash);
   const [first, id] = path.split('/');
-  const page = ['report', 'records', 'policies'].includes(first) ? first : 'overview';
+  const page = ['requests', 'report', 'records', 'policies'].includes(first) ? first : 'overview';
   const name = observing ? 'report' : first === 'records' && id ? 'record' : page;
   const query = new URLSearchParams(search);
   return { name, id, query, window: ['15m', '60m'].includes(query.get('window')) ? query.get('window') : '5m' };
@@ -120,7 +122,9 @@ async function poll() {
     const refreshed = refresh_page(overview).catch(show_error);
     show_status(overview);
     show_route_names(overview);
+    show_attention_link(count_attention(overview));
     if (name === 'overview' && !observing) show_overview(overview, window);
+    if (name === 'requests') show_requests(overview);
     latest = { overview, at: Date.now() };
     await refreshed;
   }

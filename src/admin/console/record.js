@@ -2,9 +2,7 @@
 import { ApiError, call_api } from './api.js';
 import { confirm_change } from './changes.js';
 import { $, $$, fill, make, make_time, words } from './dom.js';
-import {
-  attention_states, display_state, make_labels, make_state, records_url, rejection_reason, request_line,
-} from './record_table.js';
+import { attention_states, display_state, make_labels, make_state, records_url, request_line } from './record_table.js';
 
 const displayed_body_bytes = 65536;
 const advice = {
@@ -42,6 +40,10 @@ function store_events(record) {
     [record.expires_at, record.state === 'tombstone' ? 'The key expired.' : 'The key expires.'],
   ].filter(([time]) => time);
 }
+
+/** Returns the sentences that explain why the request of an event was rejected. */
+const rejection_reason = ({ detail, credential }) =>
+  [detail, credential && `The credential ${credential} differed.`].filter(Boolean).join(' ');
 
 /** Merges the store's timestamps with this instance's requests, and combines consecutive entries that are equal. */
 function build_timeline(record, requests) {
@@ -108,8 +110,10 @@ async function load(id) {
     show_record(record, events);
   } catch (error) {
     if (id !== wanted_id) return;
-    if (error.status === 404) displayed = null;
-    throw error;
+    if (error.status !== 404) throw error;
+    displayed = null;
+    throw new ApiError(404, 'No record exists for this request. The key may have been released or may have expired. '
+      + 'A response that allows a retry, such as 429, also leaves no record.');
   } finally {
     $('#record').classList.toggle('unloaded', !displayed);
   }

@@ -20,10 +20,6 @@ export function make_state(record) {
   return make(`span.pill.${state_colors[state] ?? 'plain'}`, state === 'unknown' ? 'outcome unknown' : words(state));
 }
 
-/** Returns the sentences that explain why the request of an event was rejected. */
-export const rejection_reason = ({ detail, credential }) =>
-  [detail, credential && `It differed in ${credential}.`].filter(Boolean).join(' ');
-
 /** Returns the method and path. A record without a summary, such as a tombstone, has only a reference. */
 export const request_line = ({ request, key_hash }) => (request ? `${request.method} ${request.path}` : key_hash);
 

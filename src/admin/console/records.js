@@ -24,13 +24,16 @@ function show_filter(query) {
 
 const read_filter = () => new URLSearchParams([...new FormData(form)].filter(([, value]) => value));
 
+const is_filtered = ({ filter }) => String(filter) !== '';
+
 async function load(current, cursor) {
   const deadline = Date.now() + search_time_ms;
   const keep_going = () => current === list && Date.now() < deadline;
   const { records, next } = await list_records(current.filter, { limit: page_size, cursor, keep_going });
   if (current !== list) return;
   Object.assign(list, { records: cursor ? [...list.records, ...records] : records, next, extended: Boolean(cursor) });
-  const empty = next ? 'No matching records so far.' : 'No matching records.';
+  const none = is_filtered(current) ? 'No matching records.' : 'The store has no records.';
+  const empty = next ? 'No matching records so far.' : none;
   const hint = current.filter.has('search') && ' If a key depends on its caller, use the lookup on the Policies page.';
   fill($('#results'), list.records.length > 0 ? make_record_table(list.records) : make('p.empty', [empty, hint]));
   fill($('#result-count'), `${plural(list.records.length, 'record')}${next ? '; more may match' : ''}`);
@@ -47,8 +50,20 @@ export async function open_records({ query }) {
   await load(list);
 }
 
-/** Reloads the list, unless that would discard the further pages that the operator has loaded. */
-export const refresh_records = async () => list.extended || load(list);
+/**
+ * Reloads a stale list, unless that would discard the further pages that the operator has loaded. An empty store is
+ * read after every poll, so that the first record appears at once.
+ */
+export async function refresh_records(stale) {
+  const is_empty_store = !is_filtered(list) && list.records.length === 0;
+  if ((stale || is_empty_store) && !list.extended) await load(list);
+}
+
+/** Links to the records that need attention, if there are any and the list has no filter. */
+export function show_attention_link(count) {
+  fill($('#waiting a'), count && `Show ${plural(count, 'key')} that ${count === 1 ? 'needs' : 'need'} attention`);
+  $('#waiting').hidden = !count || !list || is_filtered(list);
+}
 
 export function show_route_names({ routes }) {
   fill($('#route-names'), routes.filter((route) => route.mode !== 'off').map((route) => make('option', route.name)));

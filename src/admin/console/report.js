@@ -42,6 +42,14 @@ const example_columns = {
   Client: (row) => make('td.reason', [make('div', row.user_agent || 'No user agent'), make('div', row.request_id)]),
 };
 
+/** Returns a sentence about the buckets that are not empty. Each bucket starts where the previous one ends. */
+function describe_intervals(intervals) {
+  const range = (index) => (index === 0 ? 'below' : `from ${intervals[index - 1].below_seconds} to`);
+  const parts = intervals.flatMap(({ below_seconds, count }, index) =>
+    (count > 0 ? `${format_count(count)} ${range(index)} ${below_seconds} s` : []));
+  return parts.length > 0 && `Intervals between equal writes, including those beyond the window: ${parts.join(', ')}.`;
+}
+
 export async function show_report() {
   const { since, observing, total, endpoints, history, examples, intervals, candidates, command, notes } =
     await call_api('/v1/report');
@@ -60,13 +68,14 @@ export async function show_report() {
     endpoints.length > endpoints_max && make('footer', 'The command oncegate report lists all endpoints.'),
   ]);
   fill($('#examples'), table(example_columns, examples, 'No write has been repeated.'));
+  const instruction = `To protect a path, list it${observing ? ' and omit --observe' : ''}:`;
+  const interval_text = describe_intervals(intervals);
   fill($('#protect'), [
     candidates.map(({ endpoint, evidence }) => make('p', [make('b', endpoint), `: ${evidence}`])),
     candidates.length > 0
-      ? [make('p', 'To protect a path, list it and omit --observe:'), make('pre', command.replaceAll(' --', ' \\\n  --'))]
+      ? [make('p', instruction), make('pre', command.replaceAll(' --', ' \\\n  --'))]
       : make('p', 'There is no candidate for --dedupe.'),
-    make('p', ['Intervals between equal writes, including those beyond the window: ',
-      intervals.map(({ below_seconds, count }) => `${format_count(count)} below ${below_seconds} s`).join(', ')]),
+    interval_text && make('p', interval_text),
     notes.map((note) => make('p.muted', note)),
   ]);
 }

@@ -27,22 +27,6 @@ json::value time_or_null(std::int64_t unix_ms) {
 
 json::value text_or_null(std::string_view text) { return text.empty() ? json::value() : json::value(text); }
 
-/// Converts a header value to UTF-8 for JSON output. A value that is not valid UTF-8 is treated as Latin-1.
-std::string as_utf8(std::string_view bytes) {
-    if (base::is_utf8(bytes)) return std::string(bytes);
-    std::string out;
-    for (const char c : bytes) {
-        const auto byte = static_cast<unsigned char>(c);
-        if (byte < 0x80) {
-            out.push_back(c);
-        } else {
-            out.push_back(static_cast<char>(0xC0 | byte >> 6));
-            out.push_back(static_cast<char>(0x80 | (byte & 0x3F)));
-        }
-    }
-    return out;
-}
-
 json::array headers_json(const http::Fields& fields) {
     json::array pairs;
     for (const auto field : fields) pairs.push_back(json::array{field.name, as_utf8(field.value)});
@@ -80,6 +64,21 @@ std::string_view display_reason(const Record& record, const RecordDetails& detai
 }
 
 }  // namespace
+
+std::string as_utf8(std::string_view bytes) {
+    if (base::is_utf8(bytes)) return std::string(bytes);
+    std::string out;
+    for (const char c : bytes) {
+        const auto byte = static_cast<unsigned char>(c);
+        if (byte < 0x80) {
+            out.push_back(c);
+        } else {
+            out.push_back(static_cast<char>(0xC0 | byte >> 6));
+            out.push_back(static_cast<char>(0x80 | (byte & 0x3F)));
+        }
+    }
+    return out;
+}
 
 std::string format_time(std::int64_t unix_ms) {
     return fmt::format("{:%FT%T}.{:03}Z", fmt::gmtime(unix_ms / 1000), unix_ms % 1000);

@@ -85,8 +85,7 @@ struct RecordFilter {
         } else {
             return Error{
                 "The query has an unknown parameter. The valid parameters are state, route, since, until, reason, "
-                "label, "
-                "request_id, search, limit and cursor."};
+                "label, request_id, search, limit and cursor."};
         }
         return {};
     }

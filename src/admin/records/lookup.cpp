@@ -138,8 +138,8 @@ Task<Result<core::RecordId, Response>> resolve_record_id(const Request& request)
         query.cursor = std::move(page->next);
     } while (!query.cursor.empty());
     co_return problem(404,
-                      "No record has this key_hash. The record may have expired or been deleted, or the log was "
-                      "written with a different secret.");
+                      "No record has this key_hash. The key may have been released, the record may have expired, or "
+                      "the log was written with a different secret.");
 }
 
 std::vector<IdPrefix> ids_of_key(const Services& services, std::string_view key) {

@@ -33,6 +33,7 @@ const filled = (selector) => page.locator(`${selector}:not(:empty)`).innerText()
 const rows = (selector) => page.locator(`${selector} tbody tr`).allInnerTexts();
 const button = (name) => page.getByRole('button', { name, exact: true });
 const tile = (title) => page.locator('.tile', { hasText: title }).locator('strong');
+const overflow = () => page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
 const change = page.locator('#change');
 const bulk = page.locator('#bulk');
 
@@ -116,6 +117,8 @@ async function resolveFromErrorBody() {
 
 async function releaseInBulk() {
   await page.getByRole('link', { name: 'Records' }).click();
+  await page.getByRole('link', { name: /^Show \d keys that need attention$/ }).click();
+  await page.locator('#waiting').waitFor({ state: 'hidden' });
   await page.getByLabel('Created since').fill('1h');
   await page.locator('#filter').getByLabel('Label').fill('account=acme');
   await page.keyboard.press('Enter');
@@ -159,7 +162,13 @@ try {
   await page.setViewportSize({ width: 360, height: 740 });
   await page.getByRole('link', { name: 'Overview' }).click();
   await page.locator('#routes table').waitFor();
-  observed.phone_overflow = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+  observed.phone_overflow = [await overflow()];
+  for (const [name, content] of [['Requests', '#request-list table'], ['Records', '#results table'],
+    ['Repeats', '#endpoints table'], ['Policies', '#policy-list details']]) {
+    await page.locator('#top').getByRole('link', { name }).click();
+    await page.locator(content).first().waitFor();
+    observed.phone_overflow.push(await overflow());
+  }
 } catch (error) {
   errors.push(error.stack, await text('body'));
 }
