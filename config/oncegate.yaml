@@ -124,7 +124,7 @@ routes:                                        # required; the first matching ro
     idempotency:                               # omit this block for a pass-through route
       policy: money                            # inherits settings from a named policy; no default
       # preset: ietf                           # stripe-v1, stripe-v2, brandur, toss, aws-client-token, webhook,
-      #                                        # cloudevents, grpc
+      #                                        # cloudevents, grpc, lenient
       # `enforce` deduplicates requests. `observe` forwards every request and only reports what `enforce` would have
       # done. `off` disables the policy.
       mode: enforce

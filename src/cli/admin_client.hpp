@@ -16,7 +16,7 @@ struct AdminUnreachable : std::runtime_error {
 };
 
 /// Ends the message of an AdminUnreachable error that a wrong address may have caused.
-inline constexpr const char* address_hint = "; start the proxy, or set the admin address with -c FILE or --admin URL";
+inline constexpr const char* address_hint = "; start the proxy, or set --admin URL, ONCEGATE_ADMIN or -c FILE";
 
 struct AdminReply {
     int status = 0;

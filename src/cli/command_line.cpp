@@ -68,11 +68,7 @@ CLI::App* add_health(CLI::App& program, HealthOptions& options) {
     auto* health = program.add_subcommand("health", "Check whether a running proxy is ready (exit code 0 or 1)");
     auto* file = health->add_option("-c,--config", options.config_file, "Read the admin address from this file");
     file->type_name("FILE");
-    health
-        ->add_option("--admin", options.admin,
-                     "URL of the admin listener (default: ONCEGATE_ADMIN or http://127.0.0.1:9901)")
-        ->type_name("URL")
-        ->excludes(file);
+    health->add_option("--admin", options.admin, admin_help)->type_name("URL")->excludes(file);
     health->add_flag("--live", options.live, "Check liveness only, ignoring the state of the store");
     add_examples(*health, {"oncegate health", "oncegate health --live --admin http://127.0.0.1:9901"});
     return health;

@@ -20,6 +20,8 @@ namespace oncegate::cli {
 
 enum ExitCode : int { exit_ok = 0, exit_bad_input = 1, exit_runtime_error = 2 };
 
+inline constexpr auto admin_help = "URL of the admin listener (default: ONCEGATE_ADMIN or http://127.0.0.1:9901)";
+
 // command_line.cpp
 
 /// Parses the arguments, runs the selected command and returns its ExitCode.

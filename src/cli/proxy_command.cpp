@@ -237,6 +237,8 @@ class ProxyDocument {
         if (auto added = add_labels(options.labels); !added) return added;
         for (const auto& setting : options.settings) {
             if (auto added = add_setting(setting); !added) return added;
+            if (!options.dedupe.empty() && std::string_view(dedupe_flag.setting).starts_with(set_paths_.back() + '.'))
+                return Error{fmt::format("--set {} would discard --dedupe; set single values", set_paths_.back())};
         }
         return add_store_defaults(options, *server);
     }
@@ -267,9 +269,11 @@ class ProxyDocument {
         for (const auto& part : state_directory_) {
             prefix /= part;
             if (::mkdir(prefix.c_str(), 0700) == 0 || errno == EEXIST) continue;
-            const auto reason = std::generic_category().message(errno);
-            return Error{fmt::format("cannot create the directory {}: {}; set XDG_STATE_HOME or {}", prefix.string(),
-                                     reason, store_flag.text())};
+            const int error = errno;
+            const auto owner = fmt::format("make user ID {} the owner of its parent, or ", ::geteuid());
+            return Error{fmt::format("cannot create the directory {}: {}; {}set XDG_STATE_HOME or {}", prefix.string(),
+                                     std::generic_category().message(error), error == EACCES ? owner : "",
+                                     store_flag.text())};
         }
         return {};
     }
@@ -342,6 +346,7 @@ class ProxyDocument {
         }
     }
 
+    /// Writes out the preset `lenient`, because --set can change or remove only what the document contains.
     void add_policy(const ProxyOptions& options) {
         set_yaml("routes[0].idempotency.key", "{ syntax: any, required: false }");
         for (std::size_t i = 0; i < core::key_headers.size(); ++i)
@@ -374,8 +379,7 @@ class ProxyDocument {
     /// The errors repeat only the path, because the value can contain a password.
     Result<void, Error> add_setting(std::string_view setting) {
         const auto path = base::take_while(setting, [](char c) {
-            return base::is_alpha(c) || base::is_digit(c) ||
-                   std::string_view("_-.[]").find(c) != std::string_view::npos;
+            return base::is_alpha(c) || base::is_digit(c) || base::contains("_-.[]", {&c, 1});
         });
         if (path.empty() || !base::consume(setting, '='))
             return Error{"--set: expected PATH=VALUE, such as 'routes[0].idempotency.ttl=72h'"};

@@ -166,8 +166,7 @@ std::string key_text(const Route& route, const http::RequestHead& head) {
     const auto key = core::read_key(policy.key, head);
     if (key) {
         const auto parts = core::key_parts(*key);
-        if (parts.size() == 1) return fmt::format("key: {}\n", yaml_text(*key));
-        return fmt::format("key: {}\n", yaml_text(parts));
+        return fmt::format("key: {}\n", parts.size() == 1 ? yaml_text(*key) : yaml_text(parts));
     }
     const auto& error = key.error();
     if (error.kind == core::KeyError::Kind::invalid)

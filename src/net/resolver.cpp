@@ -35,14 +35,10 @@ asio::ip::address unmap_v4(const asio::ip::address& address) {
     return asio::ip::make_address_v4(asio::ip::v4_mapped, address.to_v6());
 }
 
-bool contains(const Resolver::Addresses& addresses, const asio::ip::address& address) {
-    return std::find(addresses.begin(), addresses.end(), address) != addresses.end();
-}
-
 Resolver::Addresses unique(const Resolver::Addresses& resolved) {
     Resolver::Addresses addresses;
     for (const auto& address : resolved) {
-        if (!contains(addresses, unmap_v4(address))) addresses.push_back(unmap_v4(address));
+        if (std::ranges::count(addresses, unmap_v4(address)) == 0) addresses.push_back(unmap_v4(address));
     }
     return addresses;
 }

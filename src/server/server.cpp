@@ -1,5 +1,6 @@
 #include "server/server.hpp"
 
+#include <netinet/tcp.h>
 #include <openssl/rand.h>
 
 #include <array>
@@ -8,6 +9,7 @@
 #include <cstdlib>
 
 #include <fmt/format.h>
+#include "async/with_timeout.hpp"
 #include "base/clock.hpp"
 #include "base/system_resources.hpp"
 #include "config/addresses.hpp"
@@ -30,6 +32,7 @@ constexpr milliseconds duplicate_signal_window{1'000};
 /// The pause after an exception in the handling of a signal. Signals that arrive in the meantime are queued.
 constexpr milliseconds signal_retry_delay{100};
 constexpr milliseconds admin_probe_interval{2'000};
+constexpr milliseconds upstream_probe_timeout{1'000};
 constexpr std::size_t max_admin_connections = 1000;
 
 using Subject = StartupError::Subject;
@@ -65,6 +68,29 @@ Task<async::NextStep> probe_store(store::Store& store) {
 
 /// Keys are refused until the routes have been checked, so the check must soon follow the end of an outage.
 Task<async::NextStep> wait_for_store() { co_return milliseconds(50); }
+
+/// Logs a warning if every address of `server` refuses a TCP connection. Sends no data.
+Task<async::NextStep> probe_upstream(const std::string& name, const base::Endpoint& server, telemetry::Logger& log) {
+    const auto executor = co_await asio::this_coro::executor;
+    net::Resolver resolver(executor);
+    const auto addresses = co_await resolver.resolve(server.host, upstream_probe_timeout);
+    if (!addresses) co_return async::no_more_steps;
+    for (const auto& address : *addresses) {
+        const asio::ip::tcp::endpoint peer(address, server.port);
+        asio::ip::tcp::socket socket(executor);
+        error_code ignored;
+        socket.open(peer.protocol(), ignored);
+        // A reset replaces the delayed last ACK of the handshake, so the server normally has no connection to accept.
+        const int quick_ack = 0;
+        ::setsockopt(socket.native_handle(), IPPROTO_TCP, TCP_QUICKACK, &quick_ack, sizeof(quick_ack));
+        socket.set_option(asio::socket_base::linger(true, 0), ignored);
+        const auto result = co_await async::with_timeout(upstream_probe_timeout, socket.async_connect(peer, as_result));
+        socket.close(ignored);  // The destructor would turn off SO_LINGER.
+        if (!result || std::get<0>(*result) != asio::error::connection_refused) co_return async::no_more_steps;
+    }
+    log.warning(fmt::format("upstream {}: {} refuses connections", name, server.authority));
+    co_return async::no_more_steps;
+}
 
 /// The store of `store.url: none`. Only the admin API calls it, because no route has a policy.
 class AbsentStore final : public store::Store {
@@ -178,6 +204,12 @@ bool Server::run() {
         log_.error(fmt::format("cannot start the worker threads: {}", error.what()));
         log_.flush();
         std::_Exit(2);
+    }
+    for (const auto& app : reloader_.snapshot()->config().upstreams) {
+        for (const auto& server : app.servers) {
+            const auto probe = [this, name = app.name, server] { return probe_upstream(name, server, log_); };
+            if (server.unix_path.empty()) services_.every("upstream probe", upstream_probe_timeout, probe);
+        }
     }
     const auto accept = [this](std::unique_ptr<net::Stream> stream) {
         if (admin_connections_.size() < max_admin_connections)

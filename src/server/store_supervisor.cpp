@@ -1,6 +1,7 @@
 #include "server/store_supervisor.hpp"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <boost/asio/io_context.hpp>
@@ -117,7 +118,12 @@ StoreSupervisor::StoreSupervisor(const proxy::ConfigSnapshot& snapshot, proxy::P
 Result<void, Error> StoreSupervisor::prepare_schema() {
     // A schema that disappears while the instance runs is not created again, because its keys would be forgotten.
     const bool migrates = config_.migrate && !has_used_schema_;
-    if (auto schema = migrates ? database_->migrate() : database_->check(); !schema) return schema;
+    if (auto schema = migrates ? database_->migrate() : database_->check(); !schema) {
+        const auto& message = schema.error().message;
+        const bool is_denied = message.ends_with("Permission denied") || message.ends_with("open database file");
+        if (!config_.url.starts_with("sqlite:") || !is_denied) return schema;
+        return Error{fmt::format("{}; user ID {} must own the directory and its files", message, ::geteuid())};
+    }
     has_used_schema_ = true;
     if (const auto name = database_->created_path(); migrates && !name.empty())
         log_.info(fmt::format(

@@ -21,8 +21,6 @@ namespace oncegate::upstream {
 
 namespace {
 
-using clock = base::SteadyClock;
-
 using CheckResult = Result<void, Error>;
 
 constexpr std::chrono::seconds max_lookup_time{30};

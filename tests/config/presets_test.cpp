@@ -35,6 +35,11 @@ struct Row {
 
 const std::vector<Row>& table() {
     const auto key = std::vector<std::vector<KeyLocation>>{{header("Idempotency-Key")}};
+    std::vector<std::vector<KeyLocation>> sdk_keys;
+    for (const auto* name :
+         {"Idempotency-Key", "X-Idempotency-Key", "Idempotence-Key", "Chargebee-Idempotency-Key", "Cko-Idempotency-Key",
+          "PayPal-Request-Id", "X-Amzn-Client-Token", "Repeatability-Request-ID", "X-Trigger-Request-Idempotency-Key"})
+        sdk_keys.push_back({header(name)});
     const bool yes = true;
     const bool no = false;
     const StatusSet gateway{502, 504};
@@ -124,6 +129,8 @@ const std::vector<Row>& table() {
          60s,
          UnknownOutcome::hold,
          false},
+        {"lenient", sdk_keys, KeySyntax::any, 255, no, default_free_statuses(), gateway, 422, 5s, 24h, 60s,
+         UnknownOutcome::hold, false},
     };
     return rows;
 }
@@ -186,7 +193,8 @@ TEST_CASE("all presets except webhook and cloudevents use the default fingerprin
                                            {FingerprintPart::Kind::header, "Content-Type", true},
                                            {FingerprintPart::Kind::operation, {}, false},
                                            {FingerprintPart::Kind::body, {}, false}};
-    for (const auto* name : {"ietf", "stripe-v1", "stripe-v2", "brandur", "toss", "aws-client-token", "grpc"}) {
+    for (const auto* name :
+         {"ietf", "stripe-v1", "stripe-v2", "brandur", "toss", "aws-client-token", "grpc", "lenient"}) {
         INFO(name);
         CHECK(preset(name)->fingerprint.include == all);
         CHECK_FALSE(preset(name)->fingerprint.off);
@@ -195,7 +203,7 @@ TEST_CASE("all presets except webhook and cloudevents use the default fingerprin
 
 TEST_CASE("preset names must match exactly and ietf is listed first") {
     CHECK(preset_names() == std::vector<std::string>{"ietf", "stripe-v1", "stripe-v2", "brandur", "toss",
-                                                     "aws-client-token", "webhook", "cloudevents", "grpc"});
+                                                     "aws-client-token", "webhook", "cloudevents", "grpc", "lenient"});
     CHECK_FALSE(preset("stripe"));
     CHECK_FALSE(preset(""));
     CHECK_FALSE(preset("IETF"));

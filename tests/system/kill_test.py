@@ -63,6 +63,7 @@ class KilledAtEveryStep(SystemCase):
         """The proxy is killed while connecting to the upstream."""
         upstream = self.blackhole_listener()
         proxy = self.proxy(self.config(upstream, SHORT_LEASE, upstreams={"app": {"timeouts": {"connect": "60s"}}}))
+        wait_until(lambda: upstream.pending_connects() == 0, "the startup check of the upstream times out")
         self.start_request(proxy, '"claimed"')
         wait_until(lambda: upstream.pending_connects() > 0, "the proxy connects to the upstream")
         proxy.kill()

@@ -5,14 +5,15 @@ import json
 import os
 import socket
 import struct
+import subprocess
 import unittest
 
 from harness.http import request_bytes
 from harness.ports import free_port
 from harness.programs import NodeServer, node, run
-from harness.proxy import Oncegate
-from harness.proxy_command import ProxyCommand, ProxyCommandCase
-from harness.waiting import DEFAULT_TIMEOUT
+from harness.proxy import Oncegate, binary, run_command
+from harness.proxy_command import ProxyCommand, ProxyCommandCase, private_home
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 SIDECAR = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "config", "sidecar.yaml")
 TO = ("--to", "http://127.0.0.1:9")
@@ -99,6 +100,8 @@ class Express(ProxyCase):
         proxy.order("k1", [("X-Shop", "north")])
         self.assertTrue(os.path.exists(f"{self.directory}/shop.db"))
         self.assertEqual(proxy.admin("/v1/records").status, 401)
+        denied = run_command("keys", "list", "--admin", f"127.0.0.1:{proxy.admin_port}")
+        self.assertRegex(denied.stderr, "--token-file.*ONCEGATE_TOKEN_FILE")
         self.assertEqual(proxy.run("health").returncode, 0)
         [record] = json.loads(proxy.run("keys", "list", "--json").stdout)["records"]
         self.assertEqual(record["labels"], {"order": "A-1", "shop": "north"})
@@ -232,6 +235,32 @@ class KeyHeaders(ProxyCase):
 
 
 class Startup(ProxyCase):
+    def test_only_an_upstream_that_refuses_connections_causes_a_warning(self):
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            live, dead = (f"127.0.0.1:{port}" for port in (listener.getsockname()[1], free_port()))
+            proxy = self.start("--to", f"http://{live}", "--set", f"upstreams.app.servers[1]=http://{dead}",
+                               "--set", "upstreams.app.ejection.failures=1")
+            wait_until(lambda: f"upstream app: {dead} refuses connections" in proxy.stderr_text(), "the proxy warns")
+            proxy.stop()
+        self.assertEqual(proxy.stderr_text().count("upstream app"), 1, "no other warning and no ejection")
+
+    def test_unwritable_directory_names_the_user_id(self):
+        os.mkdir(state := f"{self.directory}/state", 0o500)
+        # Without this capability, root is also subject to file permissions.
+        launcher = ["setpriv", "--bounding-set=-dac_override"] if os.geteuid() == 0 else []
+        for environment in ({"XDG_STATE_HOME": state}, {"ONCEGATE_DB": f"{state}/oncegate.db"}):
+            result = subprocess.run([*launcher, binary(), "proxy", *TO], text=True, capture_output=True, check=False,
+                                    env=os.environ | private_home(self.directory) | environment,
+                                    timeout=DEFAULT_TIMEOUT)
+            self.assertEqual(result.returncode, 2, result.stderr)
+            self.assertRegex(result.stderr, rf"oncegate: .*{state}.*Permission denied; .*user ID {os.geteuid()} ")
+
+    def test_unreachable_admin_listener_names_the_option_and_its_variable(self):
+        address = f"127.0.0.1:{free_port()}"
+        for arguments in ((), ("--admin", address)):
+            result = run_command("keys", "list", *arguments, env={"ONCEGATE_ADMIN": address})
+            self.assertRegex(result.stderr, "--admin.*ONCEGATE_ADMIN")
+
     def test_admin_address_can_be_a_url(self):
         for url in ("http://127.0.0.1:{}", "http://localhost:{}/"):
             with socket.create_server(("127.0.0.1", 0)) as occupied:
@@ -280,6 +309,20 @@ class Startup(ProxyCase):
         proxies = self._proxies[-1].start(), self.start(*TO)
         [expected], [actual] = (proxy.admin("/v1/policies").json()["routes"] for proxy in proxies)
         self.assertEqual(actual, {**expected, "request_body_limit": 1 << 30})
+
+    def test_policy_equals_the_lenient_preset(self):
+        policy = {"preset": "lenient", "scope": ["route", "caller?"]}
+        route = {"name": "api", "match": {"methods": ["POST", "PUT", "PATCH", "DELETE"], "path": "/**"},
+                 "upstream": "app", "idempotency": policy}
+        upstream = self.upstream()
+        command = self.start("--to", f"http://127.0.0.1:{upstream.port}", "--store", self.store_url())
+        first = command.post("k")
+        [expected] = command.admin("/v1/policies").json()["routes"]
+        command.stop()
+        served = self.proxy({**self.config(upstream), "routes": [route]})
+        [actual] = served.admin("/v1/policies").json()["routes"]
+        self.assertEqual({**actual, "request_body_limit": 1 << 30}, expected)
+        self.assert_replay_of(first, served.post("k"))
 
     def test_invalid_values_are_reported_with_the_option_and_its_variable(self):
         for arguments, expected in (

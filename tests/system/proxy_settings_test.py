@@ -122,6 +122,22 @@ class Set(SettingsCase):
                            "--set", "routes[0].idempotency.key.required=true")
         self.assert_problem(proxy.request("POST", "/", body=b"{}"), "key-missing")
 
+    def test_key_header_can_be_appended_to_those_of_the_preset(self):
+        proxy = self.start("--to", f"http://127.0.0.1:{self.upstream().port}",
+                           "--set", "routes[0].idempotency.key.from.any[9]=header:Acme-Token")
+        for name in ("Acme-Token", "X-Idempotency-Key"):
+            self.assert_replay_of(*(proxy.request("POST", "/", [(name, name)], b"{}") for _ in range(2)))
+
+    def test_replaced_key_section_has_the_strict_defaults(self):
+        proxy = self.start(*TO, "--set", "routes[0].idempotency.key={from: header:Acme-Token}")
+        self.assert_problem(proxy.request("POST", "/", body=b"{}"), "key-missing")
+
+    def test_setting_that_would_discard_dedupe_is_rejected(self):
+        for path in ("routes[0].idempotency.key", "routes[0].idempotency"):
+            result = run_command("proxy", *TO, "--dedupe", "/orders", "--set", f"{path}={{}}", "--print-config")
+            self.assertIn(f"--set {path} would discard --dedupe", result.stderr)
+            self.assertEqual(result.returncode, 1)
+
     def test_preset_determines_the_location_of_the_key(self):
         form = [("Content-Type", "application/x-www-form-urlencoded")]
         for name, settings in (("a", "routes[0].idempotency.preset=aws-client-token"),

@@ -37,11 +37,11 @@ class Addresses(SystemCase):
         with self.hosts.open("r+") as file:  # The file is never empty, because a lookup may read it at any time.
             file.write(lines.ljust(200) + "\n")
 
-    def start(self, name="app.test", **settings):
-        """Starts an upstream on each of ADDRESSES, and a proxy."""
+    def start(self, name="app.test", addresses=ADDRESSES, **settings):
+        """Starts an upstream on each of `addresses`, and a proxy."""
         self.use_new_store()
-        first = self.upstream(host=ADDRESSES[0])
-        self.servers = [first, *(self.upstream(port=first.port, host=address) for address in ADDRESSES[1:])]
+        first = self.upstream(host=addresses[0])
+        self.servers = [first, *(self.upstream(port=first.port, host=address) for address in addresses[1:])]
         self.settings = self.config(first, server={"threads": 1})
         self.settings["upstreams"]["app"] |= {"servers": [f"http://{name}:{first.port}"], **settings}
         return self.proxy(self.settings)
@@ -108,8 +108,7 @@ class Addresses(SystemCase):
         self.wait_for_health(proxy, {"": 1})
 
     def test_localhost_is_one_server(self):
-        proxy = self.start("localhost")
-        self.servers = [self.upstream(port=self.servers[0].port)]
+        proxy = self.start("localhost", ["127.0.0.1"])
         self.assertEqual(self.distribution(proxy, 12), [12])
         self.wait_for_health(proxy, {"": 1})
         self.assertNotIn("upstream app", proxy.stderr_text())

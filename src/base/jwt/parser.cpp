@@ -109,9 +109,7 @@ bool is_supported(const json::object& jwk) {
     const auto crv = string_member(jwk, "crv");
     if (string_member(jwk, "use").value_or("sig") != "sig") return false;
     if (const auto* operations = jwk.if_contains("key_ops"); operations != nullptr && operations->is_array()) {
-        bool allows_verify = false;
-        for (const auto& operation : operations->get_array()) allows_verify = allows_verify || operation == "verify";
-        if (!allows_verify) return false;
+        if (std::ranges::count(operations->get_array(), json::value("verify")) == 0) return false;
     }
     if (kty == "RSA" || kty == "oct") return true;
     if (kty == "OKP") return crv == "Ed25519";
@@ -226,9 +224,7 @@ Result<std::vector<TokenKey>, Error> parse_pem_keys(std::string_view text) {
         PemBlock block;
         if (PEM_read_bio(bio.get(), &block.label, &block.header, &block.bytes, &block.size) != 1) break;
         const std::string_view label(block.label);
-        if (label.ends_with("PRIVATE KEY")) {
-            return Error{"file contains a private key; use the public key instead"};
-        }
+        if (label.ends_with("PRIVATE KEY")) return Error{"file contains a private key; use the public key instead"};
         if (!is_public_key_label(label)) continue;
         TokenKey token_key;
         token_key.key = parse_public_key(block);

@@ -4,7 +4,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <boost/asio/co_spawn.hpp>
 #include <boost/asio/signal_set.hpp>
 #include <boost/json.hpp>
 #include <chrono>
@@ -21,7 +20,6 @@
 #include "cli/commands.hpp"
 #include "codec/http1/server_connection.hpp"
 #include "config/addresses.hpp"
-#include "http/field_values.hpp"
 #include "http/form/form.hpp"
 #include "http/message.hpp"
 #include "http/target.hpp"

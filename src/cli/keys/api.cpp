@@ -71,6 +71,8 @@ json::object parse_response(const AdminReply& reply) {
     if (error || !value.is_object())
         throw AdminUnreachable("the response is not a JSON object; the server may not be an admin listener");
     if (reply.status < 300) return std::move(value.get_object());
+    if (reply.status == 401)
+        throw BadInput("the admin token is missing or invalid; set --token-file FILE, ONCEGATE_TOKEN_FILE or -c FILE");
     auto detail = string_at(value.get_object(), "detail");
     if (detail.empty())
         detail = fmt::format("the server returned status {}; check that the address is that of the admin listener",

@@ -205,19 +205,14 @@ int run_command(const Command& command, const KeysOptions& options) {
     } catch (const AdminFailure& failure) {
         return fail(exit_runtime_error, fmt::format("admin API request failed: {}", failure.what()));
     } catch (const AdminUnreachable& failure) {
-        const bool uses_default_address = options.admin_url.empty() && options.config_file.empty();
-        const auto* hint = uses_default_address ? address_hint : "";
-        return fail(exit_runtime_error, fmt::format("admin API request failed: {}{}", failure.what(), hint));
+        return fail(exit_runtime_error, fmt::format("admin API request failed: {}{}", failure.what(), address_hint));
     } catch (const std::exception& failure) {
         return fail(exit_bad_input, failure.what());
     }
 }
 
 void add_common_options(CLI::App& command, KeysOptions& options) {
-    command
-        .add_option("--admin", options.admin_url,
-                    "URL of the admin listener (default: ONCEGATE_ADMIN or http://127.0.0.1:9901)")
-        ->type_name("URL");
+    command.add_option("--admin", options.admin_url, admin_help)->type_name("URL");
     command.add_option("--token-file", options.token_file, "File with the admin token (default: ONCEGATE_TOKEN_FILE)")
         ->type_name("FILE");
     command.add_option("-c,--config", options.config_file, "Read the admin address and token from this configuration")

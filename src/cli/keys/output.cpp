@@ -135,8 +135,7 @@ std::string format_table(const json::array& records) {
     std::set<std::string> hosts;
     for (const auto& record : records) hosts.insert(request_text(record.as_object(), "host"));
     hosts.erase("");
-    constexpr std::size_t columns = 8;
-    using Row = std::array<std::string, columns>;
+    using Row = std::array<std::string, 8>;
     std::vector<Row> rows{{"REFERENCE", "STATE", "ATTEMPT", "CREATED (UTC)", "ROUTE", "STATUS", "REQUEST", "LABELS"}};
     for (const auto& value : records) {
         const auto& record = value.as_object();

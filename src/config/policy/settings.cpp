@@ -28,8 +28,6 @@ using core::RecordRule;
 using core::ReplayRule;
 using core::StatusSet;
 
-std::vector<std::string> preset_keywords() { return core::preset_names(); }
-
 std::optional<std::string> read_preset(const Node& node, Diagnostics& errors) {
     auto value = text(node, errors);
     if (!value || core::preset(*value)) return value;
@@ -375,7 +373,7 @@ std::string show_errors(const Policy& policy) {
 
 /// policy/layer reads the rows without a member, which are `policy` and the groups in add_row().
 constexpr Setting<Policy> policy_rows[] = {
-    {"preset", member<&Policy::preset>(), one_of(preset_keywords, read_preset),
+    {"preset", member<&Policy::preset>(), one_of(core::preset_names, read_preset),
      "The built-in group of settings, or preset, to start from."},
     {"policy", text_value(), none,
      "The name of an entry in the top-level `policies` mapping whose settings are inherited."},

@@ -9,7 +9,6 @@
 #include "config/units.hpp"
 #include "core/credentials/names.hpp"
 #include "core/credentials/selection.hpp"
-#include "core/key/key.hpp"
 #include "core/record/probe.hpp"
 
 namespace oncegate::config {

@@ -5,7 +5,6 @@
 #include <set>
 #include <span>
 
-#include "core/credentials/names.hpp"
 #include "core/policy/enum_names.hpp"
 #include "http/cookie.hpp"
 

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "core/key/syntax.hpp"
+
 namespace oncegate::core {
 
 namespace {
@@ -16,6 +18,15 @@ KeyLocation in_json(std::string pointer) { return {KeyLocation::Kind::json, std:
 void record_success_only(Policy& policy) {
     policy.record.free_statuses = StatusSet().add(300, 599);
     policy.record.unknown_statuses = StatusSet();
+}
+
+/// The policy of `oncegate proxy`. Duplicates wait, because most HTTP clients treat 409 as a permanent error.
+void lenient(Policy& policy) {
+    policy.key.from.clear();
+    for (const auto name : key_headers) policy.key.from.push_back({in_header(std::string(name))});
+    policy.key.syntax = KeySyntax::any;
+    policy.key.required = false;
+    policy.in_flight = {.action = InFlightRule::Action::wait, .wait = seconds(5)};
 }
 
 void stripe_v1(Policy& policy) {
@@ -55,8 +66,7 @@ void aws_client_token(Policy& policy) {
     policy.credentials.trusts_access_key_id = true;
     record_success_only(policy);
     policy.fingerprint.mismatch_status = 400;
-    policy.in_flight.action = InFlightRule::Action::wait;
-    policy.in_flight.wait = seconds(5);
+    policy.in_flight = {.action = InFlightRule::Action::wait, .wait = seconds(5)};
     policy.replay.mode = ReplayRule::Content::refresh;
     policy.replay.date = ReplayRule::Date::now;
 }
@@ -109,7 +119,7 @@ constexpr Preset presets[] = {
     {"stripe-v2", stripe_v2}, {"brandur", brandur},
     {"toss", toss},           {"aws-client-token", aws_client_token},
     {"webhook", webhook},     {"cloudevents", cloudevents},
-    {"grpc", grpc},
+    {"grpc", grpc},           {"lenient", lenient},
 };
 
 }  // namespace

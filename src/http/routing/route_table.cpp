@@ -53,8 +53,7 @@ std::string_view take_segment(std::string_view& rest, bool& more) {
 
 /// Returns true if normalization cannot change `path`. This check lets most paths be matched without a copy.
 bool is_normalized(std::string_view path) {
-    return path.find('%') == std::string_view::npos && path.find("//") == std::string_view::npos &&
-           path.find("/.") == std::string_view::npos;
+    return path.find('%') == std::string_view::npos && !base::contains(path, "//") && !base::contains(path, "/.");
 }
 
 bool may_hide_separator(std::string_view path) { return path.find_first_of("%\\") != std::string_view::npos; }

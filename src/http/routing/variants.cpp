@@ -149,8 +149,7 @@ constexpr std::array path_steps{
 
 /// Returns true if no step changes `path`.
 bool has_one_reading(std::string_view path) {
-    return path.find_first_of("%\\;") == std::string_view::npos && path.find("//") == std::string_view::npos &&
-           path.find("/.") == std::string_view::npos;
+    return path.find_first_of("%\\;") == path.npos && !base::contains(path, "//") && !base::contains(path, "/.");
 }
 
 /// A set of paths within the limits of path_readings(), in the order of insertion.

@@ -250,8 +250,7 @@ Task<IoResult> TlsStream::write(std::span<const asio::const_buffer> buffers) {
 IoResult TlsStream::try_read(asio::mutable_buffer buffer) {
     IoResult result;
     const SslResult status = receive(buffer, result.bytes);
-    result.error = status.error;
-    if (status.want != Want::none) result.error = asio::error::would_block;
+    result.error = status.want == Want::none ? status.error : error_code(asio::error::would_block);
     return result;
 }
 
@@ -259,8 +258,7 @@ IoResult TlsStream::try_write(asio::const_buffer buffer) {
     IoResult result;
     if (buffer.size() == 0) return result;
     const SslResult status = send({&buffer, 1}, result.bytes);
-    result.error = status.error;
-    if (status.want != Want::none) result.error = asio::error::would_block;
+    result.error = status.want == Want::none ? status.error : error_code(asio::error::would_block);
     return result;
 }
 
