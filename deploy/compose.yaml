@@ -2,6 +2,7 @@
 # dashboard. All ports are published on the loopback interface only.
 #
 #   docker compose -f deploy/compose.yaml up --build
+#   docker compose -f deploy/compose.yaml exec oncegate-1 oncegate keys list
 #
 #   http://127.0.0.1:8080 and :8081   The proxies; a retry can go to either one
 #   http://127.0.0.1:9090             Prometheus
@@ -17,9 +18,12 @@ x-hardened: &hardened
 
 x-proxy: &proxy
   <<: *hardened
-  build: { context: .., dockerfile: Dockerfile }
-  image: oncegate:0.3.0
+  # Only the service `demo` builds this image, because concurrent builds of one tag can fail.
+  image: oncegate:demo
+  pull_policy: never
   command: [serve, -c, /etc/oncegate/compose.yaml]
+  # `oncegate keys` reads the admin token from this file.
+  environment: { ONCEGATE_TOKEN_FILE: /run/secrets/admin/token }
   volumes:
     - ./compose/oncegate.yaml:/etc/oncegate/compose.yaml:ro
     - admin-token:/run/secrets/admin:ro
@@ -33,6 +37,7 @@ x-proxy: &proxy
   depends_on:
     secrets: { condition: service_completed_successfully }
     postgres: { condition: service_healthy }
+    demo: { condition: service_started }
 
 services:
   oncegate-1:
@@ -43,11 +48,13 @@ services:
     <<: *proxy
     ports: ["127.0.0.1:8081:8080"]
 
-  # Replace this service with your API, and update `upstreams` in compose/oncegate.yaml.
+  # To use your API instead of this one, add it as another service and update `upstreams` in compose/oncegate.yaml.
   demo:
     <<: *hardened
-    build: { context: .., dockerfile: Dockerfile }
-    image: oncegate:0.3.0
+    # Without profile-guided optimization, the build compiles the program once and needs no training run.
+    build: { context: .., dockerfile: Dockerfile, args: { OPTIMIZE: "no" } }
+    image: oncegate:demo
+    pull_policy: never
     command: [demo-upstream, --bind, "0.0.0.0:9000"]
     healthcheck: { test: [CMD, oncegate, health, --live, --admin, "http://127.0.0.1:9000"], interval: 5s, timeout: 5s, retries: 3 }
 

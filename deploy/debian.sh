@@ -108,6 +108,13 @@ runtime_packages() {
         sed -n 's/^\([^ ]*\): .*/\1/p' | LC_ALL=C sort -u
 }
 
+# Prints the packages of the shared, header-only and embedded libraries of the program $1, one per line.
+included_packages() {
+    runtime_packages "$1"
+    dpkg-query --search /usr/include/boost/version.hpp /usr/include/CLI/CLI.hpp \
+        /usr/share/javascript/chart.js/chart.min.js | sed 's/: .*//'
+}
+
 # Prints the number of parallel compiler jobs: one per core, limited to one per 2 GB of available memory.
 build_jobs() {
     local cores available_kb by_memory

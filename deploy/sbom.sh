@@ -12,13 +12,6 @@ program=$1
 # shellcheck source=deploy/debian.sh
 source "$(dirname "$0")/debian.sh"
 
-# Prints the packages of the program's shared, header-only and embedded libraries.
-list_packages() {
-    runtime_packages "$program"
-    dpkg-query --search /usr/include/boost/version.hpp /usr/include/CLI/CLI.hpp \
-        /usr/share/javascript/chart.js/chart.min.js | sed 's/: .*//'
-}
-
 quoted() {
     local text=${1//\\/\\\\}
     printf '"%s"' "${text//\"/\\\"}"
@@ -57,7 +50,7 @@ cat <<TEXT
   "components": [
 TEXT
 separator=""
-for package in $(list_packages | LC_ALL=C sort -u); do
+for package in $(included_packages "$program" | LC_ALL=C sort -u); do
     printf '%s' "$separator"
     component "$package"
     separator=$',\n'

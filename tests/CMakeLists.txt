@@ -41,6 +41,7 @@ if(ONCEGATE_PGO)
   include(system/system_tests.cmake)
   oncegate_python_test("chaos: short run" "system;postgres" chaos/run.py --seconds 15 --seed 1)
   oncegate_python_test("deploy: package" deploy deploy/package_test.py)
+  oncegate_python_test("deploy: archive" deploy deploy/archive_test.py)
   return()
 endif()
 

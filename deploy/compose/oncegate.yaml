@@ -8,7 +8,7 @@ server:
 admin:
   # Prometheus scrapes from another container. A non-loopback address requires a token.
   bind: 0.0.0.0:9901
-  token_file: ${ONCEGATE_ADMIN_TOKEN_FILE:-/run/secrets/admin/token}
+  token_file: ${ONCEGATE_TOKEN_FILE:-/run/secrets/admin/token}
 
 store:
   url_file: ${ONCEGATE_STORE_URL_FILE:-/run/secrets/store/url}

@@ -2,6 +2,18 @@
 # from them, run optimize.sh and then `cpack -G DEB` in build/optimized.
 include(GNUInstallDirs)
 
+# Debian requires an address. The project has none, so this one is in a reserved domain (RFC 2606).
+set(CPACK_PACKAGE_CONTACT "The Oncegate authors <maintainers@oncegate.invalid>")
+
+# Debian Policy, section 12.7: changelog.gz has Debian's format, and the release notes are named NEWS.gz.
+string(TIMESTAMP package_date "%a, %d %b %Y %H:%M:%S +0000" UTC)
+file(WRITE ${PROJECT_BINARY_DIR}/changelog "oncegate (${PROJECT_VERSION}) stable; urgency=medium
+
+  * Release ${PROJECT_VERSION}. NEWS.gz lists the changes.
+
+ -- ${CPACK_PACKAGE_CONTACT}  ${package_date}
+")
+
 install(TARGETS oncegate RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 install(FILES ${CMAKE_CURRENT_LIST_DIR}/oncegate.service DESTINATION lib/systemd/system)
 install(FILES config/sidecar.yaml RENAME oncegate.yaml DESTINATION /etc/oncegate)
@@ -15,11 +27,12 @@ install(CODE "
     execute_process(COMMAND \"${CMAKE_CURRENT_LIST_DIR}/manual.sh\" \"$<TARGET_FILE:oncegate>\" COMMAND gzip -9n
         OUTPUT_FILE \"\${prefix}/${CMAKE_INSTALL_MANDIR}/man1/oncegate.1.gz\" COMMAND_ERROR_IS_FATAL ANY)
     execute_process(COMMAND gzip -9nc \"${PROJECT_SOURCE_DIR}/CHANGELOG.md\"
+        OUTPUT_FILE \"\${prefix}/${CMAKE_INSTALL_DOCDIR}/NEWS.gz\" COMMAND_ERROR_IS_FATAL ANY)
+    execute_process(COMMAND gzip -9nc \"${PROJECT_BINARY_DIR}/changelog\"
         OUTPUT_FILE \"\${prefix}/${CMAKE_INSTALL_DOCDIR}/changelog.gz\" COMMAND_ERROR_IS_FATAL ANY)")
 
 set(CPACK_PACKAGE_NAME oncegate)
 set(CPACK_PACKAGE_VENDOR "The Oncegate authors")
-set(CPACK_PACKAGE_CONTACT "The Oncegate authors <oncegate@localhost>")
 set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "HTTP reverse proxy that makes retries safe")
 set(CPACK_PACKAGE_DESCRIPTION "Oncegate forwards a request with an Idempotency-Key header at most once and
 replays the recorded response to every retry. A client can therefore retry a

@@ -4,12 +4,13 @@ import os
 import subprocess
 import unittest
 
-from documents import compose_schema_errors, check_configuration, load_document, repo_path, project_version, read_text
+from documents import compose_schema_errors, check_configuration, load_document, repo_path, read_text
 
 from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import response_bytes
 from harness.postgres import shared_postgres
+from harness.proxy import run_command
 
 PROXIES = ("oncegate-1", "oncegate-2")
 SECRETS = ("/run/secrets/admin/token", "/run/secrets/store/url")
@@ -38,8 +39,12 @@ class ComposeFile(unittest.TestCase):
                 self.assertIn(dependency, self.services, name)
                 if isinstance(dependencies, dict) and dependencies[dependency]["condition"] == "service_healthy":
                     self.assertIn("healthcheck", self.services[dependency], dependency)
-            if "build" in service:
-                self.assertEqual(service["image"], f"oncegate:{project_version()}", name)
+
+    def test_one_service_builds_the_image_without_a_training_run(self):
+        (builder,) = (service for service in self.services.values() if "build" in service)
+        self.assertEqual(builder["build"]["args"], {"OPTIMIZE": "no"})
+        for service in (builder, *(self.services[name] for name in PROXIES)):
+            self.assertEqual((service["image"], service["pull_policy"]), (builder["image"], "never"))
 
     def test_services_are_hardened_and_publish_only_on_loopback(self):
         for name, service in self.services.items():
@@ -92,6 +97,11 @@ class ComposeServices(SystemCase):
         self.assert_replay_of(first, proxy_b.request("POST", "/v1/payments", keyed('"k"'), b"{}"))
         self.assertEqual(upstream.hits(), 1)
         self.assertEqual(proxy_b.admin("/metrics").status, 401)
+
+        environment = load_document("deploy/compose.yaml")["services"][PROXIES[0]]["environment"]
+        environment = {name: value.replace(SECRETS[0], token) for name, value in environment.items()}
+        listing = run_command("keys", "list", env={**environment, "ONCEGATE_ADMIN": f"127.0.0.1:{proxy_a.admin_port}"})
+        self.assertIn("completed", listing.stdout, listing.stderr)
 
 
 if __name__ == "__main__":

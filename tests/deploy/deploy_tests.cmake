@@ -10,3 +10,7 @@ endforeach()
 foreach(name kubernetes workflow)
   oncegate_python_test("deploy: ${name}" deploy deploy/${name}_test.py FULL)
 endforeach()
+
+# This test compiles the program in an image.
+oncegate_python_test("deploy: container" deploy deploy/container_test.py FULL)
+set_tests_properties("deploy: container" PROPERTIES TIMEOUT 5400 RUN_SERIAL ON)

@@ -1,4 +1,4 @@
-"""Static checks of the Dockerfile. deploy/check-image.sh builds and runs the image, which takes much longer."""
+"""Static checks of the Dockerfile. container_test.py builds and runs the image, which takes much longer."""
 
 import glob
 import json

@@ -39,6 +39,7 @@ MISTAKES_FOR_RULES = [
     ([*POD, "volumes", 0, "configMap", "name"], "other", "ConfigMap"),
     ([*POD, "volumes", 0, "name"], "other", "mounted"),
     ([*CONTAINER, "args", 2], "/etc/other.yaml", "ConfigMap's file"),
+    ([*CONTAINER, "env"], [{"name": "ONCEGATE_SCHEMA", "value": "a"}], "ONCEGATE_TOKEN_FILE"),
     ([*CONTAINER, "ports", 0, "containerPort"], 8081, "listens on"),
     (["Service", "spec", "ports", 0, "targetPort"], "https", "nothing listens"),
     (["Service", "spec", "ports", 0, "targetPort"], "admin", "exposed to clients"),

@@ -121,6 +121,11 @@ class Package(unittest.TestCase):
         self.assertEqual(files - documents, {"/usr/bin/oncegate", "/usr/lib/systemd/system/oncegate.service", "/etc/oncegate/oncegate.yaml",
                                              "/usr/share/man/man1/oncegate.1.gz"})
 
+    def test_lintian_reports_no_error_or_warning(self):
+        result = subprocess.run(["lintian", "--fail-on", "error,warning", self.path], capture_output=True, text=True,
+                                timeout=9 * DEFAULT_TIMEOUT, check=False)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
     @unittest.skipIf(os.geteuid() != 0, "installing a package needs root")
     def test_install_run_upgrade_remove_and_purge(self):
         shared = os.path.join(self.directory, "shared")

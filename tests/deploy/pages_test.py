@@ -125,9 +125,7 @@ class Tutorial(WalkthroughCase):
             file.write(text)
 
     def run_step(self, command):
-        if command.startswith("deploy/"):  # The Quickstart test runs this script.
-            self.assertTrue(os.access(repo_path(command.split()[0]), os.X_OK), command)
-        elif command.startswith("oncegate demo-upstream"):
+        if command.startswith("oncegate demo-upstream"):
             self.start(f"{command} --bind {self.addresses['127.0.0.1:9000']}")
         elif command.startswith("oncegate serve"):
             self.start(command)
@@ -140,13 +138,19 @@ class Tutorial(WalkthroughCase):
 class Readme(WalkthroughCase):
     def setUp(self):
         super().setUp()
-        shop = NodeServer("express_shop.mjs", "127.0.0.1", "0")
-        self.addCleanup(shop.stop)
-        self.addresses["127.0.0.1:3000"] = f"127.0.0.1:{shop.port}"
         self.blocks = [text for language, text in read_blocks("README.md") if not language]
-        self.start(self.replace_addresses(f"{self.blocks[0]} --listen 127.0.0.1:8080 --admin 127.0.0.1:9901"))
+
+    def command(self, part):
+        """Returns the only documented command that contains `part`."""
+        command, = (command for text in self.blocks for command in parse_commands(text) if part in command)
+        return command
+
+    def start_proxy(self, part):
+        self.start(self.replace_addresses(f"{self.command(part)} --listen 127.0.0.1:8080 --admin 127.0.0.1:9901"))
 
     def test_request_and_replay_match_the_documented_output(self):
+        self.start(self.replace_addresses(f"{self.command('demo-upstream').removesuffix(' &')} --bind 127.0.0.1:9000"))
+        self.start_proxy("--to http://127.0.0.1:9000")
         transcripts = [text for text in self.blocks if text.startswith(("$ ", "HTTP/"))]
         self.assertEqual(len(transcripts), 2)
         for text in transcripts:
@@ -157,6 +161,10 @@ class Readme(WalkthroughCase):
             with Connection(int(self.addresses["127.0.0.1:8080"].rpartition(":")[2])) as connection:
                 return connection.request("POST", "/orders", keyed(key), b'{"order_id":"lost"}')
 
+        shop = NodeServer("express_shop.mjs", "127.0.0.1", "0")
+        self.addCleanup(shop.stop)
+        self.addresses["127.0.0.1:3000"] = f"127.0.0.1:{shop.port}"
+        self.start_proxy("--label")
         show, resolve, release = (command for text in self.blocks if "REFERENCE" in text
                                   for command in parse_commands(text))
         # After the release, the service receives the request again and loses the response again.

@@ -88,6 +88,8 @@ def files(manifests):
     configured = {manifests.configuration["admin"]["token_file"], manifests.configuration["store"]["url_file"]}
     if configured != {f"{by_kind['secret']}/{key}" for key in SECRETS}:
         yield f"configuration: {sorted(configured)} are not the files of the Secret"
+    if manifests.environment.get("ONCEGATE_TOKEN_FILE") != manifests.configuration["admin"]["token_file"]:
+        yield "Deployment: ONCEGATE_TOKEN_FILE must name the admin token, or `oncegate keys` fails in the container"
 
 
 def ports(manifests):

@@ -2,8 +2,9 @@
 # Source this file after deploy/debian.sh, with the repository root as the working directory.
 # shellcheck shell=bash
 
-deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd etcdctl actionlint traefik)
-deploy_tool_packages=(kubernetes-helm=4 kubernetes-client=1.34 kubernetes-server=1.34 etcd=3 actionlint=1 traefik=3)
+deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd etcdctl actionlint traefik podman)
+deploy_tool_packages=(kubernetes-helm=4 kubernetes-client=1.34 kubernetes-server=1.34 etcd=3 actionlint=1 traefik=3
+    podman=5 runc=1)
 
 # Prints the tools that are not on PATH, each after a space.
 missing_deploy_tools() {
@@ -13,9 +14,10 @@ missing_deploy_tools() {
     done
 }
 
-# Makes the tools available on PATH. If any is missing, installs all of them into build/tools.
+# Makes the tools available on PATH. If any of deploy_tools is missing, installs all of them into build/tools.
 install_deploy_tools() {
     local root=$PWD/build/tools missing tool
+    install_missing lintian dnsmasq-base debootstrap nftables aardvark-dns
     missing=$(missing_deploy_tools)
     if [ -z "$missing" ]; then return 0; fi
 

@@ -15,7 +15,7 @@ TOP_LEVEL = {
 }
 COMMANDS = ("deploy/quickstart.sh", "deploy/check-image.sh", "deploy/sbom.sh", "deploy/package/manual.sh",
             "deploy/package/optimize.sh", "tests/run.sh", "tests/analysis.sh", "tests/coverage.sh", "tests/fuzz/run.sh",
-            ".ci/run")
+            "deploy/package/archive.sh", "deploy/package/launcher.sh", ".ci/run")
 SCRIPTS = (*COMMANDS, "deploy/debian.sh", "tests/deploy/tools.sh", "deploy/package/postinst", "deploy/package/prerm",
            "deploy/package/postrm")
 VAGUE = re.compile(r"(^|[/_])(utils?|common|helpers?|misc)([/_.]|$)")

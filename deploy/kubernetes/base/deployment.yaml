@@ -26,8 +26,11 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: oncegate
-          image: oncegate:0.3.0
+          image: oncegate:0.4.0
           args: [serve, -c, /etc/oncegate/oncegate.yaml]
+          env:
+            # `oncegate keys` reads the admin token from this file.
+            - { name: ONCEGATE_TOKEN_FILE, value: /run/secrets/oncegate/admin-token }
           ports:
             - { name: http, containerPort: 8080 }
             - { name: admin, containerPort: 9901 }

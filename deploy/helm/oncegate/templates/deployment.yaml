@@ -54,6 +54,9 @@ spec:
           env:
             - name: ONCEGATE_SCHEMA
               value: {{ include "oncegate.schema" . | quote }}
+            # `oncegate keys` reads the admin token from this file.
+            - name: ONCEGATE_TOKEN_FILE
+              value: /run/secrets/oncegate/admin-token
           ports:
             - name: http
               containerPort: 8080

@@ -1,0 +1,39 @@
+# Runs the tests that are too slow for each change, including TSan, the fuzzers and a non-unity build.
+name: Full test suite
+
+on:
+  schedule:
+    - cron: "23 2 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    name: Run the full test suite on Debian 12
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    container:
+      image: debian:12
+      # Some tests create namespaces and mount file systems. Others kill servers, whose children --init then reaps.
+      options: --privileged --init --tmpfs /dev/shm:exec,size=8g
+    steps:
+      - name: Install Git
+        run: apt-get update -q && apt-get install -y -q --no-install-recommends ca-certificates git
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # The workspace belongs to the runner's user, but the container runs as root.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # tests/deploy/tools.sh installs Kubernetes, Podman and PostgreSQL 18 with micromamba.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
+      - run: tests/run.sh --full
