@@ -1,14 +1,24 @@
 """Tests duplicate, reordered, concurrent and failed webhook deliveries, using the samples in tests/data/webhooks."""
 
+import base64
+import json
 import os
 import re
+import time
 import unittest
 
-from harness.cases import SystemCase
-from harness.http import Head, response_bytes
-from harness.upstream import CLOSE, Gate
+import yaml
 
-MESSAGES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "data", "webhooks")
+from harness.cases import SystemCase
+from harness.client import Connection
+from harness.http import Head, request_bytes, response_bytes
+from harness.programs import NodeServer
+from harness.upstream import CLOSE, Gate
+from harness.waiting import wait_until
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+MESSAGES = os.path.join(HERE, "..", "data", "webhooks")
+GUIDE = os.path.join(HERE, "..", "..", "deploy", "docs", "how-to", "webhooks.md")
 
 # A typical policy for each sender. The scope defaults to [route].
 POLICIES = {
@@ -242,6 +252,151 @@ class SenderSpecific(WebhookCase):
         self.assertIn("body", rejected.json()["detail"])
         self.assertNotIn("9000", rejected.without_reference())
         self.assertEqual(upstream.hits(), 1)
+
+
+def without_header(message, name):
+    return re.sub(rb"(?m)^%s: .*\n" % name, b"", message)
+
+
+class RecipeCase(WebhookCase):
+    def start(self, route, secret="sample-secret", handler=None):
+        """Starts an upstream, and a proxy with the guide's example that defines `route`."""
+        with open(f"{self.directory}/secret", "w", encoding="ascii") as file:
+            file.write(secret)
+        with open(GUIDE, encoding="utf-8") as file:
+            blocks = re.findall(r"^```yaml\n(.*?)^```", file.read(), re.M | re.S)
+        [block] = [block for block in blocks if f"- name: {route}\n" in block]
+        example = yaml.safe_load(block.replace(f"/run/secrets/{route}", f"{self.directory}/secret"))
+        self.use_new_store()
+        self.app = self.upstream(handler or numbered_responses())
+        self.gate = self.proxy({**self.config(self.app), **example})
+
+    def send(self, message):
+        return self.deliver(self.gate, message)
+
+    def assert_each_executes_once(self, events, retries=None):
+        """Asserts that all `events` are forwarded, and that their `retries`, by default copies, are replayed."""
+        before = self.app.hits()
+        originals = [self.send(event) for event in events]
+        self.assertEqual([(response.status, response.replayed) for response in originals], [(200, False)] * len(events))
+        for original, retry in zip(originals, retries or events, strict=True):
+            self.assert_replay_of(original, self.send(retry))
+        self.assertEqual(self.app.hits() - before, len(events))
+
+
+class PolarRecipe(RecipeCase):
+    SECRET = "whsec_" + base64.b64encode(b"p" * 32).decode()
+    OLD_KEY = base64.b64encode(SECRET.encode()).decode()  # Polar's key if the secret predates 8 September 2026.
+    BODY = '{"type":"order.updated","data":{"id":"order_1"}}'
+
+    @classmethod
+    def setUpClass(cls):
+        cls.signer = NodeServer("webhook_signatures.mjs")
+        cls.addClassCleanup(cls.signer.stop)
+
+    def event(self, event_id, key, age=0):
+        arguments = {"scheme": "standard-webhooks", "secret": key, "id": event_id, "body": self.BODY,
+                     "timestamp": int(time.time()) - age}
+        with Connection(self.signer.port) as connection:
+            headers = connection.request("POST", "/sign", (), json.dumps(arguments).encode()).json()
+        return request_bytes("POST", "/hooks/polar", list(headers.items()), self.BODY.encode())
+
+    def test_events_of_one_order_execute_once_with_either_kind_of_secret(self):
+        """A retry has a new timestamp and signature."""
+        for key in (self.SECRET, self.OLD_KEY):
+            with self.subTest(key):
+                self.start("polar", key)
+                self.assert_each_executes_once([self.event(name, key, age=60) for name in ("e1", "e2")],
+                                               [self.event(name, key) for name in ("e1", "e2")])
+
+    def test_request_without_valid_signature_takes_no_key(self):
+        self.start("polar", self.SECRET)
+        event = self.event("e1", self.SECRET)
+        for forged in (without_header(event, b"webhook-signature"), self.event("e1", self.OLD_KEY)):
+            self.assertEqual(self.send(forged).status, 401)
+        self.assertEqual(self.app.hits(), 0)
+        self.assert_each_executes_once([event])
+
+
+class WhatsAppRecipe(RecipeCase):
+    def test_status_updates_and_overlapping_batches_execute_once(self):
+        self.start("whatsapp")
+        self.assert_each_executes_once(list(load_messages("whatsapp").values()))
+
+    def test_request_without_valid_signature_takes_no_key(self):
+        self.start("whatsapp")
+        event = load_messages("whatsapp")["SENT"]
+        for forged in (without_header(event, b"X-Hub-Signature-256"), event.replace(b'"sent"', b'"read"')):
+            self.assertEqual(self.send(forged).status, 401)
+        self.assertEqual(self.app.hits(), 0)
+        self.assert_each_executes_once([event])
+
+    def test_unsigned_verification_request_is_forwarded(self):
+        self.start("whatsapp", handler=response_bytes(200, b"1234"))
+        target = "/hooks/whatsapp?hub.mode=subscribe&hub.challenge=1234&hub.verify_token=token"
+        response = self.gate.request("GET", target)
+        self.assertEqual((response.status, response.body), (200, b"1234"))
+        self.assertEqual([request.target for request in self.app.requests], [target])
+
+    def test_keys_outlast_seven_days_of_retries(self):
+        self.start("whatsapp")
+        page = self.gate.request("GET", "/.well-known/idempotency", [("Accept", "application/json")]).json()
+        [route] = [route for route in page["routes"] if route["route"] == "whatsapp"]
+        self.assertGreater(route["ttl_ms"], 7 * 24 * 3600 * 1000)
+
+
+class TwilioRecipe(RecipeCase):
+    def setUp(self):
+        super().setUp()
+        self.events = load_messages("twilio")
+        self.start("twilio")
+
+    def test_status_updates_and_repeated_input_execute_once(self):
+        self.assert_each_executes_once(list(self.events.values()))
+
+    def test_receiver_gets_everything_that_twilio_signs(self):
+        head, _, body = self.events["INBOUND"].partition(b"\r\n\r\n")
+        self.send(self.events["INBOUND"])
+        sent, [received] = Head(head + b"\r\n\r\n"), self.app.requests
+        self.assertEqual((received.target, received.body), ("/hooks/twilio", body))
+        for name in ("Host", "X-Twilio-Signature"):
+            self.assertEqual(received.all(name), [sent.get(name)])
+
+    def test_pending_forgery_with_the_same_token_does_not_block_the_event(self):
+        """The genuine event executes while the receiver is still examining the forgery."""
+        for name, forge in (("SENT", lambda event: without_header(event, b"X-Twilio-Signature")),
+                            ("DELIVERED", lambda event: event.replace(b"Signature: ", b"Signature: x"))):
+            with self.subTest(name), self.gate.connect() as attacker:
+                examined, before = Gate(), self.app.hits()
+                self.app.respond_once(examined, response_bytes(403, b""))
+                attacker.send(forge(self.events[name]))
+                self.app.wait_for(before + 1)
+                self.assert_each_executes_once([self.events[name]])
+                examined.set()
+                self.assertEqual(attacker.receive().status, 403)
+
+    def test_rejected_request_leaves_no_record(self):
+        """Even a forgery with the genuine token and signature does not keep the key."""
+        self.app.respond_once(response_bytes(403, b""))
+        self.assertEqual(self.send(self.events["SENT"].replace(b"=sent", b"=read")).status, 403)
+        self.assert_each_executes_once([self.events["SENT"]])
+
+    def test_event_without_token_is_forwarded(self):
+        event = without_header(self.events["DIGIT"], b"I-Twilio-Idempotency-Token")
+        self.assertEqual([self.send(event).body for _ in range(2)], [b"received 1", b"received 2"])
+
+    def test_concurrent_retry_receives_the_first_response(self):
+        """Twilio needs the TwiML in the response, and its retries end after 15 seconds."""
+        finished = Gate()
+        self.app.respond_once(finished, response_bytes(200, b"<Response/>"))
+        with self.gate.connect() as first, self.gate.connect() as retry:
+            first.send(self.events["INBOUND"])
+            self.app.wait_for(1)
+            retry.send(self.events["INBOUND"])
+            wait_until(lambda: self.gate.metric("oncegate_requests_in_flight", route="twilio") >= 2, "the retry waits")
+            finished.set()
+            self.assert_replay_of(first.receive(), retry.receive())
+        self.assertEqual(self.app.hits(), 1)
 
 
 if __name__ == "__main__":
