@@ -32,7 +32,7 @@ namespace {
 
 constexpr std::array<std::string_view, 11> fault_names{
     "expired-lease-runs-again",   // A key with an expired lease is taken over regardless of the policy.
-    "unknown-releases-key",       // An unknown outcome releases the key.
+    "unknown-runs-again",         // A key whose attempt failed with an unknown outcome is taken over.
     "stale-response-overwrites",  // A superseded attempt can still record its response.
     "attempt-not-counted",        // A takeover does not increment the attempt number.
     "lease-not-checked",          // The lease is not checked before the request is sent.
@@ -83,9 +83,10 @@ Action faulty_decide(const Policy& policy, const Record* existing, const Decisio
     "__wrap__ZN8oncegate4core6decideERKNS0_6PolicyEPKNS0_6RecordERKNS0_13DecisionInputE");
 
 Action faulty_decide(const Policy& policy, const Record* existing, const DecisionInput& input) {
-    const bool lease_expired = existing != nullptr && existing->state == State::unknown &&
-                               existing->reason.find("lease expired") != std::string::npos;
-    if (lease_expired && active_fault == "expired-lease-runs-again") return TakeOver{};
+    if (existing != nullptr && existing->state == State::unknown) {
+        const bool lease_expired = existing->reason.find("lease expired") != std::string::npos;
+        if (active_fault == (lease_expired ? "expired-lease-runs-again" : "unknown-runs-again")) return TakeOver{};
+    }
     auto modified = input;
     // The tenant header is also compared as a credential, which would prevent the leak.
     if (active_fault == "scope-ignored") modified.credentials_match = true;
@@ -101,10 +102,8 @@ Disposition faulty_classify(const Policy& policy, const UpstreamOutcome& outcome
 // clang-format on
 
 Disposition faulty_classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) {
-    const auto disposition = real_classify(policy, outcome, attempt);
-    if (disposition == Disposition::unknown && active_fault == "unknown-releases-key") return Disposition::release;
     if (active_fault == "descriptors-leak" && ::dup(STDERR_FILENO) < 0) std::abort();
-    return disposition;
+    return real_classify(policy, outcome, attempt);
 }
 
 // chaos_tests.cmake requires each mangled name to be on one line.

@@ -14,7 +14,7 @@ FAULTS = {
     "stale-response-overwrites": ("same-response", "stopped", 4),
     "attempt-not-counted": ("attempts-counted", "upstream", 1),
     "lease-not-checked": ("attempts-in-order", "woken", 4),
-    "unknown-releases-key": ("executed-once", "upstream", 1),
+    "unknown-runs-again": ("executed-once", "upstream", 1),
     "handoff-skipped": ("unsent-not-blocked", "deploy", 1),
     "scope-ignored": ("correct-response", "calm", 1),
     "fields-merged": ("same-response", "calm", 1),

@@ -91,7 +91,8 @@ void check_recorded_first(const Response& response, const Message& message) {
     const bool is_marked = message.field("idempotency-recorded") == "false";
     if (attempt.record->finished_by == &attempt && !is_marked) return;
     reach(Reached::unrecorded_response);
-    expect(!attempt.instance->is_undisturbed_since(attempt.claimed), response.key,
+    // The upstream can finish the record in its own transaction, and the operator can then release it.
+    expect(attempt.record->removed || !attempt.instance->is_undisturbed_since(attempt.claimed), response.key,
            "invariant 5: the client received response {} before it was recorded", response.index);
     expect(is_marked || response.may_be_streamed, response.key,
            "invariant 5: response {} is not recorded and lacks Idempotency-Recorded: false", response.index);
