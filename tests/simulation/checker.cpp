@@ -299,6 +299,11 @@ void Checker::on_write(const core::RecordId& id, Instance& instance, std::string
                "invariant 4: a finished record was removed");
     }
     if (owner != nullptr && snapshot.is_finished() && !owner->record->finished) on_finished(key, *owner);
+    // The TTL of a dead letter starts at its last attempt, so it can have passed when a delayed write creates it.
+    const auto* last_sent = key.records.empty() ? nullptr : key.records.back().last_sent;
+    if (call.starts_with("reschedule") && owner == nullptr && last_sent != nullptr &&
+        now() >= *last_sent->sent + world().scenario.ttl)
+        key.has_expired_dead_letter = true;
     if (previous.request == Snapshot::Request::dead_letter &&
         now() >= key.records.front().created + world().scenario.ttl &&
         (owner == nullptr || owner->record->created == now()))
