@@ -276,16 +276,16 @@ TEST_CASE("health checks can be cancelled before or during a request") {
     std::atomic<int> waiting = 0;
     ScriptedPeer silent([&](RawSocket& client) {
         client.read_head();
-        client.send("HTTP/1.1 103 Early Hints\r\n\r\n");
         ++waiting;
+        client.send("HTTP/1.1 103 Early Hints\r\n\r\n");  // This wakes the event loop, which then reads `waiting`.
         client.wait_end();
     });
     const bool awaiting_response = GENERATE(false, true);
     Checker checker(io, {loopback_endpoint(silent.port()), loopback_endpoint(silent.port())});
-    checker.options.interval = 10s;
+    checker.options.interval = checker.options.timeout = 10s;
     checker.options.unhealthy_after = 1;
     checker.start();
-    if (awaiting_response) test::run_until(io, [&] { return waiting > 0 && waiting == silent.connections(); });
+    if (awaiting_response) test::run_until(io, [&] { return waiting == 2; });
     checker.stop();
     // A cancelled check must not change the server's status.
     CHECK(checker.events.empty());
