@@ -151,12 +151,15 @@ TEST_CASE("retrying after an unknown outcome does not loop forever if the finger
         config.routes[1].enforced_methods = {"PUT"};
         config.routes[1].match.methods = {"PUT"};
     });
-    CHECK(status_code(proxy.send(pay("k")).head) == 502);
-    auto put = pay("k", "{\"other\":1}");
-    put.replace(0, 4, "PUT");
-    const auto takeover = proxy.send(put);
+    const auto put = [](std::string_view key) { return pay(key, "{\"other\":1}").replace(0, 4, "PUT"); };
+    CHECK(status_code(proxy.send(put("k")).head) == 502);
+    const auto takeover = proxy.send(pay("k"));
     CHECK(status_code(takeover.head) == 201);
     CHECK(proxy.store().call_count("claim") < 10);
+
+    // A record that has a fingerprint keeps it.
+    CHECK(status_code(proxy.send(pay("second")).head) == 201);
+    CHECK(status_code(proxy.send(put("second")).head) == 422);
 }
 
 TEST_CASE("conditional headers in a retry do not affect the replay") {

@@ -40,7 +40,7 @@ Action decide(const Policy& policy, const Record* existing, const DecisionInput&
     }
     // This check comes first, so that another caller cannot test guesses about the original request.
     if (!input.credentials_match) return Reject{ProblemKind::credentials_mismatch};
-    if (!input.fingerprint_matches && !policy.fingerprint.off)
+    if (!input.fingerprint_matches)
         return Reject{input.is_comparable ? ProblemKind::key_reused : ProblemKind::not_replayable};
     // With asynchronous delivery, a duplicate does not wait for the delivery of the original.
     if (policy.delivery == Delivery::async) return Accept{};

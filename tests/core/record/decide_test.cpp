@@ -98,11 +98,11 @@ TEST_CASE("a duplicate waits only if the policy allows it and time remains") {
     });
 }
 
-TEST_CASE("a different request with the same key is not a mismatch if fingerprinting is off") {
+TEST_CASE("a record keeps its fingerprint after fingerprinting is turned off") {
     Policy policy;
     policy.fingerprint.off = true;
     const auto record = make_record(State::completed);
-    CHECK(std::holds_alternative<Replay>(decide(policy, &record, {.fingerprint_matches = false})));
+    CHECK(std::get<Reject>(decide(policy, &record, {.fingerprint_matches = false})).kind == ProblemKind::key_reused);
 }
 
 TEST_CASE("the unknown_outcome setting decides how a retry is handled when the original outcome is unknown") {
