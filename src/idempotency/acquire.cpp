@@ -198,9 +198,15 @@ class Acquisition {
     }
 
     Task<Step> decide_across_redirects(Compared compared) {
-        const bool is_follower = std::holds_alternative<Follower>(role_);
-        const auto revised =
-            co_await compare_across_redirects(engine_.store, keyed_, comparison_, compared, is_follower);
+        if (std::holds_alternative<Follower>(role_) && compared.record->state == core::State::in_flight) {
+            // The leader may still be polling for a redirect that another instance has already sent to this client.
+            // That record can belong to another caller, so it needs a new comparison.
+            auto current = co_await lookup(request_, engine_.store, id_);
+            if (!current) co_return reject(ProblemKind::store_unavailable);
+            if (*current && core::is_kept_redirect(policy_, **current))
+                co_return DecideAgain{std::make_shared<const core::Record>(std::move(**current))};
+        }
+        const auto revised = co_await compare_across_redirects(engine_.store, keyed_, comparison_, compared);
         if (!revised) co_return revised.error();
         // Duplicates must not receive a redirect as the record of the key.
         if (revised->record != compared.record) leave_single_flight(compared.record);

@@ -37,8 +37,8 @@ TEST_CASE("another caller does not receive a redirect after the record of its ta
     CHECK(status_code(proxy.send(post("/pay", "other")).head) == 409);
 
     proxy.store().advance(61min);
-    CHECK(status_code(proxy.send(post("/pay", "other")).head) == 409);
-    CHECK(status_code(proxy.send(post("/pay", "owner")).head) == 307);
+    CHECK(status_code(proxy.send(post("/pay", "other")).head) == 412);
+    CHECK(status_code(proxy.send(post("/pay", "owner")).head) == 412);
     CHECK(status_code(proxy.send(post("/pay/", "owner")).head) == 412);
 }
 

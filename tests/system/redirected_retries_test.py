@@ -16,11 +16,11 @@ import yaml
 
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
-from harness.http import response_bytes
+from harness.http import request_bytes, response_bytes
 from harness.programs import Gunicorn
 from harness.proxy_command import ProxyCommand
 from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 LONG = "--long" in sys.argv
 ROOT = pathlib.Path(__file__).resolve().parents[2]
@@ -267,6 +267,31 @@ class UnfinishedRedirect(OnPostgres, SystemCase):
         first = proxy.post("k")
         self.assertEqual((first.status, proxy.post("k", target="/pay/").status), (307, 201))
         self.assert_replay_of(first, proxy.post("k"))
+
+
+class OtherCallers(OnPostgres, SystemCase):
+    def test_follower_of_a_released_request_does_not_receive_the_redirect_of_the_next_caller(self):
+        """The suspended instance still believes that the first caller's request is in flight."""
+        gate, key = Gate(), str(uuid.uuid4())
+        responses = {"/pay/slow": response_bytes(429), "/pay": redirect("/pay/"), "/pay/": redirect("/pay/receipt")}
+        upstream = self.upstream(lambda request: responses[request.target])
+        upstream.respond_once(gate, responses["/pay/slow"])
+        config = self.config(upstream, {"in_flight": {"action": "wait", "wait": "20s"}}, server={"threads": 1})
+        running, suspended = self.proxy(config), self.proxy(config)
+        first, second = ([("Authorization", f"Bearer {name}")] for name in ("first", "second"))
+        with concurrent.futures.ThreadPoolExecutor() as pool, suspended.connect() as follower:
+            original = pool.submit(running.post, key, target="/pay/slow", fields=first)
+            upstream.wait_for(1)
+            pool.submit(suspended.post, key, target="/pay/slow", fields=first)
+            wait_until(lambda: suspended.metric("oncegate_store_duration_seconds_count", operation="lookup") > 1,
+                       "the duplicate polls the store")
+            with suspended.suspended():
+                gate.set()
+                self.assertEqual(original.result().status, 429)
+                for target in ("/pay", "/pay/"):
+                    self.assertEqual(running.post(key, target=target, fields=second).status, 307)
+                follower.send(request_bytes("POST", "/pay", keyed(key, first), b'{"amount":100}'))
+            self.assert_problem(follower.receive(), "credentials-mismatch")
 
 
 class TrailingSlash(SystemCase):

@@ -41,7 +41,7 @@ core::DecisionInput Comparison::compare(const core::Record& record, bool is_same
     core::DecisionInput input;
     const auto& stored = record.fingerprint;
     keyed_.request.info.differing_credential.clear();
-    // A content key is derived from the credentials. A tombstone has no response, so a difference is not logged.
+    // A content key is derived from the credentials. A tombstone matches only equal ones, and nothing is logged.
     input.credentials_match =
         is_same_caller || keyed_.identity.is_content || stored.credentials == keyed_.fingerprint.credentials ||
         (record.state != core::State::tombstone && check_credentials(keyed_.request, keyed_.identity, record));

@@ -100,14 +100,14 @@ Task<Reply> record_redirect(Engine& engine, const KeyedRequest& keyed, Reply rep
 
 bool may_be_redirected(const core::Policy& policy, const Comparison& comparison, const Compared& compared) {
     const auto& [record, input] = compared;
+    if (record->state == core::State::tombstone) return false;
     if (input.fingerprint_matches) return !input.credentials_match && core::is_kept_redirect(policy, *record);
     return policy.delivery != core::Delivery::async &&
            core::differs_in_target(record->fingerprint, comparison.fingerprint());
 }
 
 Task<Result<Compared, proxy::Rejection>> compare_across_redirects(store::Store& store, const KeyedRequest& keyed,
-                                                                  Comparison& comparison, Compared compared,
-                                                                  bool is_follower) {
+                                                                  Comparison& comparison, Compared compared) {
     const auto& request = keyed.request;
     const auto& policy = *request.route.policy;
     const auto& id = keyed.identity.id;
@@ -115,20 +115,13 @@ Task<Result<Compared, proxy::Rejection>> compare_across_redirects(store::Store& 
     const auto has_same_caller = [&](const core::Record& earlier, const core::Record& later) {
         return core::has_same_caller(keyed.identity.key, earlier, later, base::unix_time_ms() / 1000);
     };
-    auto& record = compared.record;
+    const auto& record = compared.record;
     if (compared.input.fingerprint_matches) {
         // A retry may have cookies from the response of the next target, which the redirect's record does not know.
         const auto next = co_await lookup(request, store, core::next_target_id(id));
         if (!next) co_return unavailable;
         const bool is_same = *next && comparison.compare(**next).credentials_match && has_same_caller(*record, **next);
         co_return Compared{record, comparison.compare(*record, is_same)};
-    }
-    if (is_follower && record->state == core::State::in_flight) {
-        // The leader may still be polling for a redirect that another instance has already sent to this client.
-        const auto current = co_await lookup(request, store, id);
-        if (!current) co_return unavailable;
-        if (*current && core::is_kept_redirect(policy, **current))
-            record = std::make_shared<const core::Record>(**current);
     }
     auto redirect = co_await find_redirect(request, store, id, comparison.fingerprint().digest);
     if (!redirect) co_return unavailable;
@@ -142,8 +135,7 @@ Task<Result<Compared, proxy::Rejection>> compare_across_redirects(store::Store& 
     if (core::is_kept_redirect(policy, *record) &&
         !core::differs_in_spelling(record->fingerprint, comparison.fingerprint()))
         co_return Compared();
-    if (!compared.input.credentials_match || is_finished(*record) || record->state == core::State::tombstone)
-        co_return compared;
+    if (!compared.input.credentials_match || is_finished(*record)) co_return compared;
     // If the key's owner received a redirect, a duplicate holds the key at the old target while this request follows
     // that redirect.
     redirect = co_await find_redirect(request, store, id, record->fingerprint.digest);

@@ -29,10 +29,8 @@ struct Compared {
 bool may_be_redirected(const core::Policy& policy, const Comparison& comparison, const Compared& compared);
 
 /// Revises `compared`, for which may_be_redirected() is true, if the request and the record are steps of the same
-/// series of redirects. The revision never lets the request be forwarded. `is_follower` means that the record came from
-/// SingleFlight and not from the store.
+/// series of redirects. Only a null record in the result lets the request be forwarded.
 Task<Result<Compared, proxy::Rejection>> compare_across_redirects(store::Store& store, const KeyedRequest& keyed,
-                                                                  Comparison& comparison, Compared compared,
-                                                                  bool is_follower);
+                                                                  Comparison& comparison, Compared compared);
 
 }  // namespace oncegate::idempotency
