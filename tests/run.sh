@@ -15,8 +15,8 @@ Without options, the script tests every feature on the release build.
 
   --sanitize  Also run the C++ tests under ASan and UBSan. CI uses this option.
   --full      Also run the C++ and system tests under sanitizers, the system tests on the packaged program,
-              the fuzzers, the Debian package, Kubernetes, Patroni and PostgreSQL 18 tests, long chaos runs,
-              and the comparison of instruction and system call counts.
+              the fuzzers, the tests of the Debian package, archive, container image, workflows, Kubernetes,
+              Patroni and PostgreSQL 18, long chaos runs, and the comparison of instruction and system call counts.
   -R REGEX    Run only the tests whose names match.
   -E REGEX    Skip the tests whose names match.
   -L LABEL    Run only the tests with this label, such as core, store, net, proxy, system, deploy or tidy.

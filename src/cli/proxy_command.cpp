@@ -237,8 +237,9 @@ class ProxyDocument {
         if (auto added = add_labels(options.labels); !added) return added;
         for (const auto& setting : options.settings) {
             if (auto added = add_setting(setting); !added) return added;
-            if (!options.dedupe.empty() && std::string_view(dedupe_flag.setting).starts_with(set_paths_.back() + '.'))
-                return Error{fmt::format("--set {} would discard --dedupe; set single values", set_paths_.back())};
+            const auto& path = set_paths_.back();
+            if (!options.dedupe.empty() && std::string_view(dedupe_flag.setting).starts_with(path))
+                return Error{fmt::format("--set {} would discard --dedupe; set single values", path)};
         }
         return add_store_defaults(options, *server);
     }

@@ -28,7 +28,7 @@ struct RecentRequest {
     std::size_t key_digest = 0;
     std::chrono::nanoseconds duration{0};
     std::string method{};
-    std::string path{};  ///< At most 256 bytes, up to any semicolon or query. They may not be valid UTF-8.
+    std::string path{};  ///< At most 256 bytes, up to any semicolon or query. It may be invalid UTF-8.
     std::array<char, 32> key_hash_digits{};  ///< Not a string, which would need an allocation for each request.
 
     std::string_view key_hash() const { return {key_hash_digits.data(), key_hash_digits.size()}; }

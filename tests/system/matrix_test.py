@@ -1,4 +1,4 @@
-"""Tests every preset in every scenario, checking the final response, the execution count and the replay header.
+"""Tests each preset except `grpc` and `lenient` in every scenario: the response, the executions and the replay header.
 
 The expected values come from deploy/docs/reference/policy.md and from the API that each preset is named after.
 """

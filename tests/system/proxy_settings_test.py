@@ -133,7 +133,7 @@ class Set(SettingsCase):
         self.assert_problem(proxy.request("POST", "/", body=b"{}"), "key-missing")
 
     def test_setting_that_would_discard_dedupe_is_rejected(self):
-        for path in ("routes[0].idempotency.key", "routes[0].idempotency"):
+        for path in ("routes[0].idempotency.key", "routes[0].idempotency", "routes"):
             result = run_command("proxy", *TO, "--dedupe", "/orders", "--set", f"{path}={{}}", "--print-config")
             self.assertIn(f"--set {path} would discard --dedupe", result.stderr)
             self.assertEqual(result.returncode, 1)
