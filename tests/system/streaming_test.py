@@ -4,6 +4,7 @@ import unittest
 
 from harness.cases import SystemCase
 from harness.http import ProtocolError, request_bytes
+from harness.proxy import SANITIZER_OPTIONS
 from harness.upstream import CLOSE, RESET, Gate
 
 MIB = 1 << 20
@@ -71,7 +72,10 @@ class Streaming(SystemCase):
 
     def test_large_keyed_upload_is_spooled_to_disk(self):
         """A body larger than 1 MiB reaches the upstream intact."""
-        upstream, proxy = self.setup_pair()
+        upstream = self.upstream()
+        # ASan's separate stacks for this check grow by up to 20 MiB while the threads handle the body.
+        options = "detect_stack_use_after_return=0:" + SANITIZER_OPTIONS["ASAN_OPTIONS"]
+        proxy = self.proxy(self.config(upstream), environment={"ASAN_OPTIONS": options})
         proxy.post('"warm"')
         before = proxy.memory_bytes()
         body = bytes(range(256)) * (self.SIZE // 256)
