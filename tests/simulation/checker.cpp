@@ -124,7 +124,7 @@ void count_replay(const Key& key, const ClientRequest& request, const Message& m
     const bool has_key = scenario.kind != Kind::content;
     reach(Reached::replay);
     reach(Reached::replayed_redirect, message.status() == 307);
-    reach(Reached::second_route, key.route == second_route);
+    reach(Reached::second_route, key.route == refund_route);
     reach(Reached::shared_key_name, has_key && key.has_namesake);
     reach(scenario.has_random_keys() ? Reached::random_key : Reached::guessable_key, has_key);
     reach(Reached::refreshed_token_replayed, key.versions.size() > 1 && request.version > 0);
@@ -167,7 +167,7 @@ void Checker::create_keys() {
         key.sequence = is_content ? 0 : index / 2 + random_between(0, 1);
         key.has_large_request = chance(4);
         key.is_compressed = chance(15);
-        if (scenario.lookup == Lookup::label && chance(35)) key.label = protected_label;
+        if (scenario.lookup == Lookup::label && chance(35)) key.label = export_label;
         key.needs_slash = scenario.redirect_rate > 0 && !scenario.stores_requests() && !is_content &&
                           scenario.lookup == Lookup::key && chance(40);
         if (scenario.kind == Kind::ordered || scenario.is_overloaded) continue;
@@ -178,7 +178,7 @@ void Checker::create_keys() {
             key.has_namesake = other.has_namesake = true;
             if (scenario.shares_records() || chance(30)) {
                 key.caller = other.caller;
-                key.route = second_route;
+                key.route = refund_route;
             }
         } else if (chance(8)) {
             key.route = observed_route;
@@ -528,7 +528,7 @@ void Checker::check_error(const ClientRequest& request, const Message& message) 
                "{} was rejected, although it has the credentials of its record", request.id.text());
         reach(key.callers.size() > 1 ? Reached::other_caller : Reached::refreshed_token_refused);
     }
-    reach(Reached::protected_label, key.label == protected_label && code == R"("outcome-unknown")");
+    reach(Reached::protected_label, key.label == export_label && code == R"("outcome-unknown")");
     check_refusal(request, message);
     if (world().scenario.stores_requests()) return;  // A background delivery can send the same request.
     if (code == R"("outcome-unknown")") {

@@ -163,7 +163,7 @@ std::string Scenario::configuration(Change change) const {
     const auto* handoff = one_of({"auto", "auto", "fresh", "reuse"});
     const int small_budget = change == Change::small_budget ? random_between(1, 3) : 0;
     auto routes = route_settings(*this, main_route, change);
-    routes += route_settings(*this, second_route, Change::none);
+    routes += route_settings(*this, refund_route, Change::none);
     return fmt::format(
         R"(server:
   listeners: [{{ bind: '127.0.0.1:8080' }}]

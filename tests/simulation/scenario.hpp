@@ -28,10 +28,10 @@ inline constexpr std::string_view first_target = "first";
 inline constexpr std::string_view new_target = "next";
 /// The name of a route is also the first segment of its paths.
 inline constexpr std::string_view main_route = "pay";
-inline constexpr std::string_view second_route = "refund";
+inline constexpr std::string_view refund_route = "refund";
 inline constexpr std::string_view observed_route = "watch";
 /// With this label, a lookup in the path reaches the upstream's export, which no client may read.
-inline constexpr std::string_view protected_label = "EXPORT";
+inline constexpr std::string_view export_label = "EXPORT";
 
 enum class KeyFormat : std::uint8_t { guessable, uuid, ulid, exposed };
 /// What separates the keys of a route: nothing, the claimed caller, or the user that an authorization service returns.

@@ -202,7 +202,7 @@ void Upstream::answer_get(Link& link, const Message& request) {
     }
     if (target == "/deny") return transmit(link, checker.add_response(id.key, id.caller, 403), how);
     // Like many frameworks, the upstream ignores the case of a path.
-    if (target.ends_with(protected_label)) return transmit(link, checker.add_response(id.key, administrator, 200), how);
+    if (target.ends_with(export_label)) return transmit(link, checker.add_response(id.key, administrator, 200), how);
     if (target != "/status/current") return answer_probe(link, id, target);
     how.status = upstream_fault() && chance(20) ? 500 : 200;
     transmit(link, checker.add_response(id.key, id.caller, 201), how);
