@@ -229,7 +229,7 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
 /// The configuration that the options describe.
 class ProxyDocument {
  public:
-    /// Builds and validates the configuration.
+    /// Builds and validates the configuration, and prints its warnings.
     Result<void, Error> build(const ProxyOptions& options) {
         const auto server = check_options(options);
         if (!server) return server.error();
@@ -260,9 +260,6 @@ class ProxyDocument {
         }
         return std::move(loaded.config);
     }
-
-    /// Returns the warnings that `oncegate check` would print for the configuration.
-    const std::vector<std::string>& warnings() const { return warnings_; }
 
     /// Creates the directory of the default SQLite file.
     Result<void, Error> create_state_directory() const {
@@ -401,13 +398,19 @@ class ProxyDocument {
                 if (state_directory_.empty())
                     return Error{"neither XDG_STATE_HOME nor HOME is an absolute path; set " + store_flag.text()};
                 file = state_directory_ / (options.name.value_or(default_name(server)) + ".db");
+                std::error_code error;
+                if (!options.name && !exists(file, error) && !is_empty(state_directory_, error) && !error) {
+                    std::cerr << "oncegate: warning: this --to has no records yet. If the service has moved, retries "
+                                 "execute again unless you set --name to the name, without .db, of its file in "
+                              << state_directory_.string() << '\n';
+                }
             }
             set_text(store_flag.setting, "sqlite:" + file.string());
         }
         std::vector<std::string> errors;
         const auto loaded = load(errors);
         if (!loaded) return Error{fmt::format("{}", fmt::join(errors, "\noncegate: "))};
-        warnings_ = config::warnings(*loaded);
+        for (const auto& warning : config::warnings(*loaded)) std::cerr << "oncegate: warning: " << warning << '\n';
         if (!loaded->store.url.starts_with("postgres") || store_setting("schema") != nullptr) return {};
         if (!options.name) {
             return Error{name_flag.text() +
@@ -419,7 +422,6 @@ class ProxyDocument {
     }
 
     config::Document document_;
-    std::vector<std::string> warnings_;
     std::vector<std::string> set_paths_;     ///< The paths of --set. The origin of a value is its index plus one.
     std::filesystem::path state_directory_;  ///< Empty unless it holds the store.
 };
@@ -442,7 +444,6 @@ std::string describe_proxy_failure(const server::StartupError& error) {
 int run_proxy(const ProxyOptions& options) {
     ProxyDocument document;
     if (const auto built = document.build(options); !built) return fail(exit_bad_input, built.error().message);
-    for (const auto& warning : document.warnings()) std::cerr << "oncegate: warning: " << warning << '\n';
     if (const auto created = document.create_state_directory(); !created) {
         std::cerr << "oncegate: " << created.error().message << '\n';
         if (!options.print_config) return exit_runtime_error;
