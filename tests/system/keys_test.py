@@ -177,6 +177,14 @@ class Fingerprint(SystemCase):
         first = proxy.post('"k"')
         self.assert_replay_of(first, proxy.post('"k"', b"other"))
 
+    def test_header_remains_a_credential_of_older_records_after_it_is_added_to_the_fingerprint(self):
+        upstream, proxy = self.setup_pair()
+        first = proxy.post('"k"')
+        include = ["method", "path", "body", "header:X-Tenant-Id?"]
+        proxy.reload(self.config(upstream, {"fingerprint": {"include": include}}))
+        self.assert_problem(proxy.post('"k"', fields=[("X-Tenant-Id", "other")]), "credentials-mismatch")
+        self.assert_replay_of(first, proxy.post('"k"'))
+
     def test_client_cannot_spoof_attempt_headers(self):
         """The proxy removes Idempotency-Attempt, Idempotency-Token and Idempotency-Recovery-Point."""
         upstream, proxy = self.setup_pair()

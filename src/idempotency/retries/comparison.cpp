@@ -42,8 +42,10 @@ core::DecisionInput Comparison::compare(const core::Record& record, bool is_same
     const auto& stored = record.fingerprint;
     keyed_.request.info.differing_credential.clear();
     // A content key is derived from the credentials. A tombstone matches only equal ones, and nothing is logged.
+    // Credentials omit the headers of the fingerprint, so their equality is sufficient only with equal settings.
     input.credentials_match =
-        is_same_caller || keyed_.identity.is_content || stored.credentials == keyed_.fingerprint.credentials ||
+        is_same_caller || keyed_.identity.is_content ||
+        (stored.credentials == keyed_.fingerprint.credentials && stored.spec == keyed_.fingerprint.spec) ||
         (record.state != core::State::tombstone && check_credentials(keyed_.request, keyed_.identity, record));
     input.fingerprint_matches = fingerprint().digest == stored.digest && fingerprint().spec == stored.spec;
     input.is_comparable = is_comparable_;
