@@ -50,7 +50,7 @@ class Acquisition {
     /// Claims the key, unless another request in this process is already handling it. In that case, this request
     /// becomes a single-flight follower and does not query the store.
     Task<Step> claim_or_follow() {
-        auto role = engine_.shared.single_flight.join(id_, keyed_.fingerprint, engine_.executor);
+        auto role = engine_.shared.single_flight.join(id_, engine_.executor);
         if (auto* leader = std::get_if<Leader>(&role))
             return claim(role_.emplace<Leader>(std::move(*leader)), nullptr, request_.info.tracing.span);
         return follow(role_.emplace<Follower>(std::get<Follower>(std::move(role))));
@@ -151,7 +151,7 @@ class Acquisition {
         operation.summary = summarize(keyed_);
         operation.request = stored_request_;
         operation.take_over_unknown = policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async();
-        auto claiming = claim_key(engine_.store, &engine_.finalizer, std::move(operation), std::move(previous));
+        auto claiming = claim_key(engine_.store, &engine_.finalizer, std::move(operation), previous);
         auto result = co_await timed(request_, store::Claim::name, std::move(claiming));
         if (!result) leader.leave(SingleFlight::StoreFailed());
         if (!result && has_seen_record_) co_return reject(ProblemKind::store_unavailable);
@@ -161,7 +161,8 @@ class Acquisition {
         auto& granted = std::get<Claim>(*result);
         if (granted.replaced_expired_record() && !is_content_) report_expired_key();
         request_.client.protect_from_shedding(!is_async());  // A stored request does not depend on its client.
-        Attempt attempt(engine_, std::move(granted), policy_.lease, keyed_.fingerprint, std::move(leader),
+        const auto& fingerprint = previous ? previous->fingerprint : keyed_.fingerprint;  // As in the store.
+        Attempt attempt(engine_, std::move(granted), policy_.lease, fingerprint, std::move(leader),
                         std::move(admission->scope), is_content_ ? core::KeyKind::content : core::KeyKind::client);
         attempt.charge_storage(request_.client.account().client(), policy_.ttl, stored_request_.get());
         attempt.set_throttle(std::move(admission->throttle));
@@ -244,8 +245,8 @@ class Acquisition {
         co_return co_await claim_unknown(record, request_.info.tracing.span);
     }
 
-    Task<Step> on(core::Wait, RecordPtr) {
-        if (auto* leader = std::get_if<Leader>(&role_)) co_return co_await poll_store(*leader);
+    Task<Step> on(core::Wait, RecordPtr running) {
+        if (auto* leader = std::get_if<Leader>(&role_)) co_return co_await poll_store(*leader, *running);
         auto& follower = std::get<Follower>(role_);  // Without a role, the record is finished.
         if (!follower.reserve(core::InFlightRule::max_waiters)) co_return reject(ProblemKind::in_flight);
         auto wakeup = co_await follower.wait(remaining_wait(), &engine_.draining);
@@ -293,8 +294,8 @@ class Acquisition {
     }
 
     /// Waits for a request that is in flight on another instance.
-    Task<Step> poll_store(Leader& leader) {
-        leader.mark_running();
+    Task<Step> poll_store(Leader& leader, const core::Record& running) {
+        leader.mark_running(running.fingerprint);
         Timer timer(engine_.executor);
         auto last_poll = base::SteadyClock::now();
         for (auto interval = min_poll_interval;; interval = std::min(interval * 2, max_poll_interval)) {

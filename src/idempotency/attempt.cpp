@@ -113,7 +113,7 @@ Attempt::Attempt(Engine& engine, Claim claim, std::chrono::milliseconds lease, c
       lease_(engine.leases.keep(token(), lease, claim_.requested_at())),
       permit_(std::move(permit)),
       key_kind_(key_kind) {
-    leader_.mark_running();
+    leader_.mark_running(fingerprint_);
 }
 
 void Attempt::charge_storage(async::ClientId client, std::chrono::milliseconds ttl,

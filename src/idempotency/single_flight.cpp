@@ -13,10 +13,11 @@ void SingleFlight::Entry::notify(const Wakeup& wakeup) {
     waiters.clear();
 }
 
-void SingleFlight::Leader::mark_running() {
+void SingleFlight::Leader::mark_running(const core::Fingerprint& fingerprint) {
     if (shard_ == nullptr) return;
     const std::lock_guard lock(shard_->mutex);
     auto& entry = shard_->entries.at(id_);
+    entry.fingerprint = fingerprint;
     if (std::exchange(entry.phase, Phase::running) != Phase::running) entry.notify(NowRunning());
 }
 
@@ -63,16 +64,12 @@ Task<SingleFlight::Wakeup> SingleFlight::Follower::wait(std::chrono::millisecond
 }
 
 std::variant<SingleFlight::Leader, SingleFlight::Follower> SingleFlight::join(const core::RecordId& id,
-                                                                              const core::Fingerprint& fingerprint,
                                                                               const Executor& executor) {
     auto& shard = shards_[id.back() % shards_.size()];
     const std::lock_guard lock(shard.mutex);
     const auto [position, inserted] = shard.entries.try_emplace(id);
     auto& entry = position->second;
-    if (inserted) {
-        entry.fingerprint = fingerprint;
-        return Leader(shard, id);
-    }
+    if (inserted) return Leader(shard, id);
     entry.waiters.push_back(std::make_shared<Waiter>(executor, entry.phase, entry.fingerprint));
     return Follower(shard, id, entry.waiters.back());
 }

@@ -40,9 +40,9 @@ class SingleFlight {
         Leader(Leader&& other) noexcept : shard_(std::exchange(other.shard_, nullptr)), id_(other.id_) {}
         ~Leader() { leave(KeyFreed()); }
 
-        /// Signals that a request with this key is now in flight, and wakes the duplicates that were waiting for the
-        /// result of the store query.
-        void mark_running();
+        /// Signals that the key is now in flight, and wakes the duplicates that were waiting for the result of the
+        /// store query. `fingerprint` is that of the record, which can have older settings than the leader's request.
+        void mark_running(const core::Fingerprint& fingerprint);
         bool has_followers() const;
         /// Ends leadership and passes `wakeup` to the followers. Later calls have no effect.
         void leave(const Wakeup& wakeup);
@@ -62,7 +62,7 @@ class SingleFlight {
 
         /// Returns the phase that the leader was in when this follower called join().
         Phase phase() const { return waiter_->phase; }
-        /// Returns what is known about the key in Phase::running: it is in flight with the leader's fingerprint.
+        /// Returns what is known about the key in Phase::running: it is in flight, and has this fingerprint.
         RecordPtr running_record() const;
         /// Reserves one of the `limit` slots for requests that wait on this key. Returns false if all are taken.
         bool reserve(std::size_t limit);
@@ -77,8 +77,7 @@ class SingleFlight {
 
     /// Registers a request for the record `id`. Returns a Leader if no other request in this process is handling that
     /// record. Otherwise returns a Follower, which receives the leader's result on `executor`.
-    std::variant<Leader, Follower> join(const core::RecordId& id, const core::Fingerprint& fingerprint,
-                                        const Executor& executor);
+    std::variant<Leader, Follower> join(const core::RecordId& id, const Executor& executor);
     /// Returns the number of keys that have a leader.
     std::size_t size() const;
 

@@ -32,7 +32,7 @@ struct Registry {
     SingleFlight keys;
     boost::asio::io_context io{1};
 
-    auto join(std::uint8_t number) { return keys.join(make_id(number), test_fingerprint(), io.get_executor()); }
+    auto join(std::uint8_t number) { return keys.join(make_id(number), io.get_executor()); }
     SingleFlight::Leader leader(std::uint8_t number) { return std::get<SingleFlight::Leader>(join(number)); }
     SingleFlight::Follower follower(std::uint8_t number) { return std::get<SingleFlight::Follower>(join(number)); }
 
@@ -49,7 +49,8 @@ TEST_CASE("the first concurrent request for a key becomes the leader and later o
     auto leader = registry.leader(1);
     const auto follower = registry.follower(1);
     CHECK(follower.phase() == SingleFlight::Phase::claiming);
-    CHECK(follower.running_record()->fingerprint == test_fingerprint());
+    leader.mark_running(test_fingerprint());
+    CHECK(registry.follower(1).running_record()->fingerprint == test_fingerprint());
     CHECK(registry.keys.size() == 1);
     const auto other = registry.leader(2);
     CHECK(registry.keys.size() == 2);
@@ -73,7 +74,7 @@ TEST_CASE("the first request for a key can detect whether concurrent duplicates 
 TEST_CASE("only duplicates that reserved a waiting slot count towards the limit on waiting requests") {
     Registry registry;
     auto leader = registry.leader(1);
-    leader.mark_running();
+    leader.mark_running(test_fingerprint());
     const auto non_waiting_follower = registry.follower(1);
     auto second = registry.follower(1);
     {
@@ -115,7 +116,7 @@ TEST_CASE("duplicates that arrive while a key is being claimed are notified when
     Registry registry;
     auto leader = registry.leader(1);
     auto follower = registry.follower(1);
-    leader.mark_running();
+    leader.mark_running(test_fingerprint());
     const auto result = registry.notification(follower);
     CHECK(std::holds_alternative<SingleFlight::NowRunning>(result));
     CHECK(registry.keys.size() == 1);
@@ -154,8 +155,7 @@ TEST_CASE("SingleFlight never makes two concurrent requests the leader for the s
         threads.emplace_back([&] {
             boost::asio::io_context io(1);
             for (int round = 0; round < 2'000; ++round) {
-                auto role =
-                    keys.join(make_id(static_cast<std::uint8_t>(round % 3)), test_fingerprint(), io.get_executor());
+                auto role = keys.join(make_id(static_cast<std::uint8_t>(round % 3)), io.get_executor());
                 auto* leader = std::get_if<SingleFlight::Leader>(&role);
                 if (leader == nullptr || round % 3 != 0) continue;
                 if (leaders.fetch_add(1) != 0) overlapped = true;

@@ -1,6 +1,8 @@
 """Tests requests that arrive while another request with the same key is in flight."""
 
+import concurrent.futures
 import unittest
+import uuid
 
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
@@ -199,6 +201,53 @@ class TwoInstances(OnPostgres, InFlightCase):
         for size in (10, 2 << 20):
             upstream.respond_with(response_bytes(201, b"x" * size))
             self.assert_replay_of(one.post(f'"{size}"'), two.post(f'"{size}"'))
+
+
+class ChangedFingerprint(OnPostgres, InFlightCase):
+    """A duplicate is compared with the record, and not with a retry whose fingerprint has newer settings."""
+
+    WAIT = {"in_flight": {"action": "wait", "wait": "20s"}, "unknown_outcome": "retry"}
+    WITH_SHOP = {"fingerprint": {"include": ["method", "path", "body", "header:X-Shop"]}}
+
+    def setUp(self):
+        super().setUp()
+        self.key, self.gate = str(uuid.uuid4()), Gate()
+        self.service = self.upstream(self.gate, response_bytes(201, b"order"))
+        self.pool = self.enterContext(concurrent.futures.ThreadPoolExecutor())
+        self.addCleanup(self.gate.set)
+
+    def post(self, proxy, shop):
+        return proxy.post(self.key, fields=[("X-Shop", shop)])
+
+    def start_takeover(self, before, after):
+        self.service.respond_once(CLOSE)
+        proxy = self.proxy(self.config(self.service, before))
+        self.assertEqual(self.post(proxy, "a").status, 502)
+        proxy.reload(self.config(self.service, after))
+        self.pool.submit(self.post, proxy, "a")
+        self.service.wait_for(2)
+        return proxy
+
+    def test_other_request_is_rejected_during_a_takeover(self):
+        proxy = self.start_takeover(self.WAIT | self.WITH_SHOP, self.WAIT)
+        self.assert_problem(self.post(proxy, "b"), "key-reused")
+
+    def test_valid_retry_is_not_told_to_use_a_new_key_during_a_takeover(self):
+        proxy = self.start_takeover({"unknown_outcome": "retry"}, {"unknown_outcome": "retry"} | self.WITH_SHOP)
+        self.assert_problem(self.post(proxy, "b"), "in-flight")
+
+    def test_valid_retry_waits_with_another_retry_for_the_response_of_another_instance(self):
+        old, new = (self.proxy(self.config(self.service, self.WAIT | rule)) for rule in ({}, self.WITH_SHOP))
+        original = self.pool.submit(self.post, old, "a")
+        self.service.wait_for(1)
+        self.pool.submit(self.post, new, "a")
+        wait_until(lambda: new.metric("oncegate_store_duration_seconds_count", operation="lookup") > 1,
+                   "the first retry polls the store")
+        retry = self.pool.submit(self.post, new, "b")
+        wait_until(lambda: retry.done() or new.metric("oncegate_requests_in_flight", route="pay") == 2,
+                   "the second retry has arrived")
+        self.gate.set()
+        self.assert_replay_of(original.result(), retry.result())
 
 
 if __name__ == "__main__":

@@ -193,7 +193,7 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due, async::Account 
 /// Claims the key for a delivery. Returns nullopt if another request owns the key, the key expired, or the store fails.
 Task<std::optional<Attempt>> DeliveryScheduler::start_attempt(const config::Route& route, const store::DueRequest& due,
                                                               const core::Record& record) {
-    auto role = engine_.shared.single_flight.join(due.id, record.fingerprint, engine_.executor);
+    auto role = engine_.shared.single_flight.join(due.id, engine_.executor);
     if (auto* leader = std::get_if<SingleFlight::Leader>(&role)) {
         auto operation = claim_for(route, due.id, record.fingerprint);
         auto result = co_await take_over(engine_.store, &engine_.finalizer, std::move(operation), record);
