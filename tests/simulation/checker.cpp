@@ -78,11 +78,13 @@ bool awaits_recording(const Attempt& attempt, const Snapshot& snapshot) {
            snapshot.record->owner == attempt.owner;
 }
 
-/// Returns true if the client can rely on getting `response` again. A streamed response cannot report a store failure.
+/// Returns true if the client can rely on getting `response` again. A streamed response cannot report a store failure,
+/// or that the operator has released a record which the upstream finished in its own transaction.
 bool is_presented_as_recorded(const Response& response, const Message& message) {
     const auto& attempt = *response.attempt;
     return response.is_result && message.field("idempotency-recorded") != "false" &&
-           (!response.may_be_streamed || attempt.instance->is_undisturbed_since(attempt.claimed));
+           (!response.may_be_streamed ||
+            (attempt.instance->is_undisturbed_since(attempt.claimed) && !attempt.record->removed));
 }
 
 /// Invariant 5.
