@@ -302,9 +302,8 @@ void Checker::on_write(const core::RecordId& id, Instance& instance, std::string
     }
     if (owner != nullptr && snapshot.is_finished() && !owner->record->finished) on_finished(key, *owner);
     // The TTL of a dead letter starts at its last attempt, so it can have passed when a delayed write creates it.
-    const auto* last_sent = key.records.empty() ? nullptr : key.records.back().last_sent;
-    if (call.starts_with("reschedule") && owner == nullptr && last_sent != nullptr &&
-        now() >= *last_sent->sent + world().scenario.ttl)
+    if (call.starts_with("reschedule") && owner == nullptr && !key.attempts.empty() &&
+        now() >= key.attempts.back().sent.value_or(key.attempts.back().claimed) + world().scenario.ttl)
         key.has_expired_dead_letter = true;
     if (previous.request == Snapshot::Request::dead_letter &&
         now() >= key.records.front().created + world().scenario.ttl &&
