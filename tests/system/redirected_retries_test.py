@@ -270,6 +270,17 @@ class UnfinishedRedirect(OnPostgres, SystemCase):
 
 
 class OtherCallers(OnPostgres, SystemCase):
+    def test_other_tenant_does_not_receive_a_redirect_after_its_header_is_added_to_the_fingerprint(self):
+        upstream, key, other = self.upstream(), str(uuid.uuid4()), [("X-Tenant-Id", "other")]
+        upstream.respond_once(redirect("/pay/receipt"))
+        proxy = self.proxy(self.config(upstream))
+        self.assertEqual(proxy.post(key).status, 307)
+        include = ["method", "path", "body", "header:X-Tenant-Id?"]
+        proxy.reload(self.config(upstream, {"fingerprint": {"include": include}}))
+        proxy.post(key, target="/pay/other", fields=other)
+        self.assert_problem(proxy.post(key, fields=other), "credentials-mismatch")
+        self.assertEqual(proxy.post(key).status, 307)
+
     def test_follower_of_a_released_request_does_not_receive_the_redirect_of_the_next_caller(self):
         """The suspended instance still believes that the first caller's request is in flight."""
         gate, key = Gate(), str(uuid.uuid4())

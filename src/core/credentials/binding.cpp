@@ -233,6 +233,7 @@ bool has_same_caller(std::string_view key, const Record& earlier, const Record& 
     const auto before = parse_binding(earlier.fingerprint.credentials);
     const auto after = parse_binding(later.fingerprint.credentials);
     if (!before || !after || before->set != after->set) return false;
+    if (earlier.fingerprint.spec != later.fingerprint.spec) return false;  // A binding omits fingerprinted headers.
     const auto cookies = recorded_cookies(earlier, *before, now_seconds);
     const auto is_kept = [&](const auto& item) { return after->digests.contains(item.first); };
     const auto is_known = [&](const auto& item) {
