@@ -100,7 +100,8 @@ class ConnectionsExhausted(PostgresCase):
 
 
 class DiskFull(PostgresCase):
-    settings = ("max_wal_size=4MB", "min_wal_size=2MB", "autovacuum=off")
+    # A checkpoint can free enough space for an automatic restart, which would end the outage before a test observes it.
+    settings = ("max_wal_size=4MB", "min_wal_size=2MB", "autovacuum=off", "restart_after_crash=off")
     disk_size = "80M"
 
     def test_recovers_after_disk_space_is_freed(self):
@@ -125,7 +126,7 @@ class DiskFull(PostgresCase):
                memory_growth_kib=monitor.memory_growth >> 10)
 
     def test_recovers_after_wal_write_failure(self):
-        """PostgreSQL panics when it cannot write the WAL, and cannot restart until space is freed."""
+        """PostgreSQL panics when it cannot write the WAL, and the operator restarts it after freeing space."""
         upstream, proxy = self.start_pair()
         with Load(upstream, [proxy]) as load:
             load.wait_for(40)
