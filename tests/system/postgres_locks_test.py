@@ -81,21 +81,27 @@ class Locks(OnPostgres, SystemCase):
         self.assertTrue(proxy.post("k").replayed)
         self.assertEqual(upstream.hits(), 1)
 
-    def test_locked_table_is_not_an_outage_for_a_new_connection(self):
-        """The lock makes the check of the schema, or the preparation of a statement, fail."""
+    def check_new_connection_to_locked_table(self, table):
+        """Call this once per test. After a lock the proxy is still reconnecting, and a session that ends while it is
+        being opened is a real outage."""
         self.require_single_server("this test ends the proxy's sessions on one server")
         upstream = self.upstream()
         proxy = self.proxy(self.config(upstream, {"store_down": "pass"}, store={"timeout": "1s", "cache": {"size": 0}}))
         keys = [f"k{number}" for number in range(30)]
         self.assert_serves(proxy, "k", len(keys))
-        for table in ("schema_migrations", "responses"):
-            self.sql("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity "
-                     "WHERE datname = current_database() AND application_name = 'oncegate'")
-            holder = self.hold(f"LOCK {table}")
-            with ThreadPoolExecutor(len(keys)) as pool:
-                list(pool.map(proxy.post, keys))
-            holder.rollback()
+        self.sql("SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity "
+                 "WHERE datname = current_database() AND application_name = 'oncegate'")
+        holder = self.hold(f"LOCK {table}")
+        with ThreadPoolExecutor(len(keys)) as pool:
+            list(pool.map(proxy.post, keys))
+        holder.rollback()
         self.assertEqual(upstream.hits(), len(keys))
+
+    def test_lock_that_fails_the_schema_check_is_not_an_outage(self):
+        self.check_new_connection_to_locked_table("schema_migrations")
+
+    def test_lock_that_fails_the_preparation_of_a_statement_is_not_an_outage(self):
+        self.check_new_connection_to_locked_table("responses")
 
     def test_refused_additional_connections_cause_no_error(self):
         role = f"limited_{id(self)}"
