@@ -11,7 +11,6 @@
 #include "admin/api/json_body.hpp"
 #include "admin/endpoints.hpp"
 #include "base/clock.hpp"
-#include "base/result.hpp"
 #include "config/units.hpp"
 #include "idempotency/discovery/page.hpp"
 

@@ -86,25 +86,17 @@ void BufferedStream::commit(const IoResult& read, std::size_t requested_bytes) {
 }
 
 IoResult BufferedStream::try_fill(std::size_t limit) {
-    IoResult result;
     const auto space = prepare(limit);
-    if (space.size() == 0) {
-        result.error = asio::error::no_buffer_space;
-        return result;
-    }
-    result = stream_->try_read(space);
+    if (space.size() == 0) return {asio::error::no_buffer_space};
+    const auto result = stream_->try_read(space);
     commit(result, space.size());
     return result;
 }
 
 Task<IoResult> BufferedStream::fill(std::size_t limit) {
-    IoResult result;
     const auto space = prepare(limit);
-    if (space.size() == 0) {
-        result.error = asio::error::no_buffer_space;
-        co_return result;
-    }
-    result = co_await stream_->read_some(space);
+    if (space.size() == 0) co_return IoResult{asio::error::no_buffer_space};
+    const auto result = co_await stream_->read_some(space);
     commit(result, space.size());
     co_return result;
 }

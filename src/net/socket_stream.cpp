@@ -68,23 +68,17 @@ class SocketStream final : public Stream {
     }
 
     Task<IoResult> read_some(asio::mutable_buffer buffer) override {
-        IoResult result;
-        if (deadline_.expired()) {
-            result.error = asio::error::timed_out;
-            co_return result;
-        }
+        if (deadline_.expired()) co_return IoResult{asio::error::timed_out};
         if (more_expected_ && reads_since_yield_ < socket_operations_per_yield) {
             ++reads_since_yield_;
-            result = receive(buffer);
+            const auto result = receive(buffer);
             if (!would_block(result.error)) co_return result;
         }
         reads_since_yield_ = 0;
         const auto expirations = deadline_.expirations();
         const auto [error, bytes] = co_await socket_.async_read_some(buffer, as_result);
-        result.error = translate_error(error, expirations);
-        result.bytes = bytes;
         more_expected_ = bytes == buffer.size() || (error && error != asio::error::operation_aborted);
-        co_return result;
+        co_return IoResult{translate_error(error, expirations), bytes};
     }
 
     Task<IoResult> write(std::span<const asio::const_buffer> buffers) override {
@@ -206,10 +200,8 @@ class SocketStream final : public Stream {
         do {
             received = ::recv(socket_.native_handle(), buffer.data(), buffer.size(), MSG_DONTWAIT);
         } while (received < 0 && errno == EINTR);
-        if (received < 0) {
-            result.error = last_socket_error();
-        } else if (received == 0) {
-            result.error = asio::error::eof;
+        if (received <= 0) {
+            result.error = received < 0 ? last_socket_error() : error_code(asio::error::eof);
         } else {
             result.bytes = static_cast<std::size_t>(received);
         }
@@ -221,7 +213,6 @@ class SocketStream final : public Stream {
         msghdr message{};
         message.msg_iov = iov;
         message.msg_iovlen = count;
-        IoResult result;
         ssize_t sent = 0;
         do {
             // For a single buffer, send() is cheaper because the kernel need not copy a msghdr and an iovec array.
@@ -229,13 +220,9 @@ class SocketStream final : public Stream {
                        ? ::send(socket_.native_handle(), iov->iov_base, iov->iov_len, MSG_DONTWAIT | MSG_NOSIGNAL)
                        : ::sendmsg(socket_.native_handle(), &message, MSG_DONTWAIT | MSG_NOSIGNAL);
         } while (sent < 0 && errno == EINTR);
-        if (sent < 0) {
-            result.error = last_socket_error();
-        } else {
-            result.bytes = static_cast<std::size_t>(sent);
-            written_ += result.bytes;
-        }
-        return result;
+        if (sent < 0) return {last_socket_error()};
+        written_ += static_cast<std::size_t>(sent);
+        return {error_code(), static_cast<std::size_t>(sent)};
     }
 
     /// Converts operation_aborted to timed_out if the deadline caused the cancellation.

@@ -42,25 +42,20 @@ bool SignatureRule::signs_timestamp() const {
 const std::vector<SignatureRule>& signature_schemes() {
     using Kind = KeyLocation::Kind;
     const auto parse = [](std::string_view text) { return *parse_payload_template(text); };
+    const auto standard_webhooks = [&](const char* scheme, const std::string& header_prefix) {
+        return SignatureRule{.scheme = scheme,
+                             .header = header_prefix + "signature",
+                             .separator = " ",
+                             .prefix = "v1,",
+                             .encoding = Encoding::base64,
+                             .secret_encoding = Encoding::base64,
+                             .timestamp_header = header_prefix + "timestamp",
+                             .payload = parse("{header:" + header_prefix + "id}.{timestamp}.{body}"),
+                             .event_id = KeyLocation{Kind::header, header_prefix + "id"}};
+    };
     static const std::vector<SignatureRule> schemes{
-        {.scheme = "standard-webhooks",
-         .header = "webhook-signature",
-         .separator = " ",
-         .prefix = "v1,",
-         .encoding = Encoding::base64,
-         .secret_encoding = Encoding::base64,
-         .timestamp_header = "webhook-timestamp",
-         .payload = parse("{header:webhook-id}.{timestamp}.{body}"),
-         .event_id = KeyLocation{Kind::header, "webhook-id"}},
-        {.scheme = "svix",
-         .header = "svix-signature",
-         .separator = " ",
-         .prefix = "v1,",
-         .encoding = Encoding::base64,
-         .secret_encoding = Encoding::base64,
-         .timestamp_header = "svix-timestamp",
-         .payload = parse("{header:svix-id}.{timestamp}.{body}"),
-         .event_id = KeyLocation{Kind::header, "svix-id"}},
+        standard_webhooks("standard-webhooks", "webhook-"),
+        standard_webhooks("svix", "svix-"),
         {.scheme = "stripe",
          .header = "Stripe-Signature",
          .separator = ",",

@@ -1,7 +1,5 @@
 #include "idempotency/retries/redirect.hpp"
 
-#include <algorithm>
-
 #include "base/clock.hpp"
 #include "core/record/redirect.hpp"
 #include "core/record/scope.hpp"

@@ -182,11 +182,8 @@ TlsStream::SslResult TlsStream::receive(asio::mutable_buffer buffer, std::size_t
 }
 
 Task<IoResult> TlsStream::read_some(asio::mutable_buffer buffer) {
+    if (expired_) co_return IoResult{asio::error::timed_out};
     IoResult result;
-    if (expired_) {
-        result.error = asio::error::timed_out;
-        co_return result;
-    }
     reading_ = true;
     if (shutdown_pending_) co_await finish_shutdown();
     if (!more_expected_) {
