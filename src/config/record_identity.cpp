@@ -81,6 +81,21 @@ RouteIdentity policy_identity(const Route& route, const Server& server) {
     return identity;
 }
 
+std::set<std::string> access_rules(const Route& route) {
+    std::set<std::string> rules;
+    if (route.signature) rules.insert("signature");
+    if (route.authorize) rules.insert("authorize");
+    for (const auto& part : route.policy->credentials.include) {
+        const bool is_header = part.kind == core::CredentialPart::Kind::header;
+        rules.insert("credentials.include: " + (is_header ? base::to_lower(part_name(part)) : part_name(part)));
+    }
+    // Two issuers can use the same subject.
+    if (route.jwt && std::ranges::none_of(route.policy->scope, core::is_issuer_part))
+        rules.insert(fmt::format("jwt.issuer: [{}]",
+                                 fmt::join(std::set(route.jwt->issuer.begin(), route.jwt->issuer.end()), ", ")));
+    return rules;
+}
+
 struct SettingChange {
     std::string name;
     std::string before;
@@ -171,6 +186,10 @@ class ChangeFinder {
             return;
         }
         const auto changes = changes_for(request, *next);
+        if (changes.empty() || changes.front().name == "key.from") {
+            std::ranges::set_difference(stored_.access_rules, next->access_rules,
+                                        std::inserter(change_.lost_access_rules, change_.lost_access_rules.end()));
+        }
         if (changes.empty()) return;
         const auto describe = [&](const SettingChange& change) {
             if (change.name == "id" && changes.size() == 1)
@@ -249,6 +268,7 @@ std::vector<RouteIdentity> route_identities(const Config& config) {
     std::vector<RouteIdentity> identities;
     for (const auto& route : config.routes) {
         auto identity = policy_identity(route, config.server);
+        if (route.policy) identity.access_rules = access_rules(route);
         identity.match = route.match;
         identity.match.headers = {};
         for (const auto field : route.match.headers) {
@@ -274,6 +294,7 @@ std::map<std::string, std::string> encode_identities(const std::vector<RouteIden
                                                       {"methods", boost::json::value_from(route.methods)},
                                                       {"key_sources", boost::json::value_from(route.key_sources)},
                                                       {"settings", boost::json::value_from(route.settings)},
+                                                      {"access_rules", boost::json::value_from(route.access_rules)},
                                                       {"scope_has_route", route.scope_has_route},
                                                       {"scope_has_path", route.scope_has_path},
                                                       {"keeps_tombstones", route.keeps_tombstones}});
@@ -297,6 +318,8 @@ std::vector<RouteIdentity> decode_identities(std::string_view id, std::string_vi
             read_member(value, "methods", route.methods);
             read_member(value, "key_sources", route.key_sources);
             read_member(value, "settings", route.settings);
+            // Version 0.3.0 did not store this member.
+            if (value.as_object().contains("access_rules")) read_member(value, "access_rules", route.access_rules);
             read_member(value, "scope_has_route", route.scope_has_route);
             read_member(value, "scope_has_path", route.scope_has_path);
             read_member(value, "keeps_tombstones", route.keeps_tombstones);

@@ -24,6 +24,8 @@ struct RouteIdentity {
     std::vector<std::string> key_sources;   ///< The alternatives of `key.from`.
     /// The other settings on which record IDs depend, by name. A later route must have the same value for each.
     std::map<std::string, std::string> settings;
+    /// The settings that keep other callers from the records without affecting their IDs, such as "signature".
+    std::set<std::string> access_rules;
     bool scope_has_route = false;   ///< If false, the route also finds records that other routes wrote.
     bool scope_has_path = false;    ///< If true, record IDs also depend on `match`.
     bool keeps_tombstones = false;  ///< Tombstones prevent an execution (`after_ttl: reject`).
@@ -53,6 +55,8 @@ struct IdentityChange {
     std::string acknowledgment;
     std::string warning;        ///< The route has lost some of its requests or a key source.
     bool is_suspended = false;  ///< Some of its requests use a route with `mode: observe` or `mode: off`.
+    /// The RouteIdentity::access_rules that are missing from a new route that still finds the records.
+    std::set<std::string> lost_access_rules;
 };
 
 /// Routes the requests of `stored` through `next`. A route that is not in `mode: enforce` is never a cause. If the ID

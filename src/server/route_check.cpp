@@ -71,9 +71,13 @@ Task<async::NextStep> RouteCheck::refresh() {
 
 Task<Result<void, Error>> RouteCheck::replace(const config::Config& next, const Apply& apply) {
     const auto permit = co_await lock_.acquire(route_check_lock_limit);
-    // A new certificate, password or `mode: off` must not depend on the store or on other instances.
-    const bool is_known = std::ranges::includes(config::encode_identities(config::route_identities(config_)),
-                                                config::encode_identities(config::route_identities(next)));
+    // A new certificate, password, access rule or `mode: off` must not depend on the store or on other instances.
+    const auto id_settings = [](const config::Config& source) {
+        auto routes = config::route_identities(source);
+        for (auto& route : routes) route.access_rules.clear();
+        return config::encode_identities(routes);
+    };
+    const bool is_known = std::ranges::includes(id_settings(config_), id_settings(next));
     auto verdict = co_await compare(next);
     if (!(is_known && status_)) {
         if (verdict && !verdict->refusal.empty()) co_return Error{verdict->refusal};
@@ -106,12 +110,17 @@ Task<Result<RouteCheck::Verdict, Error>> RouteCheck::compare(const config::Confi
             if (!change.refusal.empty() || !change.warning.empty()) changed.insert(row.id);
             if (change.is_suspended) suspended.insert(row.id);
             if (!change.warning.empty()) {
-                verdict.warnings.push_back(fmt::format(
+                verdict.warnings.insert(fmt::format(
                     "route '{}' has changed: {}; retries of the affected keys execute again", row.id, change.warning));
+            }
+            for (const auto& rule : change.lost_access_rules) {
+                verdict.warnings.insert(fmt::format(
+                    "route '{}' has removed or changed {}; other callers may receive replays of its existing keys",
+                    row.id, rule));
             }
             if (change.refusal.empty()) continue;
             if (next.store.abandon_keys.contains(change.acknowledgment)) {
-                verdict.warnings.push_back(
+                verdict.warnings.insert(
                     fmt::format("applied {} from store.abandon_keys; retries of the affected keys execute again",
                                 change.acknowledgment));
                 continue;

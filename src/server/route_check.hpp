@@ -7,7 +7,6 @@
 #include <memory>
 #include <set>
 #include <string>
-#include <vector>
 
 #include "async/semaphore.hpp"
 #include "async/services.hpp"
@@ -42,7 +41,7 @@ class RouteCheck {
     struct Verdict {
         std::string refusal;                      ///< The message for the operator, or empty if there is no conflict.
         std::set<std::size_t> refused;            ///< The indexes of the routes that have a conflict.
-        std::vector<std::string> warnings;        ///< To log if the configuration is applied.
+        std::set<std::string> warnings;           ///< To log if the configuration is applied.
         std::map<std::string, std::string> rows;  ///< To store if the configuration is applied.
     };
 

@@ -2,6 +2,8 @@
 
 #include "config/record_identity.hpp"
 
+#include <functional>
+
 #include "config/support.hpp"
 
 namespace record_identity_test {
@@ -143,6 +145,50 @@ TEST_CASE("requests that move to another route are refused, unless the route has
         change_of({matching("path: /pay, methods: [POST, PUT]")}, {matching("path: /pay, methods: [POST]"), all}),
         "id (all, not pay"));
     CHECK(only_warns(change_of({keyed()}, {"name: open, match: { path: /pay/x }", keyed()}), "/pay/x"));
+}
+
+TEST_CASE("an access rule is reported if a route loses it and still finds its records") {
+    using Rules = std::set<std::string>;
+    const auto make = [](const std::function<void(config::Route&)>& edit, const std::string& name = "name: pay") {
+        auto config = load_valid(
+            "server: { listeners: [{ bind: ':8080' }] }\n"
+            "upstreams: { app: { servers: ['http://app'] } }\nroutes:\n- { upstream: app, " +
+            keyed("scope: [route]", name) + " }\n");
+        edit(config.routes[0]);
+        return config::route_identities(config);
+    };
+    const auto open = [](config::Route&) {};
+    const auto guarded = [](config::Route& route) {
+        route.signature.emplace();
+        route.authorize.emplace();
+        route.policy->credentials.include = {{core::CredentialKind::header, "X-Shop"}};
+    };
+    const Rules all{"authorize", "credentials.include: header:x-shop", "signature"};
+    CHECK(change(make(guarded), make(open)).lost_access_rules == all);
+    CHECK(change(make(guarded), make(open, "name: new, id: pay")).lost_access_rules == all);
+    CHECK(change(make(guarded), make(guarded)).lost_access_rules.empty());
+    CHECK(change(make(open), make(guarded)).lost_access_rules.empty());
+    CHECK(change(make(guarded), make(open, "name: new")).lost_access_rules.empty());
+
+    const auto issued = [&](const std::vector<std::string>& issuers, const std::string& claim) {
+        return make([&](config::Route& route) {
+            route.jwt.emplace().issuer = issuers;
+            route.policy->scope.push_back({core::ScopePart::Kind::jwt, claim});
+        });
+    };
+    CHECK(change(issued({"a"}, "sub"), issued({"b"}, "sub")).lost_access_rules == Rules{"jwt.issuer: [a]"});
+    CHECK(change(issued({"a"}, "sub"), issued({}, "sub")).lost_access_rules == Rules{"jwt.issuer: [a]"});
+    CHECK(change(issued({}, "sub"), issued({"b"}, "sub")).lost_access_rules == Rules{"jwt.issuer: []"});
+    CHECK(change(issued({"a", "b"}, "sub"), issued({"b", "a"}, "sub")).lost_access_rules.empty());
+    CHECK(change(issued({"a"}, "iss"), issued({"b"}, "iss")).lost_access_rules.empty());
+}
+
+TEST_CASE("stored settings without access rules are readable") {
+    auto stored = config::encode_identities(identities({keyed()})).at("pay");
+    const std::string member = R"("access_rules":[],)";
+    stored.erase(stored.find(member), member.size());
+    CHECK(is_accepted(
+        config::find_identity_change(config::decode_identities("pay", stored).at(0), identities({keyed()}))));
 }
 
 TEST_CASE("a warning does not hide a refusal") {

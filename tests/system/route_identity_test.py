@@ -86,6 +86,18 @@ class Changes(IdentityCase):
             proxy.reload(config)
             self.assert_replay_of(first, proxy.post("k"))
 
+    def test_removed_access_rule_is_reported_once_at_reload_and_at_startup(self):
+        proxy, config = self.start({"credentials": {"include": ["header:X-Shop"]}})
+        relaxed = self.config(self.app)
+        warning = "route 'pay' has removed or changed credentials.include: header:x-shop"
+        proxy.post("k")
+        for _ in range(2):
+            proxy.reload(relaxed)
+        proxy.reload(config)
+        self.assertEqual(proxy.stderr_text().count(warning), 1)
+        proxy.stop()
+        self.assertIn(warning, self.proxy(relaxed).stderr_text())
+
     def test_compatible_changes_keep_the_keys(self):
         proxy, config = self.start()
         first = proxy.post("k")
@@ -188,6 +200,7 @@ class SharedStore(OnPostgres, IdentityCase):
             for changes in ([NEW_SCOPE], [WITH_PUT], [ORDERS, {}]):
                 proxy.reload(with_routes(config, *changes), expect="failure")
             proxy.reload(with_routes(config, {"name": "new", "id": "pay"}))
+            proxy.reload(with_routes(config, {"idempotency": {"credentials": {"include": ["header:X-Shop"]}}}))
             proxy.reload(with_routes(config, {"idempotency": {"mode": "off"}}))
             same, changed = (self.proxy(with_routes(config, change), until="alive") for change in ({}, NEW_SCOPE))
             same.reload()

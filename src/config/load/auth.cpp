@@ -201,11 +201,8 @@ void check_auth(const Node& node, const Route& route, Diagnostics& errors) {
 
 void check_scope_sources(const ResolvedPolicy& resolved, const Route& route, Diagnostics& errors) {
     check_overridden_headers(resolved, route, errors);
-    const auto is_issuer = [](const core::ScopePart& part) {
-        return part.kind == core::ScopePart::Kind::jwt && part.name == "iss";
-    };
     if (route.jwt && route.jwt->keys.empty() && route.jwt->issuer.size() > 1 &&
-        std::ranges::none_of(resolved.policy.scope, is_issuer)) {
+        std::ranges::none_of(resolved.policy.scope, core::is_issuer_part)) {
         errors.add(resolved.node_for("scope"), "must include jwt:iss because two issuers can use the same subject");
     }
     for (const auto& label : resolved.policy.record.labels) {

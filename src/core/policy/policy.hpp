@@ -123,6 +123,9 @@ struct ScopePart {
     friend bool operator==(const ScopePart&, const ScopePart&) = default;
 };
 
+/// Returns true for the scope entry `jwt:iss`.
+inline bool is_issuer_part(const ScopePart& part) { return part.kind == ScopePart::Kind::jwt && part.name == "iss"; }
+
 /// Returns true if any element of `parts` has the given `kind`, for example if a `scope` list has a header entry.
 template <class Part>
 bool has_kind(const std::vector<Part>& parts, typename Part::Kind kind) {
