@@ -256,13 +256,16 @@ void run_operator() {
     }
 }
 
+std::string admin_request_text(std::string_view request, std::string_view body) {
+    return fmt::format(
+        "{} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{}", request,
+        body.size(), body);
+}
+
 void call_admin_api(std::string_view request, std::string_view body, std::function<void(const Message*)> on_end) {
     auto* link = world().any_instance().connect(Instance::Port::admin);
     if (link == nullptr) return on_end(nullptr);
-    const auto text =
-        fmt::format("{} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{}",
-                    request, body.size(), body);
-    exchange(*link, text, 10s, std::move(on_end));
+    exchange(*link, admin_request_text(request, body), 10s, std::move(on_end));
 }
 
 }  // namespace oncegate::simulation

@@ -47,4 +47,7 @@ void run_operator();
 /// there is no response.
 void call_admin_api(std::string_view request, std::string_view body, std::function<void(const Message*)> on_end);
 
+/// Returns the bytes that call_admin_api() sends.
+std::string admin_request_text(std::string_view request, std::string_view body);
+
 }  // namespace oncegate::simulation

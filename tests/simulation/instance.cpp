@@ -8,6 +8,7 @@
 #include "server/route_check.hpp"
 #include "server/store_supervisor.hpp"
 #include "server/task_failure.hpp"
+#include "simulation/examples/driver.hpp"
 #include "simulation/reports.hpp"
 #include "simulation/world.hpp"
 
@@ -16,7 +17,8 @@ namespace oncegate::simulation {
 namespace {
 
 config::Config load_configuration(const Instance& instance, Change change) {
-    const auto text = world().scenario.configuration(change);
+    const auto& scenario = world().scenario;
+    const auto text = scenario.kind == Kind::examples ? example::configuration() : scenario.configuration(change);
     note(log_output, "{} loads this configuration:\n{}", instance.name, text);
     auto loaded = config::load_text(text, "simulation.yaml", [](const std::string&) { return std::nullopt; });
     if (!loaded.config) fail_run(all_keys, "invalid configuration: " + loaded.errors.front().message);

@@ -1,6 +1,7 @@
 #include "simulation/reports.hpp"
 
 #include "base/text/ascii.hpp"
+#include "simulation/examples/driver.hpp"
 #include "simulation/world.hpp"
 
 namespace oncegate::simulation {
@@ -49,7 +50,9 @@ bool warning_has_cause(const Instance& instance, std::string_view line) {
 }  // namespace
 
 void check_log_line(const Instance& instance, std::string_view line) {
-    if (world().scenario.kind == Kind::contention) return;
+    const auto kind = world().scenario.kind;
+    if (kind == Kind::examples) example::state().log.append(line).append("\n");
+    if (kind == Kind::contention || kind == Kind::examples) return;
     for (const auto& key : world().checker.keys)
         expect(!base::contains(line, key.name), key.index, "{} logged a key: {}", instance.name, line);
     expect(!line.starts_with("warning ") || warning_has_cause(instance, line), all_keys,

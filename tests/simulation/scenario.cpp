@@ -11,6 +11,7 @@ std::string yaml(Time duration) { return fmt::format("{}ms", duration / 1ms); }
 std::string_view choose_unknown_outcome(Kind kind) {
     switch (kind) {
         case Kind::content:
+        case Kind::examples:
         case Kind::hold: return "hold";
         case Kind::ask: return "ask";
         case Kind::fail: return "fail";
@@ -199,6 +200,7 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
             interruption_rate = store_error_rate = store_delay_rate = slow_takeover_rate = lock_rate =
                 rare_call_error_rate = incidents = 0;
     }
+    if (kind == Kind::examples) fault_period = 0s;
     has_racing_probes = kind == Kind::ask && lookup != Lookup::lagging_list && chance(20);
     if (!has_racing_probes) return;
     instances = 3;

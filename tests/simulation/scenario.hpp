@@ -16,10 +16,24 @@ using std::chrono_literals::operator""ms;
 using std::chrono_literals::operator""s;
 using std::chrono_literals::operator""h;
 
-/// The main feature of the route. Consecutive seeds use each kind in turn.
-enum class Kind : std::uint8_t { hold, ask, retry, fail, completer, async, ordered, token, content, contention };
+/// The main feature of the route. Consecutive seeds use the first ten kinds in turn.
+enum class Kind : std::uint8_t {
+    hold,
+    ask,
+    retry,
+    fail,
+    completer,
+    async,
+    ordered,
+    token,
+    content,
+    contention,
+    examples
+};
 inline constexpr int kind_count = 10;
-inline Kind kind_of(std::uint64_t seed) { return static_cast<Kind>(seed % kind_count); }
+inline Kind kind_of(std::uint64_t seed) {
+    return seed % 500 == 50 ? Kind::examples : static_cast<Kind>(seed % kind_count);
+}
 
 inline constexpr Time longest_lease = 2s;
 inline constexpr std::size_t body_limit = 320U << 10;

@@ -1,6 +1,7 @@
 #include "simulation/upstream.hpp"
 
 #include "base/text/ascii.hpp"
+#include "simulation/examples/driver.hpp"
 #include "simulation/protocol.hpp"
 #include "simulation/world.hpp"
 
@@ -193,6 +194,10 @@ void Upstream::receive(Connection& connection, std::string_view bytes) {
     const auto& request = connection.reader.message;
     connection.reader.add(bytes);
     if (!connection.reader.has_head()) return;
+    if (world().scenario.kind == Kind::examples) {
+        if (connection.reader.is_complete()) example::answer(link, std::exchange(connection.reader, {}).message);
+        return;
+    }
     const bool is_get = request.start_line.starts_with("GET ");
     const auto id = RequestId::of(request);
     const bool is_contention = world().scenario.kind == Kind::contention;

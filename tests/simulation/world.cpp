@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "simulation/examples/driver.hpp"
+
 namespace oncegate::simulation {
 
 namespace {
@@ -28,6 +30,12 @@ World::World(Kind kind) : scenario(kind) {
 
 void World::run() {
     for (std::size_t slot = 0; std::cmp_less(slot, scenario.instances); ++slot) slots_.push_back(&start_instance(slot));
+    if (scenario.kind == Kind::examples) {
+        run_until(2s);
+        example::run_identity_examples();
+        example::run_outcome_examples();
+        return example::run_delivery_examples();
+    }
     scenario.kind == Kind::contention ? contention.start() : start_clients();
     run_operator();
     after(random_between(0s, scenario.fault_period), send_stray_request);

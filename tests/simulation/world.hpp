@@ -22,11 +22,14 @@ class World {
     /// Injects faults for the fault period. Then cuts one instance off and runs until the others have finished all
     /// work. Returns only if the run passed.
     void run();
+    /// Runs the instances and the scheduled actions until the time `end`.
+    void run_until(Time end);
 
     /// Returns true with the given probability during the fault period, and false afterwards.
     bool injects(int percent) const { return now() < scenario.fault_period && chance(percent); }
     /// Returns the instance that a load balancer selects. It may be paused or stopped.
     Instance& any_instance();
+    const std::vector<Instance*>& running_instances() const { return slots_; }
     /// Starts a new instance in place of `stopped` after a delay.
     void restart(const Instance& stopped);
     /// Called after a fault or an operator has affected the record `id`, which `instance` uses. May schedule a second
@@ -46,7 +49,6 @@ class World {
     void end_background_delivery();
     void start_incident();
     void cut_off_instance();
-    void run_until(Time end);
     std::optional<Checker::Unfinished> find_unfinished() const;
 
     std::deque<Instance> instances_;

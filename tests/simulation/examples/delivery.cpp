@@ -1,0 +1,155 @@
+// When stored requests are sent. See "Background delivery" in the policy reference.
+
+#include "simulation/examples/driver.hpp"
+
+namespace oncegate::simulation::example {
+
+namespace {
+
+const std::string async_policy = "delivery: async\ncompleter: { attempts: 3, backoff: 2s..8s }\nunknown_outcome: ";
+
+void schedules() {
+    for (const std::string outcome : {"retry", "hold"}) {
+        const bool retries = outcome == "retry";
+        for (const auto& [status, attempts] :
+             {std::pair(429, 3), {400, 1}, {500, retries ? 3 : 1}, {0, retries ? 3 : 1}}) {
+            begin({async_policy + outcome});
+            new_key(std::deque<Answer>(static_cast<std::size_t>(attempts), {status}));
+            send({}, "202");
+            wait(1s);
+            check_received(1);
+            wait(12s);
+            check_received(static_cast<std::size_t>(attempts));
+            check(metric("deliveries", "undelivered") == 1 && metric("deliveries", "rescheduled") == attempts - 1);
+            check(has_logged("marked as a dead letter") && metric("takeovers") == attempts - 1);
+            check(has_logged(fmt::format(" {} ", status == 0 ? 502 : status)));
+            // The sender's copy delivers a dead letter, unless that could execute it twice against the policy.
+            const bool is_held = !retries && status / 100 != 4;
+            send({}, "202");
+            wait(1s);
+            check_received(static_cast<std::size_t>(attempts + (is_held ? 0 : 1)));
+            check(has_logged("remains a dead letter") == is_held);
+        }
+    }
+
+    begin({"unknown_outcome: retry\ncompleter: { after: 3s, attempts: 2, backoff: 1s..1s }"});
+    new_key({{502}, {502}, {502}});
+    send({}, "502");
+    wait(2s);
+    check_received(1);
+    wait(8s);
+    check_received(3);
+}
+
+void slow_receivers() {
+    begin({async_policy + "retry"});
+    new_key({{.delay = 20s}});
+    send({}, "202");
+    wait(30s);
+    check_received(1);
+    check(metric("deliveries", "\"delivered") == 1);
+    // Despite heartbeats, a delivery times out after ten minutes. Its late response is awaited for another ten.
+    new_key({{.fields = "Content-Type: text/event-stream", .duration = 1h}});
+    send({}, "202");
+    wait(1190s);
+    check_received(1);
+    wait(20s);
+    check_received(2);
+}
+
+void changed_delivery() {
+    begin({});
+    new_key({{502, "", "", 2s}});
+    const auto& first = start();
+    wait(100ms);
+    state().settings.policy = async_policy + "hold";
+    reload();
+    // The store has no copy of this request, so an acknowledgement could lose it.
+    send({}, "in-flight");
+    finish(first, "502");
+    send({}, "outcome-unknown");
+
+    // An acknowledged event is still delivered after a change to `completer`, which would record a 500.
+    begin({async_policy + "retry"});
+    new_key({{500}, {500}});
+    send({}, "202");
+    state().settings.policy = "unknown_outcome: retry\ncompleter: { backoff: 1s..1s }";
+    reload();
+    wait(8s);
+    check_received(3);
+}
+
+void large_requests() {
+    const Request large{.body = std::string((8U << 20) + 1, 'x')};
+    begin({.policy = async_policy + "retry", .limits = "request_body: 16MiB"});
+    send(large, "body-too-large");
+    begin({.policy = "unknown_outcome: retry\ncompleter: { after: 1s }", .limits = "request_body: 16MiB"});
+    new_key({{502}});
+    send(large, "502");
+    wait(3s);
+    check_received(1);
+}
+
+void ordering() {
+    begin({async_policy + "retry\norder: { entity: 'json:/entity', sequence: 'json:/sequence' }"});
+    int entity = 0;
+    const auto event = [&entity](std::string_view sequence) {
+        return Request{.body = fmt::format(R"({{"entity":{},"sequence":{}}})", entity, sequence)};
+    };
+    const auto is_delivered = [](const Request& request) {
+        new_key();
+        send(request, "202");
+        wait(100ms);
+        return !state().received.empty();
+    };
+    const auto supersedes = [&](std::string_view first, std::string_view second) {
+        ++entity;
+        check(is_delivered(event(first)));
+        return !is_delivered(event(second));
+    };
+    for (const auto& values : sequence_formats) {
+        for (std::size_t index = 1; index < values.size(); ++index)
+            check(supersedes(values[index], values[index - 1]) && !supersedes(values[index - 1], values[index]));
+    }
+    check(supersedes("0.1", "0.001") && supersedes("-1.2", "-1.23") && supersedes("1e-9", "1e-20"));
+    check(!supersedes(R"("v9")", R"("v10")") && !supersedes("2", R"("1")"));
+    // A malformed timestamp is a value of another type.
+    for (const auto* time :
+         {"02-30T00:00:00Z", "01-01T24:00:00Z", "01-01T00:00:00.Z", "01-01T00:00:00 01:00", "01-01T00:00:00+1"})
+        check(!supersedes(R"("2028-01-01T00:00:00Z")", fmt::format(R"("2027-{}")", time)));
+    check(!supersedes(std::string(2'000, '2'), std::string(2'000, '1')));
+    for (const auto* body : {"text", R"({"sequence":2})", R"({"sequence":1})", R"({"entity":1})"})
+        check(is_delivered({.body = body}));
+    check(has_logged("without ordering"));
+
+    // A message that the receiver refused supersedes nothing.
+    ++entity;
+    new_key({{400}});
+    send(event("2"), "202");
+    wait(100ms);
+    check(is_delivered(event("1")));
+
+    // A message with an equal value waits for the retry of the earlier one, and follows it at once.
+    ++entity;
+    new_key({{429}});
+    send(event("1"), "202");
+    wait(100ms);
+    check(!is_delivered(event("1")));
+    wait(1s);
+    check_received(0);
+    for (const auto end = now() + 5s; state().received.empty() && now() < end;) wait(10ms);
+    wait(100ms);
+    check_received(2);
+}
+
+}  // namespace
+
+void run_delivery_examples() {
+    schedules();
+    slow_receivers();
+    changed_delivery();
+    large_requests();
+    ordering();
+}
+
+}  // namespace oncegate::simulation::example

@@ -1,0 +1,96 @@
+#pragma once
+// Runs the rules of the manual that need an input or a sequence of events which the random workload does not produce.
+// The seed chooses only the instance of each request and the latencies. Functions that wait advance the simulated time,
+// and a failed expectation ends the run.
+
+#include <deque>
+#include <source_location>
+#include <vector>
+
+#include "simulation/world.hpp"
+
+namespace oncegate::simulation::example {
+
+using Where = std::source_location;
+
+struct Request {
+    std::string line = "POST /pay";
+    std::string fields{};  ///< Header lines, separated by "\n".
+    std::string body = "{}";
+    bool has_key = true;  ///< Adds the current key as Idempotency-Key.
+    Time timeout = 2h;
+    std::size_t window = Link::unlimited;
+};
+
+/// A response of the upstream.
+struct Answer {
+    int status = 201;  ///< Zero closes the connection without a response.
+    std::string fields{};
+    std::string body = "done";
+    Time delay = 1ms;
+    std::optional<Time> duration{};  ///< If set, the body is a chunk that is repeated each second for this time.
+    std::string trailers{};          ///< Requires `duration`.
+};
+
+/// A request in progress, and then its response.
+struct Call {
+    Link* link = nullptr;
+    bool has_ended = false;
+    Message response;  ///< Empty if the connection closed first.
+
+    /// Returns the code of an error, a status such as "201", a status followed by " replayed", or "closed".
+    std::string result() const;
+};
+
+/// Lines of YAML, in which "\n" needs no indentation.
+struct Settings {
+    std::string policy{};
+    std::string scope = "route, 'caller?'";
+    std::string route{};
+    std::string upstream{};
+    std::string get_route{};  ///< Of the route that serves lookups.
+    std::string limits{};
+};
+
+/// The state of the current example.
+struct State {
+    Settings settings;
+    std::string key;
+    Instance* instance = nullptr;   ///< If set, it receives all requests.
+    std::deque<Answer> answers;     ///< The upstream's next responses. It then uses the default Answer.
+    std::vector<Message> received;  ///< The upstream's requests since the last new_key().
+    std::string log;
+};
+State& state();
+
+/// Starts an example on a new route, with a new key.
+void begin(Settings settings);
+/// Applies changes of `state().settings` to all instances.
+void reload();
+/// Selects an unused key, which is a UUID if `is_random`, and sets the upstream's next responses.
+void new_key(std::deque<Answer> answers = {}, bool is_random = false);
+void wait(Time duration);
+
+Call& start(const Request& request = {});
+/// Waits for the end of `call`, and expects `result` as defined by Call::result().
+const Message& finish(const Call& call, std::string_view result, Where where = Where::current());
+const Message& send(const Request& request, std::string_view result, Where where = Where::current());
+Message admin(std::string_view request, std::string_view body = {});
+
+void check(bool condition, Where where = Where::current());
+void check_received(std::size_t count, Where where = Where::current());
+bool has_logged(std::string_view text);
+/// Returns true if the admin API's list of the route's records contains `text`.
+bool lists(std::string_view text);
+/// Returns the sum over all instances of the route's samples whose lines contain both arguments.
+int metric(std::string_view name, std::string_view label = {});
+
+// The rest of the simulation calls these functions in a run of Kind::examples.
+
+std::string configuration();
+void answer(Link& link, const Message& request);
+void run_identity_examples();
+void run_outcome_examples();
+void run_delivery_examples();
+
+}  // namespace oncegate::simulation::example

@@ -1,0 +1,226 @@
+// Which requests share a record. See "Keys" and "Credentials" in the policy reference.
+
+#include "base/crypto/hash.hpp"
+#include "base/text/ascii.hpp"
+#include "base/text/encoding.hpp"
+#include "simulation/examples/driver.hpp"
+
+namespace oncegate::simulation::example {
+
+namespace {
+
+constexpr std::string_view replayed = "201 replayed", executed = "201", refused = "credentials-mismatch";
+
+/// Sends two requests with a new key.
+void retry_with(const Request& first, const Request& second, std::string_view result, bool is_random = false,
+                Where where = Where::current()) {
+    new_key({}, is_random);
+    send(first, executed, where);
+    send(second, result, where);
+}
+
+Request with(std::string fields) { return {.fields = std::move(fields)}; }
+
+std::string repeated(std::string_view text, int count) {
+    std::string result;
+    while (count-- > 0) result += text;
+    return result;
+}
+
+std::string signature_of(std::string_view text) {
+    return base::hmac("SHA256", "a secret for tests of at least 32 bytes", std::array{text});
+}
+
+Request with_token(std::string_view claims) {
+    const auto encode = [](std::string_view text) { return base::encode_base64(text, base::Base64::url); };
+    const auto content = encode(R"({"alg":"HS256"})") + "." + encode(fmt::format(R"({{"exp":4102444800,{}}})", claims));
+    return with(fmt::format("Authorization: Bearer {}.{}", content, encode(signature_of(content))));
+}
+
+void claimed_callers() {
+    begin({});
+    // A new signature of the same account must find the record, and another account must not.
+    for (const auto* form : {"Hawk id=\"{0}\", mac=\"{1}\"", "Signature keyId={0},signature={1}", "SharedKey {0}:{1}",
+                             "AWS4-HMAC-SHA256 Credential={0}/{1}, Signature={1}"}) {
+        const auto of = [form](char account, int signature) {
+            return with("Authorization: " + fmt::format(fmt::runtime(form), account, signature));
+        };
+        retry_with(of('a', 1), of('a', 2), refused);
+        send(of('b', 1), executed);
+    }
+    retry_with(with("Authorization: Hawk id=\"a\""), with("Authorization: Hawk id=a"), refused);
+    retry_with(with("Authorization: type=master&sig=1"), with("Authorization: type=master&sig=2"), refused);
+    retry_with(with("Authorization: bearer a"), with("Authorization: Bearer a"), refused);
+    retry_with(with_token(R"("jti":1)"), with_token(R"("jti":2)"), refused);
+    for (const std::string opaque : {"", "Bearer !.!.", "Bearer MQ.MQ.", "Basic id=,"})
+        retry_with(with("Authorization: " + opaque + "a"), with("Authorization: " + opaque + "b"), executed);
+    check(has_logged("in header:authorization"));
+
+    begin({.scope = "route, 'cookie:shop', path"});
+    send({}, "principal-missing");
+    send(with("Cookie: shop="), "principal-missing");
+    check(!has_logged("authorization response"));
+    retry_with(with("Cookie: shop=a; _ga=1"), with("Cookie: shop=a; _ga=2"), replayed);
+    send(with("Cookie: shop=b; _ga=1"), executed);
+    send({"POST /PAY", "Cookie: shop=a"}, "bad-request");
+}
+
+void verified_callers() {
+    const std::string jwt = "jwt: { keys: '" ONCEGATE_TEST_DATA "/simulation-jwks.json' }";
+    begin({"record: { labels: { user: 'jwt:sub' } }", "route, 'jwt:sub?'", jwt});
+    retry_with(with_token(R"("sub":"ada","jti":1)"), with_token(R"("sub":"ada","jti":2)"), replayed);
+    send(with_token(R"("sub":7)"), executed);
+    send(with_token(R"("sub":"7")"), replayed);
+    send(with_token(R"("sub":["ada"])"), "principal-missing");
+    retry_with(with_token(R"("jti":1)"), with_token(R"("jti":2)"), refused);
+    send(with("Authorization: Bearer e30.e30.c2ln"), "unauthorized");
+    check(lists(R"("user":"ada")"));
+
+    begin({.scope = "route, 'auth:X-User'", .route = "authorize: { url: 'http://127.0.0.1:3000/check' }"});
+    send({}, "principal-missing");
+    check(has_logged("missing the header X-User"));
+    // A duplicate is authorized again after it has waited.
+    state().settings.policy = "in_flight: { action: wait, wait: 4s }";
+    reload();
+    const Answer ada{200, "X-User: ada"};
+    for (const auto& [later, result] :
+         {std::pair(ada, "201 replayed"), {{403}, "403"}, {{200, "X-User: bob"}, "in-flight"}}) {
+        new_key({ada, {.delay = 1s}, ada, later});
+        start();
+        wait(100ms);
+        send({}, result);
+    }
+}
+
+void compared_values() {
+    begin({"fingerprint: { include: [body, operation, 'header:X-Plan?'] }"});
+    for (const bool is_random : {false, true}) {
+        const auto differs = [is_random](const std::string& field, std::string_view result) {
+            retry_with(with(field + "a"), with(field + "b"), result, is_random);
+        };
+        const auto unrecognized = is_random ? replayed : refused;
+        for (const auto* field : {"X-Shop: ", "Cookie: shop="}) differs(field, unrecognized);
+        for (const auto* field : {"X-Api-Key: ", "X-User-Id: ", "X-Tenant: ", "Cookie: sid=", "Cookie: login="})
+            differs(field, refused);
+        for (const auto* field : {"X-Retry-Count: ", "Cookie: AWSALB=", "Forwarded: for=_"}) differs(field, replayed);
+        for (const auto* field : {"X-Plan: ", "SOAPAction: "}) differs(field, "key-reused");
+        differs(repeated("TE: x\n", 1'000) + "X-Shop: ", refused);
+        differs("Cookie: " + repeated("_ga=1;", 1'000) + "shop=", refused);
+        differs(R"(X-Forwarded-Client-Cert: Subject="\";URI=spiffe://x;";Hash=)", refused);
+        differs(R"(X-Forwarded-Client-Cert: Subject="\",";URI=spiffe://x;Hash=)", replayed);
+        retry_with({"POST /pay?api_key=a"}, {"POST /pay?api_key=b"}, refused, is_random);
+        retry_with({"POST /pay?sig=a"}, {"POST /pay?sig=b"}, unrecognized, is_random);
+        retry_with({"POST /pay?page=a"}, {"POST /pay?page=b"}, replayed, is_random);
+        const auto crowded = "POST /pay?" + repeated("a&", 1'000) + "api_key=";
+        retry_with({crowded + "a"}, {crowded + "b"}, refused, is_random);
+    }
+    const auto cookies = repeated("_ga=1;", 1'000);
+    retry_with(with("Cookie: sid=a;" + cookies), with("Cookie: " + cookies + "sid=a"), replayed);
+    retry_with({}, with("X-Shop: "), replayed);
+    retry_with(with("X-Shop: a"), {}, refused);
+    state().settings.policy += "\ncredentials: { ignore: ['header:X-Shop', 'cookie:*'], include: ['cookie:sid'] }";
+    reload();
+    send({}, replayed);
+    retry_with(with("Cookie: a=1, sid=a"), with("Cookie: a=1, sid=b"), refused);
+
+    begin({"key: { syntax: any, from: { any: ['query:key', 'header:X-Key'] } }\nfingerprint: { include: [body] }"});
+    retry_with({"POST /pay?key=1"}, with("X-Key: 1"), replayed);
+
+    begin({});
+    retry_with({"POST /pay?sig=a"}, {"POST /pay?sig=b"}, "key-reused");
+    check(base::contains(send({.line = "POST /pay?sig=a", .body = "[]"}, "key-reused").body, "whose body differs"));
+    // A key that also occurs in the body belongs to its caller, and still finds a record of the same key without it.
+    retry_with(with("Authorization: a"), with("Authorization: b"), refused, true);
+    send({.fields = "Authorization: a", .body = state().key}, "key-reused");
+    send({.fields = "Authorization: b", .body = state().key}, executed);
+    send({.fields = "Authorization: b", .body = state().key}, replayed);
+}
+
+void requests_without_a_key() {
+    begin({"key: { from: content, content_paths: [/pay] }"});
+    const auto copy = [](std::string fields, std::string body, std::string_view result) {
+        const Request request{"POST /pay", std::move(fields), std::move(body), false};
+        retry_with(request, request, result);
+    };
+    const std::string user = "Authorization: Bearer a",
+                      form = user + "\nContent-Type: application/x-www-form-urlencoded";
+    copy(user, "", replayed);
+    copy(form, "_method=post", replayed);
+    copy(form, "_method=delete", executed);
+    copy(form + "\nContent-Encoding: br", "x", executed);
+    copy(user + "\nX-HTTP-Method-Override: PUT", "", executed);
+    copy("Cookie: sid=1", "", replayed);
+    copy("Cookie: shop_session=s:0123456789abcdefABCDEF", "", replayed);
+    copy("Cookie: shop_session=s:1", "", executed);
+    check(metric("keyless_requests") == 8 && metric("unprotected_requests") == 0);
+    copy(user + "\nX-Idempotency-Key: 1", "", executed);
+    check(metric("unprotected_requests") == 2);
+    retry_with({"POST /other", user, "", false}, {"POST /other", user, "", false}, executed);
+
+    // The period of a copy depends on the outcome.
+    for (const auto& [status, soon, later] : {std::tuple(201, "201 replayed", "201"),
+                                              {400, "201", "201"},
+                                              {500, "500 replayed", "500 replayed"},
+                                              {502, "outcome-unknown", "outcome-unknown"}}) {
+        new_key({{status}});
+        const Request request{"POST /pay", user, state().key, false};
+        send(request, std::to_string(status));
+        const auto& response = send(request, soon);
+        check((status == 502) == base::contains(response.body, "repeats a recent one"));
+        wait(11s);
+        send(request, later);
+        wait(50s);
+        send(request, executed);
+    }
+    check(lists("was then repeated"));
+}
+
+void signed_events() {
+    const std::string signature =
+        "signature: { scheme: hmac, encoding: base64, timestamp_header: X-Time, secret_file: '" ONCEGATE_TEST_DATA
+        "/simulation-secret.txt' }";
+    const auto event = [](std::string body, std::string_view fields = {}) {
+        wait(1s);
+        const auto time = store_time_ms() / 1000;
+        const auto value = base::encode_base64(signature_of(fmt::format("{}.{}", time, body)), base::Base64::standard);
+        return Request{"POST /pay", fmt::format("X-Time: {}\nX-Signature: {}{}", time, value, fields), body, false};
+    };
+    begin({"preset: webhook\nkey: { from: 'json:/id' }\ncredentials: { include: ['header:X-Sig*'] }", "route",
+           signature});
+    send(event(R"({"id":1})"), executed);
+    send(event(R"({"id":1})"), replayed);
+    send(event(R"({"id":1,"total":2})"), "key-reused");
+    check(metric("event_mismatches") == 1);
+    send(event("{}"), executed);
+    check(has_logged("without an event ID"));
+
+    begin({"preset: webhook\nkey: { from: signed_content }", "route", signature});
+    send(event("a"), executed);
+    send(event("a"), replayed);
+    send(event("b"), executed);
+}
+
+void labels() {
+    begin({"record: { labels: { shop: 'header:X-Shop', order: 'json:/order', key: 'header:Idempotency-Key' } }"});
+    send({.fields = "X-Shop: north", .body = R"({"order":"a\nb"})"}, executed);
+    check(lists(R"("labels":{"shop":"north","order":"a%0Ab","key":"\"key-)") && !lists(R"("":)"));
+    begin({"record: { labels: { order: 'json:/order' } }"});
+    send({.body = R"({"order":{}})"}, executed);
+    check(lists(R"("labels":{})"));
+    new_key();
+    send({.body = fmt::format(R"({{"order":"{}"}})", repeated("x", 200))}, executed);
+    check(lists(fmt::format(R"("{}")", repeated("x", 128))));
+}
+
+}  // namespace
+
+void run_identity_examples() {
+    claimed_callers();
+    verified_callers();
+    compared_values();
+    requests_without_a_key();
+    signed_events();
+    labels();
+}
+
+}  // namespace oncegate::simulation::example
