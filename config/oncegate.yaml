@@ -127,7 +127,7 @@ routes:                                        # required; the first matching ro
     idempotency:                               # omit this block for a pass-through route
       policy: money                            # inherits settings from a named policy; no default
       # preset: ietf                           # stripe-v1, stripe-v2, brandur, toss, aws-client-token, webhook,
-      #                                        # cloudevents, grpc, lenient
+      #                                        # cloudevents, grpc, lenient, receipts
       # `enforce` deduplicates requests. `observe` forwards every request and only reports what `enforce` would have
       # done. `off` disables the policy.
       mode: enforce
@@ -201,6 +201,7 @@ routes:                                        # required; the first matching ro
       store_down: reject
       errors: problem                          # or { key-missing: { content_type: application/json, body: '{"error": "{code}"}' } }
       documentation:                           # URL; defaults to the built-in policy page
+      receipts: false
       expose_token: false
       # Resends interrupted requests in the background if the client does not. Requires `unknown_outcome: retry`.
       # completer: { after: 60s, attempts: 5, backoff: 5s..5m }

@@ -101,6 +101,7 @@ struct ProxyOptions {
     std::vector<std::string> labels;    ///< Each in the form NAME=SOURCE.
     std::vector<std::string> settings;  ///< Each in the form PATH=VALUE.
     std::vector<std::string> dedupe;    ///< Path patterns.
+    std::vector<std::string> receipts;  ///< Path patterns.
     std::optional<std::string> window;
     bool outgoing = false;
     bool observe = false;
@@ -111,7 +112,7 @@ struct ProxyOptions {
     }
 };
 
-/// An option, its environment variable, and the path of the setting that receives its value.
+/// An option, its environment variable, and the path of the setting that receives its value, if there is one.
 struct ProxyFlag {
     const char* name;
     const char* variable;
@@ -128,6 +129,7 @@ constexpr ProxyFlag admin_flag{"--admin", admin_variable, "admin.bind"};
 constexpr ProxyFlag token_flag{"--token-file", token_file_variable, "admin.token_file"};
 constexpr ProxyFlag label_flag{"--label", "ONCEGATE_LABEL", "routes[0].idempotency.record.labels"};
 constexpr ProxyFlag dedupe_flag{"--dedupe", "ONCEGATE_DEDUPE", "routes[0].idempotency.key.content_paths"};
+constexpr ProxyFlag receipts_flag{"--receipts", "ONCEGATE_RECEIPTS", nullptr};
 constexpr ProxyFlag window_flag{"--window", "ONCEGATE_WINDOW", "routes[0].idempotency.key.content_window"};
 
 /// The route `api` has the name and the policy of config/sidecar.yaml, so that its records remain valid when an
@@ -210,6 +212,8 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
         const auto& other = options.store ? store_flag : options.dedupe.empty() ? label_flag : dedupe_flag;
         return Error{"--observe (ONCEGATE_OBSERVE) protects and stores nothing, so it conflicts with " + other.text()};
     }
+    if (!options.receipts.empty() && (options.observe || !options.dedupe.empty()))
+        return Error{receipts_flag.text() + " cannot be combined with --observe or --dedupe; use a configuration file"};
     if (options.window && options.dedupe.empty() && !options.observe)
         return Error{fmt::format("{} requires {} or --observe", window_flag.text(), dedupe_flag.text())};
     if (options.name && !schema_of_name(*options.name))
@@ -241,7 +245,8 @@ class ProxyDocument {
             if (!options.dedupe.empty() && std::string_view(dedupe_flag.setting).starts_with(path))
                 return Error{fmt::format("--set {} would discard --dedupe; set single values", path)};
         }
-        return add_store_defaults(options, *server);
+        if (auto added = add_store_defaults(options, *server); !added) return added;
+        return add_receipt_routes(options.receipts);
     }
 
     /// Loads the same text that print() writes. Each error names the option that caused it.
@@ -388,6 +393,25 @@ class ProxyDocument {
         return {};
     }
 
+    /// Inserts a copy of the first route for each path. The copies keep its ID, so that they find its existing records.
+    /// They are made last, so that `--set routes[0]` applies to them too.
+    Result<void, Error> add_receipt_routes(const std::vector<std::string>& paths) {
+        if (paths.empty()) return {};
+        std::vector<std::string> errors;
+        const auto id = load(errors).value().routes.at(0).id();
+        auto& routes = std::ranges::find(document_.root().entries, "routes", &config::Node::Entry::key)->value.items;
+        routes.insert(routes.begin(), paths.size(), config::Node(routes.at(0)));
+        for (std::size_t i = 0; i < paths.size(); ++i) {
+            const auto route = fmt::format("routes[{}].", i);
+            set_text(route + "name", fmt::format("receipts-{}", i + 1));
+            set_text(route + "id", id);
+            set_text(route + "match.path", paths[i]);
+            set_yaml(route + "idempotency.receipts", "true");
+        }
+        if (load(errors)) return {};
+        return Error{fmt::format("{}: {}", receipts_flag.text(), errors.front())};
+    }
+
     /// Adds the SQLite file or the PostgreSQL schema of the name, unless the operator has chosen one.
     Result<void, Error> add_store_defaults(const ProxyOptions& options, const base::Endpoint& server) {
         if (store_setting("url") == nullptr && store_setting("url_file") == nullptr) {
@@ -470,6 +494,7 @@ constexpr const char* proxy_footer = R"(Examples:
   oncegate proxy --to http://127.0.0.1:3000 --label order=json:/order_id --set 'routes[0].idempotency.ttl=72h'
   oncegate proxy --to http://127.0.0.1:3000 --observe
   oncegate proxy --to http://127.0.0.1:3000 --dedupe /orders --dedupe '/orders/{id}/refunds'
+  oncegate proxy --to http://127.0.0.1:3000 --receipts /payments
   oncegate proxy --to http://app:3000 --listen 0.0.0.0:8080 --name orders --store postgresql://oncegate@db/oncegate
   oncegate proxy --to https://api.vendor.example --outgoing
   ONCEGATE_TO=http://127.0.0.1:3000 oncegate proxy
@@ -521,6 +546,11 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
     add(dedupe_flag, options->dedupe, "PATH",
         "Path on which equal POST requests without a key execute once (repeatable or comma-separated); list a path "
         "only if the request alone describes the operation")
+        ->delimiter(',')
+        ->allow_extra_args(false);
+    add(receipts_flag, options->receipts, "PATH",
+        "Path whose handlers have the receipt middleware, so that a request with an unknown outcome is sent again "
+        "(repeatable or comma-separated)")
         ->delimiter(',')
         ->allow_extra_args(false);
     add(window_flag, options->window, "DURATION", "Time in which an equal write is a repeat; 10s by default");

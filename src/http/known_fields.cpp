@@ -68,8 +68,10 @@ constexpr std::array rows{
     Row{"proxy-authenticate", {FieldId::proxy_authenticate, hop_by_hop}},
     Row{"idempotency-attempt", {FieldId::idempotency_attempt, proxy_only}},
     Row{"idempotency-outcome", {FieldId::idempotency_outcome, head_only}},
+    Row{"idempotency-receipt", {FieldId::idempotency_receipt, head_only}},
     Row{"proxy-authorization", {FieldId::proxy_authorization, hop_by_hop}},
     Row{"if-unmodified-since", {FieldId::other, head_only}},
+    Row{"idempotency-operation", {FieldId::idempotency_operation, proxy_only}},
     Row{"proxy-authentication-info", {FieldId::proxy_authentication_info, hop_by_hop}},
     Row{"idempotency-recovery-point", {FieldId::idempotency_recovery_point, proxy_only}},
 };

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "core/credentials/binding.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/upstream_request.hpp"
 
@@ -32,6 +33,14 @@ void warn_about_missing_evidence(const proxy::RouteContext& request, const core:
     request.warn("unknown outcome on route",
                  fmt::format("the key was not released because the {} response {}; key_hash {}", response.status, cause,
                              request.info.key_hash));
+}
+
+void report_missing_receipt(const proxy::RouteContext& request) {
+    ++request.metrics().missing_receipts;
+    request.warn("missing receipt on route",
+                 "a successful response lacks Idempotency-Receipt: committed, so a retry can execute twice; add the "
+                 "receipt middleware to this endpoint, or disable receipts for it; key_hash " +
+                     request.info.key_hash);
 }
 
 /// Returns true if the upstream's HTTP response matches the one that it wrote to the store, and logs a warning
@@ -134,6 +143,8 @@ void Attempt::charge_storage(async::ClientId client, std::chrono::milliseconds t
         request_storage_ = storage.add(client, with_page_overhead(stored->head.size() + stored->body.size()), ttl);
 }
 
+std::string Attempt::operation_id() const { return core::operation_id(fingerprint_); }
+
 Task<void> Attempt::renew_lease(const proxy::RouteContext& request) {
     if (!needs_continuous_lease_) co_await timed(request, store::Renew::name, lease_.renew());
 }
@@ -154,6 +165,8 @@ Finished Attempt::describe(const proxy::RouteContext& request, const core::Upstr
     if (const auto* response = std::get_if<core::UpstreamResponse>(&outcome)) {
         finished.retry_after = response->retry_after;
         if (core::lacks_evidence(policy, *response)) warn_about_missing_evidence(request, *response);
+        if (policy.receipts && core::lacks_receipt(*response, finished.disposition) && !operation_id().empty())
+            report_missing_receipt(request);
     }
     return finished;
 }
@@ -189,7 +202,7 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
         // The exchange stopped reading when it found the winner, so nothing remains to be written.
         const bool is_own = (*winner_)->attempt == token().attempt && (*winner_)->created_ms == token().created_ms;
         finished.write = is_own ? Write::committed : Write::superseded;
-        if (!is_own) log_stale_completion(request.process, request.metrics(), token().id);
+        if (!is_own && operation_id().empty()) log_stale_completion(request.process, request.metrics(), token().id);
     }
 
     finished.winner = winner_;
@@ -213,8 +226,9 @@ Task<Write> Attempt::end(const proxy::RouteContext& request, Ending ending, std:
     if (!pending) written = co_await end_claim(request, claim_, ending);
     if (!written) {
         ++request.metrics().unrecorded;
-        engine_.finalizer.retry(claim_, PendingWrite{std::move(ending), std::move(pending), std::move(leader_),
-                                                     std::move(lease_), request.metrics(), request.new_account()});
+        engine_.finalizer.retry(
+            claim_, PendingWrite{std::move(ending), std::move(pending), std::move(leader_), std::move(lease_),
+                                 request.metrics(), request.new_account(), !operation_id().empty()});
         co_return Write::deferred;
     }
     const bool is_applied = *written == store::WriteResult::applied;
@@ -222,7 +236,8 @@ Task<Write> Attempt::end(const proxy::RouteContext& request, Ending ending, std:
     release_local_state(is_shared ? completed_record(request.route, *completion) : nullptr);
     if (is_applied) co_return Write::applied;
     if (*written == store::WriteResult::committed) co_return Write::committed;
-    if (completion != nullptr) log_stale_completion(request.process, request.metrics(), token().id);
+    if (completion != nullptr && operation_id().empty())
+        log_stale_completion(request.process, request.metrics(), token().id);
     co_return Write::superseded;
 }
 

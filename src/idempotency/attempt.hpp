@@ -64,6 +64,8 @@ class Attempt {
     /// Declares that the sender has received an acknowledgment, so that an error must not complete the record.
     void mark_acknowledged() { is_acknowledged_ = true; }
     const core::Fingerprint& fingerprint() const { return fingerprint_; }
+    /// Returns the ID that every attempt of this record sends, or an empty string.
+    std::string operation_id() const;
 
     /// Counts a new record and its stored request, which may be null, as the storage of `client`. The response then
     /// belongs to that client too. Without this call, the response belongs to no client.

@@ -35,6 +35,7 @@ bool is_event_stream(const http::ResponseHead& head) {
 Task<bool> Exchange::connect(http::RequestHead head, proxy::RequestBody body) {
     const auto& token = attempt_.token();
     if (token.attempt > 1) head.fields.set("Idempotency-Attempt", std::to_string(token.attempt));
+    if (const auto id = attempt_.operation_id(); !id.empty()) head.fields.set("Idempotency-Operation", id);
     if (policy_.expose_token)
         head.fields.set("Idempotency-Token", core::attempt_token(token.id, token.owner, token.attempt));
     if (policy_.expose_token && token.attempt > 1) {

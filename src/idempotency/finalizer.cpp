@@ -61,7 +61,7 @@ Task<void> Finalizer::retry_write(Claim claim, PendingWrite pending) {
         }
         if (result && *result != store::WriteResult::stale) result = co_await claim.end(pending.ending);
         if (!result) continue;
-        if (complete != nullptr && *result == store::WriteResult::stale)
+        if (complete != nullptr && !pending.has_operation_id && *result == store::WriteResult::stale)
             log_stale_completion(process_, pending.route, token.id);
         co_return;
     }

@@ -20,7 +20,8 @@ struct PendingWrite {
     SingleFlight::Leader leader;
     LeaseRenewer::Guard lease;
     telemetry::Metrics::Route& route;
-    async::Account account;  ///< Holds the memory of this object.
+    async::Account account;         ///< Holds the memory of this object.
+    bool has_operation_id = false;  ///< If set, a stale write does not suggest a second execution.
 };
 
 /// Retries failed store writes for up to an hour. Results count towards the budget, so new keys are refused while they

@@ -247,6 +247,7 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
     auto credentials = co_await select_record(engine.store, request, key_class, fingerprint.digest, **identity);
     if (!credentials) co_return reply_to_store_error(request, credentials.error());
     fingerprint.credentials = std::move(*credentials);
+    if (policy.receipts && policy.mode == core::Mode::enforce) core::add_operation_id((*identity)->id, fingerprint);
     co_return KeyedRequest{request, body, std::move(**identity), std::move(fingerprint)};
 }
 

@@ -98,6 +98,7 @@ Recording::Recording(const proxy::RouteContext& request, http::ResponseHead rece
     outcome_.status = head_.status == 301 && repeats_request(request.head(), received_) ? 308 : head_.status;
     outcome_.redirects_elsewhere = core::redirects_elsewhere(*policy_, request.head(), received_);
     outcome_.storability = response_storability(*policy_, received_.fields);
+    outcome_.receipt = core::read_receipt(received_.fields);
     outcome_.retry_after = http::retry_after(received_.fields);
 }
 

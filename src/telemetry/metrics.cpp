@@ -154,6 +154,8 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
                        route.response_mismatches, labels);
         scrape.counter("event_mismatches_total", "Events rejected because their ID was first used with other content",
                        route.event_mismatches, labels);
+        scrape.counter("missing_receipts_total", "Successful responses that did not confirm a receipt",
+                       route.missing_receipts, labels);
         scrape.counters("deliveries_total", "Background delivery attempts", "result", delivery_names,
                         route.deliveries.values, labels);
     }

@@ -183,7 +183,7 @@ TEST_CASE("all presets except webhook and cloudevents use the default fingerprin
                                            {FingerprintPart::Kind::operation, {}, false},
                                            {FingerprintPart::Kind::body, {}, false}};
     for (const auto* name :
-         {"ietf", "stripe-v1", "stripe-v2", "brandur", "toss", "aws-client-token", "grpc", "lenient"}) {
+         {"ietf", "stripe-v1", "stripe-v2", "brandur", "toss", "aws-client-token", "grpc", "lenient", "receipts"}) {
         INFO(name);
         CHECK(preset(name)->fingerprint.include == all);
         CHECK_FALSE(preset(name)->fingerprint.off);
@@ -192,7 +192,8 @@ TEST_CASE("all presets except webhook and cloudevents use the default fingerprin
 
 TEST_CASE("preset names must match exactly and ietf is listed first") {
     CHECK(preset_names() == std::vector<std::string>{"ietf", "stripe-v1", "stripe-v2", "brandur", "toss",
-                                                     "aws-client-token", "webhook", "cloudevents", "grpc", "lenient"});
+                                                     "aws-client-token", "webhook", "cloudevents", "grpc", "lenient",
+                                                     "receipts"});
     CHECK_FALSE(preset("stripe"));
     CHECK_FALSE(preset(""));
     CHECK_FALSE(preset("IETF"));

@@ -381,7 +381,8 @@ Attempt& Checker::on_request_head(Instance& instance, const Message& request) {
     expect(is_owner && snapshot.has_state(State::in_flight), key.index,
            "invariant 2: the request was sent without a valid lease; the store has {}", snapshot.text());
     expect(!attempt->sent, key.index, "invariant 3: the request was sent twice under one claim");
-    check_no_overlap(key, *attempt);
+    if (!world().scenario.has_receipts) check_no_overlap(key, *attempt);
+    check_operation_id(*attempt, requests_.at(id.text()), request.field("idempotency-operation"));
     check_delivery_schedule(key, *attempt);
     attempt->sent = now();
     attempt->request_id = id.text();
@@ -390,6 +391,34 @@ Attempt& Checker::on_request_head(Instance& instance, const Message& request) {
     expect(id.caller == attempt->record->caller, key.index, "the request was sent under another caller's record");
     attempt->record->last_sent = attempt;
     return *attempt;
+}
+
+/// An upstream with receipts executes each ID once, and returns its response to every request that has the ID.
+void Checker::check_operation_id(Attempt& attempt, const ClientRequest& request, std::string operation) const {
+    const auto& scenario = world().scenario;
+    expect(operation.size() == (scenario.has_receipts ? 32U : 0U), attempt.key,
+           "the operation ID does not agree with receipts");
+    for (const auto& key : keys) {
+        for (const auto& earlier : key.attempts) {
+            if (earlier.operation.empty()) continue;
+            const auto &first = *earlier.record->request, &own = *attempt.record->request;
+            const bool is_same_caller = earlier.key == attempt.key && first.id.caller == request.id.caller;
+            const bool is_same_request = is_same_caller && first.id.payload == own.id.payload;
+            if (earlier.operation == operation) {
+                expect(is_same_caller, attempt.key, "{} selects the receipt of another caller", request.id.text());
+                expect(is_same_request || !attempt.record->has_fingerprint, attempt.key,
+                       "{} selects the receipt of a different request", request.id.text());
+                reach(Reached::operation_without_record, earlier.record != attempt.record);
+                continue;
+            }
+            const bool is_identical =
+                is_same_request && first.version == own.version && scenario.fingerprint_change_rate == 0;
+            expect(earlier.record != attempt.record && !is_identical, attempt.key,
+                   "{} has another operation ID than {}, so it is executed twice", request.id.text(),
+                   earlier.request_id);
+        }
+    }
+    attempt.operation = std::move(operation);
 }
 
 /// A probe could find a pending result, which would replace the response that the upstream is about to send.

@@ -50,6 +50,7 @@ struct Attempt {
     const Link* link = nullptr;
     std::string request_id{};
     std::string key_header{};
+    std::string operation{};
     int payload = 0;
     int status = 0;  ///< Of the response, or zero.
     bool commits_other_response = false;
@@ -189,6 +190,7 @@ class Checker {
     Key* find_key(const core::RecordId& id);
     Attempt& add_attempt(Key& key, const core::Record& record, Instance& instance);
     void on_finished(Key& key, const Attempt& attempt);
+    void check_operation_id(Attempt& attempt, const ClientRequest& request, std::string operation) const;
     void check_order(const Attempt& attempt) const;
     void check_discard(const Key& key) const;
     void check_content(const ClientRequest& request, const Response& response, const Message& message) const;

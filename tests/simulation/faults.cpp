@@ -105,6 +105,17 @@ WRAP("_ZN8oncegate4core12match_recordERKNS0_9PresentedERKSt10shared_ptrIKNS0_6Re
     return real_match_record(request, changed, related);
 }
 
+WRAP("_ZN8oncegate4core16add_operation_idERKSt5arrayIhLm32EERNS0_11FingerprintE", void, add_operation_id,
+     const RecordId& id, Fingerprint& fingerprint) {
+    auto input = fingerprint;
+    if (active_fault == "operation-ignores-caller") input.credentials.clear();
+    if (active_fault == "operation-ignores-request") input.digest = {};
+    if (active_fault == "operation-depends-on-time") input.spec += std::to_string(simulation::store_time_ms());
+    const auto length = input.credentials.size();
+    real_add_operation_id(id, input);
+    fingerprint.credentials += input.credentials.substr(length);
+}
+
 WRAP("_ZN8oncegate4core15stays_in_flightERKNS0_6PolicyE", bool, stays_in_flight, const Policy& policy) {
     return !active_fault.starts_with("timeout-ends-") && real_stays_in_flight(policy);
 }

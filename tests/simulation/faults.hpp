@@ -86,6 +86,9 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"slow-503-releases-key", Kind::hold, "executed twice", has_failures},
     {"failure-reported-as-refusal", Kind::hold, "but it was refused"},
     {"route-change-accepted", Kind::hold, "executed twice"},
+    {"operation-ignores-caller", Kind::retry, "receipt of another caller"},
+    {"operation-ignores-request", Kind::retry, "receipt of a different request"},
+    {"operation-depends-on-time", Kind::retry, "another operation ID"},
     // These bugs revert the six isolation fixes of 0.4.0. The third and the fourth belong to one fix.
     {"tombstone-matches-any-caller", Kind::contention, "another caller"},
     {"fingerprint-off-for-old-record", Kind::contention, "different request"},

@@ -44,7 +44,7 @@ bool warning_has_cause(const Instance& instance, std::string_view line) {
     if (says("remains a dead letter")) return !scenario.allows_duplicates();
     if (says("without ordering")) return std::ranges::any_of(world().checker.keys, &Key::lacks_sequence);
     if (says("rejected event")) return scenario.is_async();
-    return !says("event ID") && !says("too large to store");
+    return !says("missing receipt") && !says("event ID") && !says("too large to store");
 }
 
 }  // namespace

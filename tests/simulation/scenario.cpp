@@ -81,6 +81,7 @@ std::string policy_settings(const Scenario& scenario, Change change, bool change
                                    ? ", syntax: any, from: { any: ['header:Idempotency-Key', 'json:/key'] }"
                                    : ""));
     set("unknown_outcome", unknown_outcome);
+    if (scenario.has_receipts) set("receipts", "true");
     if (unknown_outcome == "ask")
         set("ask",
             fmt::format("{{ {}, not_done_after: {} }}", ask_settings(scenario.lookup), yaml(scenario.not_done_after)));
@@ -200,6 +201,8 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
             interruption_rate = store_error_rate = store_delay_rate = slow_takeover_rate = lock_rate =
                 rare_call_error_rate = incidents = 0;
     }
+    if (kind == Kind::retry || kind == Kind::completer || kind == Kind::async)
+        has_receipts = allows_duplicates() && chance(40);
     if (kind == Kind::examples) fault_period = 0s;
     has_racing_probes = kind == Kind::ask && lookup != Lookup::lagging_list && chance(20);
     if (!has_racing_probes) return;

@@ -66,7 +66,9 @@ struct Scenario {
     bool is_async() const { return kind == Kind::async || kind == Kind::ordered; }
     bool stores_requests() const { return is_async() || kind == Kind::completer; }
     bool allows_duplicates() const { return unknown_outcome == "retry"; }
-    bool retries_server_errors() const { return kind == Kind::token && allows_duplicates(); }
+    bool retries_server_errors() const {
+        return (kind == Kind::token && allows_duplicates()) || (has_receipts && !is_async());
+    }
     /// Returns true if an unknown outcome may need an operator.
     bool may_hold() const {
         return unknown_outcome == "hold" || mixes_policies || lookup == Lookup::label || lookup == Lookup::lagging_list;
@@ -102,6 +104,7 @@ struct Scenario {
     bool refreshes_replays = false;
     bool excludes_debug_header = false;
     bool upstream_decides = false;
+    bool has_receipts = false;
     std::string_view extra_scope;  ///< Further scope components, which are equal for all requests of a key.
     SequenceValues sequence_values;
     bool has_many_cookies = false;

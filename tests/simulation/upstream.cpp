@@ -122,6 +122,7 @@ Transmission choose_transmission(Response& response) {
     if (response.status == 201) how.fields += "Location: /status/current\r\n";
     if (chance(50)) how.fields += "X-Debug: 1\r\nX-Should-Retry: true\r\nDate: Fri, 15 Jan 2027 07:00:00 GMT\r\n";
     if (response.status == 409) how.fields += "Idempotency-Outcome: record\r\n";
+    if (world().scenario.has_receipts && response.status < 500) how.fields += "Idempotency-Receipt: committed\r\n";
     how.fields += session_cookie(response.caller);
     if (upstream_fault()) {
         const int variant = random_between(1, 4);
@@ -302,8 +303,9 @@ void Upstream::handle(Link& link, Attempt& attempt, const std::string& token) {
     const bool is_async = world().scenario.is_async();
     auto& response = world().checker.add_response(attempt, choose_status(attempt));
     response.is_result = response.status == 201 || !is_async;
-    // An earlier attempt leaves the outcome unknown after a redirect.
-    if (response.status == 307) response.is_result = !attempt.is_takeover && !is_async;
+    // An earlier attempt leaves the outcome unknown after a redirect, unless the redirect has a receipt.
+    if (response.status == 307)
+        response.is_result = (!attempt.is_takeover && !is_async) || world().scenario.has_receipts;
     if (response.status >= 500 && world().scenario.retries_server_errors()) response.is_result = false;
     const auto how = choose_transmission(response);
     // The outcome of a request without a key stays unknown after an error that cannot be stored.

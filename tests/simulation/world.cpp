@@ -34,7 +34,8 @@ void World::run() {
         run_until(2s);
         example::run_identity_examples();
         example::run_outcome_examples();
-        return example::run_delivery_examples();
+        example::run_delivery_examples();
+        return example::run_receipt_examples();
     }
     scenario.kind == Kind::contention ? contention.start() : start_clients();
     run_operator();

@@ -16,7 +16,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         browser front_proxies
         init equivalent_requests long_work incident grpc protocol_change storage_budget system_limits
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
-        postgres_locks postgres_operations citus citus_failures citus_routing upstream_transactions)
+        postgres_locks postgres_operations citus citus_failures citus_routing upstream_transactions operation_id)
   # The label postgres selects the files that can use the database in ONCEGATE_TEST_STORE_URL.
   set(labels system)
   file(STRINGS ${CMAKE_CURRENT_LIST_DIR}/${name}_test.py uses_postgres REGEX "OnPostgres|on_both_stores")

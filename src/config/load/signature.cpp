@@ -185,6 +185,10 @@ void apply_sender_defaults(const Route& route, ResolvedPolicy& resolved) {
 
 void check_event_id(const Route& route, const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& key = resolved.policy.key;
+    if (resolved.policy.preset == "receipts" && route.signature && route.signature->event_id &&
+        !resolved.is_explicit("key.from"))
+        errors.add(*resolved.block,
+                   "preset: receipts does not read event IDs; use preset: webhook with receipts: true");
     if (core::uses_signed_content(key) && !route.signature)
         errors.add(resolved.node_for("key.from"), "signed_content requires a signature block in route '{}'",
                    route.name);

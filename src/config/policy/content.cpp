@@ -40,6 +40,7 @@ bool is_too_general(const http::PathPattern& path) {
 std::string_view content_conflict(const Route& route, const core::Policy& policy) {
     using core::UnknownOutcome;
     if (route.signature) return "a signature block; use signed_content instead";
+    if (policy.receipts) return "receipts, because a receipt would also suppress an intended repetition";
     if (policy.key.required) return "key.required: true, because it applies to requests without a key";
     if (policy.delivery == core::Delivery::async) return "delivery: async, which needs an event ID";
     if (!covers_content(policy.fingerprint)) return "a fingerprint that omits method, path, query, operation or body";

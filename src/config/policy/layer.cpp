@@ -216,9 +216,10 @@ std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const Nam
     }
     const core::Policy base = core::preset(preset_name).value_or(defaults);
     out.policy = base;
+    if (merge_layers(*chain, base).receipts) core::enable_receipts(out.policy);
 
     Diagnostics already_reported;
-    const auto merged_policy = merge_layers(*chain, base);
+    const auto merged_policy = merge_layers(*chain, out.policy);
     for (std::size_t i = 0; i < chain->size(); ++i) {
         const auto& layer = *(*chain)[i];
         for (const auto& [setting, node, valid] : layer.assignments) {

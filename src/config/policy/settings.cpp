@@ -398,6 +398,9 @@ constexpr Setting<Policy> policy_rows[] = {
      "How to handle a retry when the upstream may have executed the request but no complete response was recorded."},
     {"ask", member<&Policy::ask, read_ask, show_ask>(), mapping_of<ask_settings>(), none,
      "Configures the *outcome probe* for `unknown_outcome: ask`."},
+    {"receipts", member<&Policy::receipts>(), boolean,
+     "Declares that the upstream saves a receipt for each operation, so that a request with an unknown outcome can be "
+     "sent again."},
     {"expose_token", member<&Policy::expose_token>(), boolean,
      "Adds an `Idempotency-Token` header to forwarded requests."},
     {"store_down", choice<&Policy::store_down>(),
@@ -430,7 +433,7 @@ constexpr Setting<Policy> policy_rows[] = {
 /// The order of the top-level keys in `oncegate explain`. A key that is not listed follows them.
 constexpr std::string_view explain_order =
     "mode key scope credentials fingerprint in_flight max_in_flight_per_scope lease unknown_outcome ask ttl after_ttl "
-    "tombstone store_down expose_token record replay errors documentation";
+    "tombstone store_down receipts expose_token record replay errors documentation";
 
 /// Appends the settings of `table`, which belong to the member `group`.
 template <class Rule>

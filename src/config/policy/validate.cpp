@@ -160,6 +160,22 @@ void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
     }
 }
 
+void check_receipts(const ResolvedPolicy& resolved, Diagnostics& errors) {
+    const Policy& policy = resolved.policy;
+    if (!policy.receipts) {
+        if (policy.preset == "receipts")
+            errors.add(resolved.node_for("receipts"),
+                       "must be true with preset: receipts; use preset: lenient instead");
+        return;
+    }
+    if (policy.unknown_outcome != UnknownOutcome::retry)
+        errors.add(resolved.node_for("unknown_outcome"), "must be 'retry' on a route with receipts");
+    if (policy.store_down == core::StoreDown::pass) {
+        errors.add(resolved.node_for("store_down"),
+                   "'pass' cannot be combined with receipts because it forwards requests without an operation ID");
+    }
+}
+
 /// Checks that the background retry delays in the `completer` block are shorter than `ttl`. Otherwise a stored request
 /// would expire before the proxy sends it.
 void check_completer_times(const ResolvedPolicy& resolved, Diagnostics& errors) {
@@ -260,6 +276,7 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
     check_statuses(resolved, errors);
     check_times(resolved, errors);
     check_ask(resolved, errors);
+    check_receipts(resolved, errors);
     check_body_comparison(resolved, errors);
     if (resolved.is_explicit("ask") && policy.unknown_outcome != core::UnknownOutcome::ask) {
         errors.add(resolved.node_for("ask"), "has no effect unless unknown_outcome is 'ask'");

@@ -5,6 +5,8 @@
 #include <set>
 #include <span>
 
+#include "base/crypto/hash.hpp"
+#include "base/text/ascii.hpp"
 #include "core/policy/enum_names.hpp"
 #include "http/cookie.hpp"
 
@@ -30,6 +32,8 @@ constexpr std::size_t min_long_value_bytes = 24;
 /// that entry, because it classifies the name as varying.
 const CredentialName forwarded_certificate{CredentialKind::header, "x-forwarded-client-cert"};
 const CredentialName mesh_identity_entry{CredentialKind::header, "spiffe-client-ip"};
+/// The entry whose digest is the operation ID. Earlier versions skip it for the same reason.
+const CredentialName operation_entry{CredentialKind::header, "receipt-request-id"};
 
 /// Removes and returns the text up to the next `separator` outside quotes, and also removes the separator.
 std::string_view take_unquoted(std::string_view& text, char separator) {
@@ -94,6 +98,7 @@ std::string value_digest(std::string_view key, std::string_view name, std::span<
 struct CredentialBinding {
     CredentialSet set = CredentialSet::all;
     std::string_view owner;
+    std::string_view operation;
     std::map<CredentialName, std::string_view> digests;
     std::set<CredentialName> long_values;
 };
@@ -124,6 +129,7 @@ std::optional<CredentialBinding> parse_binding(std::string_view bytes) {
         if ((flags & long_flag) != 0) binding.long_values.emplace(kind, name);
     }
     if (!is_complete || binding.set > CredentialSet::all) return std::nullopt;
+    if (const auto entry = binding.digests.extract(operation_entry)) binding.operation = entry.mapped();
     return binding;
 }
 
@@ -204,6 +210,7 @@ std::string bind_credentials(std::string_view key, CredentialValues credentials,
     std::string out(1, static_cast<char>(static_cast<char>(set) | (owner ? owner_flag : 0)));
     if (owner) out.append(owner->begin(), owner->end());
     credentials.erase(mesh_identity_entry);
+    credentials.erase(operation_entry);
     combine_excess(credentials);
     if (const auto found = credentials.find(forwarded_certificate); found != credentials.end())
         credentials.emplace(mesh_identity_entry, mesh_identity(found->second));
@@ -213,6 +220,28 @@ std::string bind_credentials(std::string_view key, CredentialValues credentials,
         out.append(name.second).append(value_digest(key, name.second, values));
     }
     return out;
+}
+
+void add_operation_id(const RecordId& id, Fingerprint& fingerprint) {
+    // A change of this input would execute a retry again after its record was released or lost.
+    base::Sha256 hash;
+    hash.update_prefixed("oncegate operation 1");
+    hash.update(id);
+    hash.update_prefixed(fingerprint.spec);
+    hash.update(fingerprint.digest);
+    hash.update_prefixed(fingerprint.credentials);
+    const auto digest = hash.finish();
+    const auto& [kind, name] = operation_entry;
+    fingerprint.credentials.append({static_cast<char>(kind), static_cast<char>(name.size())});
+    fingerprint.credentials.append(name).append(digest.begin(), digest.begin() + value_digest_bytes);
+}
+
+std::string operation_id(const Fingerprint& fingerprint) {
+    // Most records have no ID, and this search is much cheaper than parsing.
+    if (!base::contains(fingerprint.credentials, operation_entry.second)) return {};
+    const auto bound = parse_binding(fingerprint.credentials);
+    const auto id = bound ? bound->operation : std::string_view();
+    return base::to_hex({reinterpret_cast<const std::uint8_t*>(id.data()), id.size()});
 }
 
 std::optional<std::string> differing_credential(const CredentialSource& source, const Record& record,

@@ -20,6 +20,14 @@ std::string bind_credentials(const CredentialSource& source, CredentialSet set,
 std::string bind_credentials(std::string_view key, CredentialValues credentials, CredentialSet set,
                              const std::optional<ScopePrefix>& owner);
 
+/// Derives the operation ID of a request on a route with `receipts`, and appends it to `fingerprint.credentials`, which
+/// must hold the result of bind_credentials(). The ID selects a response that the upstream has saved, so it covers all
+/// that a replay compares. It depends on nothing in the store, so a retry gets the same ID after its record is lost.
+void add_operation_id(const RecordId& id, Fingerprint& fingerprint);
+
+/// Returns the operation ID as 32 hexadecimal digits, or an empty string if the record was created without receipts.
+std::string operation_id(const Fingerprint& fingerprint);
+
 /// Returns nullopt if the request may use `record`. Otherwise it returns the name of a value that differs, such as
 /// "cookie:session", which is printable and is meant only for the operator.
 ///

@@ -304,6 +304,7 @@ struct Policy {
     ErrorTemplates errors;      ///< If empty, errors are RFC 9457 problem documents.
     std::string documentation;  ///< The URL that errors link to; defaults to the built-in policy page.
     bool expose_token = false;
+    bool receipts = false;  ///< The upstream executes each operation ID once, so new records get such an ID.
     std::optional<CompleterRule> completer;  ///< The background retry schedule; always set with Delivery::async.
     Delivery delivery = Delivery::sync;
     AcceptedResponse accepted;       ///< Used only with Delivery::async.

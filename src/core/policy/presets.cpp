@@ -29,6 +29,11 @@ void lenient(Policy& policy) {
     policy.in_flight = {.action = InFlightRule::Action::wait, .wait = seconds(5)};
 }
 
+void receipts(Policy& policy) {
+    lenient(policy);
+    enable_receipts(policy);
+}
+
 void stripe_v1(Policy& policy) {
     policy.key.syntax = KeySyntax::bare;
     // 529 is conditional, so that a file can still list it in `record.unknown_statuses`.
@@ -121,9 +126,16 @@ constexpr Preset presets[] = {
     {"toss", toss},           {"aws-client-token", aws_client_token},
     {"webhook", webhook},     {"cloudevents", cloudevents},
     {"grpc", grpc},           {"lenient", lenient},
+    {"receipts", receipts},
 };
 
 }  // namespace
+
+void enable_receipts(Policy& policy) {
+    policy.receipts = true;
+    policy.unknown_outcome = UnknownOutcome::retry;
+    policy.lease = seconds(10);  // A lease that expires too early causes only another attempt.
+}
 
 std::optional<Policy> preset(std::string_view name) {
     for (const auto& candidate : presets) {

@@ -17,4 +17,7 @@ std::optional<Policy> preset(std::string_view name);
 /// Returns the preset names. The first one is the default.
 std::vector<std::string> preset_names();
 
+/// Sets `receipts` and the defaults that follow from it.
+void enable_receipts(Policy& policy);
+
 }  // namespace oncegate::core

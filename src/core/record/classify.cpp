@@ -78,7 +78,7 @@ Disposition classify_failure(const Policy& policy, const Failure& failure, std::
 }
 
 /// Returns true if the upstream saves its result together with its effects, so that another attempt cannot repeat them.
-bool upstream_takes_part(const Policy& policy) { return policy.expose_token; }
+bool upstream_takes_part(const Policy& policy) { return policy.expose_token || policy.receipts; }
 
 /// Returns true if a 5xx is neither recorded nor released. Recording it would replay a rollback, and releasing the key
 /// would change the derived keys with which the upstream finds earlier work. Asynchronous delivery never does either.
@@ -93,6 +93,10 @@ enum class Meaning : std::uint8_t { unlisted, executed, not_executed, unknown, l
 Meaning interpret(const Policy& policy, const UpstreamResponse& response) {
     const auto& rule = policy.record;
     if (response.evidence == Evidence::probe_result) return Meaning::executed;
+    // A redirect that only corrects the path must release the key, or the client could not follow it.
+    const bool corrects_path = (response.status == 307 || response.status == 308) && !response.redirects_elsewhere;
+    if (policy.receipts && response.receipt == Receipt::committed && response.status < 500 && !corrects_path)
+        return Meaning::executed;
     if (rule.upstream_decides) {
         const auto directive = base::trim_ows(response.outcome_field);
         if (directive == "record") return Meaning::executed;
@@ -120,6 +124,14 @@ Disposition classify_content(const UpstreamResponse& response, std::uint32_t att
 /// The upstream may have executed the request before such a redirect, unless it states the opposite.
 bool is_uncertain_redirect(const RecordRule& rule, const UpstreamResponse& response) {
     return response.redirects_elsewhere && !(rule.upstream_decides && base::trim_ows(response.outcome_field) == "free");
+}
+
+/// An error from outside the middleware, such as a 404 during a deployment, must not replace the receipt of an earlier
+/// attempt.
+bool may_hide_receipt(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
+    const auto* response = std::get_if<UpstreamResponse>(&outcome);
+    return policy.receipts && attempt > 1 && response != nullptr && response->status >= 300 &&
+           response->receipt == Receipt::none;
 }
 
 Disposition classify_response(const Policy& policy, const UpstreamResponse& response, AttemptFacts attempt) {
@@ -174,11 +186,24 @@ Evidence find_evidence(const http::ResponseHead& head, std::string_view body,
 
 Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) {
     if (policy.delivery == Delivery::async || attempt.is_acknowledged) return classify_async(policy, outcome);
+    if (may_hide_receipt(policy, outcome, attempt.number)) return Disposition::unknown;
     if (const auto* failure = std::get_if<Failure>(&outcome)) return classify_failure(policy, *failure, attempt.number);
     return classify_response(policy, std::get<UpstreamResponse>(outcome), attempt);
 }
 
-bool stays_in_flight(const Policy& policy) { return policy.unknown_outcome == UnknownOutcome::retry; }
+bool stays_in_flight(const Policy& policy) {
+    return policy.unknown_outcome == UnknownOutcome::retry && !policy.receipts;
+}
+
+Receipt read_receipt(const http::Fields& fields) {
+    const auto value = fields.find("Idempotency-Receipt");
+    return value == "committed" ? Receipt::committed : value == "rolled-back" ? Receipt::rolled_back : Receipt::none;
+}
+
+bool lacks_receipt(const UpstreamResponse& response, Disposition disposition) {
+    const bool is_final = disposition == Disposition::complete || disposition == Disposition::complete_unreplayable;
+    return is_final && response.status < 400 && response.receipt != Receipt::committed;
+}
 
 bool is_throttled(const Policy& policy) {
     return policy.delivery != Delivery::async && policy.unknown_outcome != UnknownOutcome::retry;

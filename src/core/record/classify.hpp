@@ -52,6 +52,15 @@ struct Failure {
 
 enum class Storability : std::uint8_t { replayable, too_large, no_store };
 
+/// What the upstream's middleware reports in Idempotency-Receipt.
+enum class Receipt : std::uint8_t {
+    none,         ///< The request may not have reached the middleware.
+    committed,    ///< This attempt or an earlier one has saved this response together with its effects.
+    rolled_back,  ///< Neither this attempt nor an earlier one has had an effect.
+};
+
+Receipt read_receipt(const http::Fields& fields);
+
 /// A complete, well-framed final response.
 struct UpstreamResponse {
     int status = 0;
@@ -63,6 +72,7 @@ struct UpstreamResponse {
     std::string_view grpc_status = {};
     Evidence evidence = Evidence::none;
     bool redirects_elsewhere = false;  ///< The result of redirects_elsewhere().
+    Receipt receipt = Receipt::none;
 };
 
 using UpstreamOutcome = std::variant<Failure, UpstreamResponse>;
@@ -94,7 +104,11 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
 
 /// Returns true if an attempt that has timed out keeps its claim while its response is awaited. Under such a policy, an
 /// unknown outcome would start a second attempt beside the first. Under the others, it allows an operator to act.
+/// With receipts, the upstream makes the second attempt wait for the first.
 bool stays_in_flight(const Policy& policy);
+
+/// Returns true if the response to a request with an operation ID shows that the endpoint saves no receipts.
+bool lacks_receipt(const UpstreamResponse& response, Disposition disposition);
 
 /// Returns true if new keys with this policy are throttled. With the others, an unknown outcome blocks no key.
 bool is_throttled(const Policy& policy);

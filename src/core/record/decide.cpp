@@ -1,5 +1,6 @@
 #include "core/record/decide.hpp"
 
+#include "core/credentials/binding.hpp"
 #include "core/record/cause.hpp"
 
 namespace oncegate::core {
@@ -20,13 +21,19 @@ Action decide_unknown(const Policy& policy, const Record& record) {
         case UnknownOutcome::ask:
             if (may_be_running(policy.ask, record)) return Reject{ProblemKind::outcome_unknown};
             return Probe{};
-        case UnknownOutcome::retry: return TakeOver{};
+        case UnknownOutcome::retry:
+            if (predates_receipts(policy, record)) return Reject{ProblemKind::outcome_unknown};
+            return TakeOver{};
         case UnknownOutcome::fail: return RecordFailure{};
     }
     std::abort();
 }
 
 }  // namespace
+
+bool predates_receipts(const Policy& policy, const Record& record) {
+    return policy.receipts && operation_id(record.fingerprint).empty();
+}
 
 bool waits_in_flight(const InFlightRule& rule, WaitState wait) {
     return wait.may_wait && (wait.always_waits || rule.action == InFlightRule::Action::wait);

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cstdlib>
 
+#include "core/record/decide.hpp"
+
 namespace oncegate::core {
 
 namespace {
@@ -74,10 +76,12 @@ milliseconds first_due_delay(const Policy& policy) {
     return policy.delivery == Delivery::async ? std::min(after, policy.lease) : after;
 }
 
-ResendAction decide_resend(const Policy& policy, State state, StoredCopy copy) {
+ResendAction decide_resend(const Policy& policy, const Record& record, StoredCopy copy) {
+    const auto state = record.state;
     if (state == State::in_flight && copy == StoredCopy::none) return ResendAction::reject;
     if (state != State::unknown || copy == StoredCopy::queued) return ResendAction::acknowledge;
-    if (copy == StoredCopy::not_executed || !sends_once(policy)) return ResendAction::deliver;
+    const bool may_repeat = !sends_once(policy) && !predates_receipts(policy, record);
+    if (copy == StoredCopy::not_executed || may_repeat) return ResendAction::deliver;
     return copy == StoredCopy::none ? ResendAction::reject : ResendAction::hold;
 }
 

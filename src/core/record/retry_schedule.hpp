@@ -82,7 +82,7 @@ enum class ResendAction : std::uint8_t {
     reject,       ///< No copy is stored, so an acknowledgment could lose the request.
 };
 
-/// Returns the action for a duplicate whose unexpired record is in `state`.
-ResendAction decide_resend(const Policy& policy, State state, StoredCopy copy);
+/// Returns the action for a duplicate of `record`, which has not expired.
+ResendAction decide_resend(const Policy& policy, const Record& record, StoredCopy copy);
 
 }  // namespace oncegate::core

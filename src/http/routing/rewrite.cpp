@@ -23,6 +23,18 @@ void add_upgrade(Fields& fields, const ResponseHead& received) {
     fields.add("Upgrade", protocols);
 }
 
+/// Returns true for a variant of a field that the proxy sets, such as `X_Forwarded_For` or `Idempotency.Operation`.
+/// CGI-style servers map such names to one variable, which would let a client spoof the field.
+bool is_proxy_field_alias(std::string_view name) {
+    const auto is_other_separator = [](char c) { return !base::is_alpha(c) && c != '-' && !base::is_digit(c); };
+    if (std::ranges::none_of(name, is_other_separator)) return false;
+    std::string dashed(name);
+    std::ranges::replace_if(dashed, is_other_separator, '-');
+    const auto known = known_field(dashed);
+    return known.is(FieldTrait::proxy_only) || known.id == FieldId::x_forwarded_for ||
+           known.id == FieldId::x_forwarded_host || known.id == FieldId::x_forwarded_proto;
+}
+
 }  // namespace
 
 ResponseHead for_client(const ResponseHead& received, std::string_view http_date, Upgrade upgrade) {
@@ -38,7 +50,7 @@ ResponseHead for_client(const ResponseHead& received, std::string_view http_date
     for (const auto field : received.fields) {
         const auto known = known_field(field.name);
         const bool dropped = known.is(FieldTrait::hop_by_hop) || known.id == FieldId::idempotency_outcome ||
-                             options.nominates(field.name);
+                             known.id == FieldId::idempotency_receipt || options.nominates(field.name);
         if (dropped) continue;
         if (known.id == FieldId::date) needs_date = false;
         head.fields.add(field.name, field.value);
@@ -55,7 +67,8 @@ Fields forwarded_trailers(const Fields& received, const Fields& head) {
     if (received.empty()) return trailers;
     const ConnectionOptions options(head);
     for (const auto field : received) {
-        if (!known_field(field.name).is(forbidden) && !options.nominates(field.name))
+        if (!known_field(field.name).is(forbidden) && !is_proxy_field_alias(field.name) &&
+            !options.nominates(field.name))
             trailers.add(field.name, field.value);
     }
     return trailers;
@@ -93,17 +106,6 @@ void join_values(std::string& text, const Fields& fields, std::string_view name)
     for (const auto field : fields) {
         if (base::iequals(field.name, name) && !field.value.empty()) text.append(field.value).append(", ");
     }
-}
-
-/// Returns true for an underscore variant of a field that the proxy sets, such as `X_Forwarded_For`. CGI-style servers
-/// map both names to the same variable, which would let a client spoof the field.
-bool is_proxy_field_alias(std::string_view name) {
-    if (name.find('_') == std::string_view::npos) return false;
-    std::string dashed(name);
-    std::replace(dashed.begin(), dashed.end(), '_', '-');
-    const auto known = known_field(dashed);
-    return known.is(FieldTrait::proxy_only) || known.id == FieldId::x_forwarded_for ||
-           known.id == FieldId::x_forwarded_host || known.id == FieldId::x_forwarded_proto;
 }
 
 class UpstreamFields {

@@ -46,9 +46,9 @@ struct ForwardingRule {
 RequestHead for_upstream(const RequestHead& received, const Peer& peer, std::string_view pseudonym,
                          const ForwardingRule& rule = {});
 
-/// Returns the response head to forward to the client. Hop-by-hop fields and `Idempotency-Outcome` are removed;
-/// Content-Length is kept. A missing Date is added unless `http_date` is empty. With Upgrade::keep, a 101 or 426
-/// response keeps its Upgrade field and gets `Connection: upgrade`.
+/// Returns the response head to forward to the client. Hop-by-hop fields, `Idempotency-Outcome` and
+/// `Idempotency-Receipt` are removed; Content-Length is kept. A missing Date is added unless `http_date` is empty. With
+/// Upgrade::keep, a 101 or 426 response keeps its Upgrade field and gets `Connection: upgrade`.
 ResponseHead for_client(const ResponseHead& received, std::string_view http_date, Upgrade upgrade = Upgrade::drop);
 
 /// Returns the trailers to forward. Removes fields that are not allowed in trailers (RFC 9110, section 6.5.1) and

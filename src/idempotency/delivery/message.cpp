@@ -68,7 +68,7 @@ Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext
         if (*latest && (*latest)->dead_lettered) copy = stored_copy(*latest);
     }
 
-    const auto action = core::decide_resend(policy, record.state, copy);
+    const auto action = core::decide_resend(policy, record, copy);
     if (action == core::ResendAction::reject) {
         // The copy is also absent if the delivery has finished since the record was read.
         if (*current && is_finished(**current)) co_return false;

@@ -32,6 +32,26 @@ std::optional<std::size_t> find_delivery_route(const config::Config& config, con
     return static_cast<std::size_t>(found - config.routes.begin());
 }
 
+/// Returns how long a dequeued request is hidden. After a crash, it should be due again when its lease expires. The
+/// longest lease applies, so that a route with a short one does not change the timing of the others.
+milliseconds visibility_timeout(const config::Config& config) {
+    const auto limit = store::DequeueDue().visibility_timeout;
+    milliseconds longest{0};
+    for (const auto& route : config.routes) {
+        if (stores_requests(route)) longest = std::max(longest, route.policy->lease);
+    }
+    return longest.count() > 0 ? std::min(longest, limit) : limit;
+}
+
+/// Hides the request of `attempt` only for `lease`. After an error, the longer visibility timeout remains.
+Task<void> shorten_visibility(const Attempt& attempt, milliseconds lease, std::string reason) {
+    const auto& token = attempt.token();
+    store::Reschedule command{token.id, token.created_ms, lease, std::move(reason)};
+    command.attempt = token.attempt;
+    command.unless_dead_lettered = true;
+    co_await attempt.engine().store.execute(command);
+}
+
 /// Returns how to correct the attempt count of a request that was dequeued but not sent. Dequeuing increments the
 /// count and the store cannot decrement it, so only a count of 1 can be undone, by resetting it.
 store::Reschedule::RetryCount count_if_unsent(const store::DueRequest& due) {
@@ -105,11 +125,9 @@ Task<void> DeliveryScheduler::dequeue_due() {
         const auto fitting = spare_memory() / index_.workers / (2 * max_stored_request_bytes);
         command.limit = std::clamp<std::uint64_t>(fitting, 1, command.limit);
         requested += command.limit;
+        command.visibility_timeout = visibility_timeout(config_->config());
         for (const auto& route : config_->config().routes) {
-            if (!stores_requests(route)) continue;
-            // If this instance crashes, the request must be due again by the time its lease expires.
-            command.visibility_timeout = std::min(command.visibility_timeout, route.policy->lease);
-            if (is_full(backlog(route))) command.excluded_routes.push_back(route.id());
+            if (stores_requests(route) && is_full(backlog(route))) command.excluded_routes.push_back(route.id());
         }
         if (!command.excluded_routes.empty()) {
             const store::FindScanBound find_bound{scan_from_ms_, scan_window};
@@ -176,6 +194,8 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due, async::Account 
             if (!allowed) co_return;
             auto attempt = co_await start_attempt(route, due, **record);
             if (!attempt) co_return;
+            if (route.policy->lease < visibility_timeout(config->config()))
+                co_await shorten_visibility(*attempt, route.policy->lease, (*record)->reason);
             if ((*record)->awaits_delivery) attempt->mark_acknowledged();
             const auto attempts = core::delivery_attempts(*route.policy, due.tries, attempt->token().attempt);
             auto request = std::make_shared<const store::StoredRequest>(std::move(due.request));

@@ -47,6 +47,12 @@ RetryDecision::Kind next_step(UnknownOutcome rule, Disposition disposition) {
 
 }  // namespace
 
+Record record_in(State state) {
+    Record record;
+    record.state = state;
+    return record;
+}
+
 TEST_CASE("a duplicate asynchronous request is acknowledged in every state of an unexpired record") {
     const auto policy = async_policy(UnknownOutcome::retry);
     for (const auto state : {State::in_flight, State::unknown, State::completed, State::not_replayable}) {
@@ -59,16 +65,17 @@ TEST_CASE("a resent dead letter is delivered unless that could be a forbidden du
     const auto retry = async_policy(UnknownOutcome::retry);
     const auto hold = async_policy(UnknownOutcome::hold);
     for (const auto& policy : {retry, hold}) {
-        CHECK(decide_resend(policy, State::unknown, StoredCopy::not_executed) == ResendAction::deliver);
-        CHECK(decide_resend(policy, State::unknown, StoredCopy::queued) == ResendAction::acknowledge);
-        CHECK(decide_resend(policy, State::completed, StoredCopy::none) == ResendAction::acknowledge);
-        CHECK(decide_resend(policy, State::in_flight, StoredCopy::maybe_executed) == ResendAction::acknowledge);
-        CHECK(decide_resend(policy, State::in_flight, StoredCopy::none) == ResendAction::reject);
+        CHECK(decide_resend(policy, record_in(State::unknown), StoredCopy::not_executed) == ResendAction::deliver);
+        CHECK(decide_resend(policy, record_in(State::unknown), StoredCopy::queued) == ResendAction::acknowledge);
+        CHECK(decide_resend(policy, record_in(State::completed), StoredCopy::none) == ResendAction::acknowledge);
+        CHECK(decide_resend(policy, record_in(State::in_flight), StoredCopy::maybe_executed) ==
+              ResendAction::acknowledge);
+        CHECK(decide_resend(policy, record_in(State::in_flight), StoredCopy::none) == ResendAction::reject);
     }
-    CHECK(decide_resend(retry, State::unknown, StoredCopy::maybe_executed) == ResendAction::deliver);
-    CHECK(decide_resend(retry, State::unknown, StoredCopy::none) == ResendAction::deliver);
-    CHECK(decide_resend(hold, State::unknown, StoredCopy::maybe_executed) == ResendAction::hold);
-    CHECK(decide_resend(hold, State::unknown, StoredCopy::none) == ResendAction::reject);
+    CHECK(decide_resend(retry, record_in(State::unknown), StoredCopy::maybe_executed) == ResendAction::deliver);
+    CHECK(decide_resend(retry, record_in(State::unknown), StoredCopy::none) == ResendAction::deliver);
+    CHECK(decide_resend(hold, record_in(State::unknown), StoredCopy::maybe_executed) == ResendAction::hold);
+    CHECK(decide_resend(hold, record_in(State::unknown), StoredCopy::none) == ResendAction::reject);
 }
 
 TEST_CASE("asynchronous delivery completes only on success and never releases the key") {

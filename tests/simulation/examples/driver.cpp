@@ -152,7 +152,9 @@ upstreams:
   {name}:
     servers: ['http://127.0.0.1:3000']
     {upstream}
+  unused: {{ servers: ['http://127.0.0.1:3001'] }}
 routes:
+  {other_routes}
   - name: lookup
     match: {{ host: {name}.test, methods: [GET], path: /** }}
     upstream: {name}
@@ -166,7 +168,8 @@ routes:
       scope: [{scope}]
       {policy}
 )",
-        fmt::arg("name", route_name()), fmt::arg("limits", settings.limits), fmt::arg("scope", settings.scope),
+        fmt::arg("name", route_name()), fmt::arg("other_routes", settings.other_routes),
+        fmt::arg("limits", settings.limits), fmt::arg("scope", settings.scope),
         fmt::arg("upstream", indented(settings.upstream, 4)), fmt::arg("route", indented(settings.route, 4)),
         fmt::arg("get_route", indented(settings.get_route, 4)), fmt::arg("policy", indented(settings.policy, 6)));
 }

@@ -50,6 +50,7 @@ struct Settings {
     std::string upstream{};
     std::string get_route{};  ///< Of the route that serves lookups.
     std::string limits{};
+    std::string other_routes{};  ///< They can name the upstream `unused`.
 };
 
 /// The state of the current example.
@@ -92,5 +93,6 @@ void answer(Link& link, const Message& request);
 void run_identity_examples();
 void run_outcome_examples();
 void run_delivery_examples();
+void run_receipt_examples();
 
 }  // namespace oncegate::simulation::example

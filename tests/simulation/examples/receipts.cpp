@@ -1,0 +1,87 @@
+// Operation IDs and their confirmation. See "Protocol" and "Limits" in the guide to receipts.
+
+#include "simulation/examples/driver.hpp"
+
+namespace oncegate::simulation::example {
+
+namespace {
+
+const std::string committed = "Idempotency-Receipt: committed", rolled_back = "Idempotency-Receipt: rolled-back";
+
+std::string last_operation() { return state().received.back().field("idempotency-operation"); }
+
+void confirmations() {
+    begin({"preset: receipts"});
+    new_key({{500}, {503}, {404}, {302}, {201, committed}});
+    for (const auto* status : {"500", "503", "404", "302", "201", "201 replayed"})
+        check(send({}, status).field("idempotency-receipt").empty());
+    new_key({{502}, {402, rolled_back}});
+    for (const auto* status : {"502", "402", "402 replayed"}) send({}, status);
+    new_key({{404}});
+    for (const auto* status : {"404", "404 replayed"}) send({}, status);
+    new_key({{307, committed + "\nLocation: /pay/"}, {201, committed}});
+    send({}, "307");
+    send({"POST /pay/"}, "201");
+    // A retry does not wait for an attempt that has timed out.
+    new_key({{201, committed, "done", 7s}, {201, committed}});
+    send({}, "upstream-timeout");
+    send({}, "201");
+    wait(3s);
+    check(metric("stale_completions") == 0 && metric("missing_receipts") == 0 && !has_logged("missing receipt"));
+
+    new_key();
+    for (const auto* status : {"201", "201 replayed"}) send({}, status);
+    check(metric("missing_receipts") == 1 && has_logged("missing receipt"));
+}
+
+void changed_settings() {
+    for (const auto& [delivery, first, retry] :
+         {std::tuple("delivery: sync", "502", "outcome-unknown"), {"delivery: async", "202", "202"}}) {
+        begin({delivery});
+        new_key({{502}});
+        send({}, first);
+        wait(100ms);
+        state().settings.policy += "\nreceipts: true";
+        reload();
+        send({}, retry);
+        wait(1s);
+        check_received(1);
+    }
+
+    begin({"receipts: true"});
+    new_key({{502}});
+    send({}, "502");
+    const auto first = last_operation();
+    state().settings.policy = "unknown_outcome: retry\nfingerprint: { include: [body] }";
+    reload();
+    send({}, "201");
+    check(!first.empty() && last_operation() == first);
+
+    begin({"credentials: { include: ['header:Receipt-*'] }"});
+    send({.fields = "Receipt-Request-Id: 1"}, "201");
+    check(last_operation().empty());
+}
+
+/// The short lease applies to a queued request, although another route has a long one.
+void crash_during_delivery() {
+    begin({.policy = "receipts: true\ndelivery: async\ncompleter: { backoff: 1s..1s }",
+           .other_routes = "- { name: other, match: { host: other.test, methods: [POST], path: /other }, upstream: "
+                           "unused, idempotency: { scope: [route], delivery: async } }"});
+    new_key({{502}, {.delay = 1h}, {201, committed}});
+    send({}, "202");
+    wait(3s);
+    check_received(2);
+    for (auto* instance : world().running_instances()) instance->crash();
+    wait(15s);
+    check_received(3);
+}
+
+}  // namespace
+
+void run_receipt_examples() {
+    confirmations();
+    changed_settings();
+    crash_during_delivery();
+}
+
+}  // namespace oncegate::simulation::example
