@@ -394,7 +394,7 @@ class ProxyDocument {
     }
 
     /// Inserts a copy of the first route for each path. The copies keep its ID, so that they find its existing records.
-    /// They are made last, so that `--set routes[0]` applies to them too.
+    /// They are made last, so that `--set routes[0]` applies to them too. The document must be valid.
     Result<void, Error> add_receipt_routes(const std::vector<std::string>& paths) {
         if (paths.empty()) return {};
         std::vector<std::string> errors;
@@ -406,6 +406,7 @@ class ProxyDocument {
             set_text(route + "name", fmt::format("receipts-{}", i + 1));
             set_text(route + "id", id);
             set_text(route + "match.path", paths[i]);
+            set_text(route + "match.exact", "path");  // Otherwise, a request for /orders.json would be rejected.
             set_yaml(route + "idempotency.receipts", "true");
         }
         if (load(errors)) return {};

@@ -22,7 +22,7 @@ class OperationId(ProxyCommandCase):
 
     def test_only_the_listed_paths_are_retried(self):
         proxy = self.start(*self.to, "--receipts", "/orders,/orders/{id}/refunds")
-        for path, status in (("/orders", 201), ("/orders/1/refunds", 201), ("/orders/1", 409)):
+        for path, status in (("/orders", 201), ("/orders/1/refunds", 201), ("/orders/1", 409), ("/orders.json", 409)):
             self.app.respond_once(CLOSE)
             self.assertEqual([proxy.post(path, b"{}", path).status for _ in range(2)], [502, status])
             self.assertEqual(self.last_id() is None, status == 409)

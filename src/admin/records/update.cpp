@@ -268,9 +268,9 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
 
 /// Returns true if the route's current policy allows resending a request that may have been executed. Returns false if
 /// the route is not configured, because it could be added again with a policy that forbids duplicates.
-bool allows_duplicates(const config::Config& config, const std::string& route) {
+bool allows_duplicates(const config::Config& config, const core::Record& record) {
     return std::ranges::any_of(config.routes, [&](const config::Route& found) {
-        return found.id() == route && found.policy && !core::sends_once(*found.policy);
+        return found.id() == record.route && found.policy && !core::sends_once(*found.policy, record.fingerprint);
     });
 }
 
@@ -280,7 +280,7 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
                                 bool allow_duplicate) {
     const auto& record = target.record;
     if (record.state != State::unknown) co_return state_conflict(record.state);
-    if (target.maybe_executed && !allow_duplicate && !allows_duplicates(*services.status.config(), record.route)) {
+    if (target.maybe_executed && !allow_duplicate && !allows_duplicates(*services.status.config(), record)) {
         co_return rejected(409, "may have been executed",
                            "The last attempt may have been executed, and the route does not allow duplicates "
                            "(unknown_outcome: hold). Verify that the upstream did not execute the request, then "

@@ -32,7 +32,8 @@ constexpr std::size_t min_long_value_bytes = 24;
 /// that entry, because it classifies the name as varying.
 const CredentialName forwarded_certificate{CredentialKind::header, "x-forwarded-client-cert"};
 const CredentialName mesh_identity_entry{CredentialKind::header, "spiffe-client-ip"};
-/// The entry whose digest is the operation ID. Earlier versions skip it for the same reason.
+/// The entry whose digest is the operation ID. Earlier versions skip it, because they classify every name that ends
+/// with "-request-id" as varying.
 const CredentialName operation_entry{CredentialKind::header, "receipt-request-id"};
 
 /// Removes and returns the text up to the next `separator` outside quotes, and also removes the separator.

@@ -192,7 +192,7 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
 }
 
 bool stays_in_flight(const Policy& policy) {
-    return policy.unknown_outcome == UnknownOutcome::retry && !policy.receipts;
+    return policy.unknown_outcome == UnknownOutcome::retry && (!policy.receipts || policy.order);
 }
 
 Receipt read_receipt(const http::Fields& fields) {
@@ -201,8 +201,8 @@ Receipt read_receipt(const http::Fields& fields) {
 }
 
 bool lacks_receipt(const UpstreamResponse& response, Disposition disposition) {
-    const bool is_final = disposition == Disposition::complete || disposition == Disposition::complete_unreplayable;
-    return is_final && response.status < 400 && response.receipt != Receipt::committed;
+    const bool had_no_effect = disposition == Disposition::release || disposition == Disposition::retryable;
+    return !had_no_effect && response.status < 400 && response.receipt != Receipt::committed;
 }
 
 bool is_throttled(const Policy& policy) {

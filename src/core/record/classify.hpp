@@ -104,7 +104,7 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
 
 /// Returns true if an attempt that has timed out keeps its claim while its response is awaited. Under such a policy, an
 /// unknown outcome would start a second attempt beside the first. Under the others, it allows an operator to act.
-/// With receipts, the upstream makes the second attempt wait for the first.
+/// With receipts, the upstream makes the second attempt wait for the first, but not the next message of an entity.
 bool stays_in_flight(const Policy& policy);
 
 /// Returns true if the response to a request with an operation ID shows that the endpoint saves no receipts.

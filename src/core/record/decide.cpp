@@ -1,7 +1,7 @@
 #include "core/record/decide.hpp"
 
-#include "core/credentials/binding.hpp"
 #include "core/record/cause.hpp"
+#include "core/record/retry_schedule.hpp"
 
 namespace oncegate::core {
 
@@ -22,7 +22,7 @@ Action decide_unknown(const Policy& policy, const Record& record) {
             if (may_be_running(policy.ask, record)) return Reject{ProblemKind::outcome_unknown};
             return Probe{};
         case UnknownOutcome::retry:
-            if (predates_receipts(policy, record)) return Reject{ProblemKind::outcome_unknown};
+            if (sends_once(policy, record.fingerprint)) return Reject{ProblemKind::outcome_unknown};
             return TakeOver{};
         case UnknownOutcome::fail: return RecordFailure{};
     }
@@ -30,10 +30,6 @@ Action decide_unknown(const Policy& policy, const Record& record) {
 }
 
 }  // namespace
-
-bool predates_receipts(const Policy& policy, const Record& record) {
-    return policy.receipts && operation_id(record.fingerprint).empty();
-}
 
 bool waits_in_flight(const InFlightRule& rule, WaitState wait) {
     return wait.may_wait && (wait.always_waits || rule.action == InFlightRule::Action::wait);

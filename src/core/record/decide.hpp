@@ -34,8 +34,4 @@ Action decide(const Policy& policy, const OwnRecord& record, WaitState wait);
 /// Returns true if a request waits for another one that holds its key. Otherwise it is rejected.
 bool waits_in_flight(const InFlightRule& rule, WaitState wait);
 
-/// Returns true if the policy relies on receipts, but the request of `record` was sent without an operation ID. The
-/// upstream would not recognize another attempt.
-bool predates_receipts(const Policy& policy, const Record& record);
-
 }  // namespace oncegate::core

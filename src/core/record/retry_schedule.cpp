@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "core/record/decide.hpp"
+#include "core/credentials/binding.hpp"
 
 namespace oncegate::core {
 
@@ -55,8 +55,8 @@ std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_coun
     return std::min(dequeue_count, attempt - 1);
 }
 
-RetryDecision decide_retry(const Policy& policy, Disposition disposition, std::uint32_t attempts,
-                           milliseconds retry_after) {
+RetryDecision decide_retry(const Policy& policy, const Fingerprint& stored, Disposition disposition,
+                           std::uint32_t attempts, milliseconds retry_after) {
     switch (disposition) {
         case Disposition::complete:
         case Disposition::complete_unreplayable:
@@ -65,10 +65,14 @@ RetryDecision decide_retry(const Policy& policy, Disposition disposition, std::u
         case Disposition::permanent_failure: return {RetryDecision::Kind::dead_letter, {}};
         case Disposition::retryable: return schedule_retry(*policy.completer, attempts, retry_after);
         case Disposition::unknown:
-            if (sends_once(policy)) return {RetryDecision::Kind::dead_letter, {}};
+            if (sends_once(policy, stored)) return {RetryDecision::Kind::dead_letter, {}};
             return schedule_retry(*policy.completer, attempts, retry_after);
     }
     std::abort();
+}
+
+bool sends_once(const Policy& policy, const Fingerprint& stored) {
+    return policy.unknown_outcome == UnknownOutcome::hold || (policy.receipts && operation_id(stored).empty());
 }
 
 milliseconds first_due_delay(const Policy& policy) {
@@ -80,8 +84,7 @@ ResendAction decide_resend(const Policy& policy, const Record& record, StoredCop
     const auto state = record.state;
     if (state == State::in_flight && copy == StoredCopy::none) return ResendAction::reject;
     if (state != State::unknown || copy == StoredCopy::queued) return ResendAction::acknowledge;
-    const bool may_repeat = !sends_once(policy) && !predates_receipts(policy, record);
-    if (copy == StoredCopy::not_executed || may_repeat) return ResendAction::deliver;
+    if (copy == StoredCopy::not_executed || !sends_once(policy, record.fingerprint)) return ResendAction::deliver;
     return copy == StoredCopy::none ? ResendAction::reject : ResendAction::hold;
 }
 

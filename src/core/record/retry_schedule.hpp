@@ -50,12 +50,13 @@ struct RetryDecision {
 
 /// Decides whether and when to retry. `attempts` counts the proxy's attempts, including this one. The upstream's
 /// `retry_after` can extend the delay up to the maximum backoff. `policy.completer` must be set.
-RetryDecision decide_retry(const Policy& policy, Disposition disposition, std::uint32_t attempts,
-                           milliseconds retry_after);
+RetryDecision decide_retry(const Policy& policy, const Fingerprint& stored, Disposition disposition,
+                           std::uint32_t attempts, milliseconds retry_after);
 
 /// Returns true if a request that may have been executed must never be resent, even after a crash. Such a request is
 /// marked as a dead letter before it is sent, and requeued only if the attempt is known to have had no effect.
-inline bool sends_once(const Policy& policy) { return policy.unknown_outcome == UnknownOutcome::hold; }
+/// With receipts, this applies if `stored`, the fingerprint of the record, has no operation ID.
+bool sends_once(const Policy& policy, const Fingerprint& stored);
 
 /// Returns true if the requests of a route are events, whose sender can neither change a key nor act on an error.
 inline bool receives_events(const Policy& policy) {

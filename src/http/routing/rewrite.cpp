@@ -60,6 +60,12 @@ ResponseHead for_client(const ResponseHead& received, std::string_view http_date
     return head;
 }
 
+void remove_reserved_fields(Fields& fields) {
+    fields.remove_if([](const FieldView& field) {
+        return known_field(field.name).is(FieldTrait::proxy_only) || is_proxy_field_alias(field.name);
+    });
+}
+
 Fields forwarded_trailers(const Fields& received, const Fields& head) {
     constexpr auto forbidden =
         FieldTrait::hop_by_hop | FieldTrait::framing | FieldTrait::proxy_only | FieldTrait::head_only;

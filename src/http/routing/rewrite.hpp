@@ -55,4 +55,7 @@ ResponseHead for_client(const ResponseHead& received, std::string_view http_date
 /// fields listed in the Connection header of `head` (section 7.6.1).
 Fields forwarded_trailers(const Fields& received, const Fields& head = {});
 
+/// Removes the request fields that only the proxy may send, in every spelling.
+void remove_reserved_fields(Fields& fields);
+
 }  // namespace oncegate::http

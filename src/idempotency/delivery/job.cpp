@@ -7,6 +7,7 @@
 #include "base/clock.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
+#include "http/routing/rewrite.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/signature_auth.hpp"
 #include "proxy/request_log.hpp"
@@ -92,6 +93,8 @@ DeliveryJob::DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConf
     : message_(std::move(message)),
       stored_(store::decode_request_head(message_.request->head).value_or(store::StoredRequestHead())),
       request_{process, config, stored_.head, info_, route} {
+    http::remove_reserved_fields(
+        stored_.head.fields);  // An earlier version may have stored a name that is now reserved.
     info_.route = request_.route.name;
     info_.key_hash = process.log_ids.encode_record(token_.id);
     info_.fingerprint = process.log_ids.hash_fingerprint(message_.attempt.fingerprint().digest);
@@ -104,7 +107,7 @@ DeliveryJob::DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConf
 Task<void> DeliveryJob::run(JobQueues& queues) {
     const bool is_retry = token_.attempt > 1;
     bool allowed = true;
-    if (is_retry) allowed = co_await may_send_again(engine_.store, policy_, token_.id);
+    if (is_retry) allowed = co_await may_send_again(engine_.store, policy_, message_.attempt.fingerprint(), token_.id);
     if (!allowed) co_return co_await requeue(std::move(message_));
     if (stored_.head.method.empty()) co_return co_await give_up_unreadable();
     if (message_.request->entity.empty()) co_return co_await send(queues);
@@ -230,7 +233,7 @@ Task<bool> DeliveryJob::mark_sending() {
         previous_sequence_ = store::AdvanceSequence{advance.entity, *previous, policy_.ttl, advance.sequence};
         message_.attempt.require_continuous_lease();
     }
-    if (!core::sends_once(policy_)) co_return true;
+    if (!core::sends_once(policy_, message_.attempt.fingerprint())) co_return true;
     // This route must never execute a request twice. Mark the request as a dead letter before sending it, so that no
     // instance resends it if this process crashes during the attempt.
     auto command = reschedule(token_, std::nullopt, "delivery started, but no result was recorded");
@@ -245,14 +248,15 @@ Task<void> DeliveryJob::undo_marks(core::Disposition disposition) {
     const bool is_retryable = disposition == core::Disposition::retryable;
     if ((is_retryable || disposition == core::Disposition::permanent_failure) && message_.attempt.has_valid_lease())
         co_await call_store(request_, engine_.store, *previous_sequence_);
-    if (!is_retryable || !core::sends_once(policy_)) co_return;
+    if (!is_retryable || !core::sends_once(policy_, message_.attempt.fingerprint())) co_return;
     const auto unmark = reschedule(token_, policy_.lease, "the last attempt had no effect");
     co_await call_store(request_, engine_.store, unmark);
 }
 
 Task<void> DeliveryJob::schedule_next(const Finished& finished) {
     using Kind = core::RetryDecision::Kind;
-    const auto decision = core::decide_retry(policy_, finished.disposition, message_.attempts, finished.retry_after);
+    const auto decision = core::decide_retry(policy_, message_.attempt.fingerprint(), finished.disposition,
+                                             message_.attempts, finished.retry_after);
     if (decision.kind == Kind::done) co_return log(DeliveryLabel::delivered);
     if (finished.write == Finished::Write::superseded) co_return log(DeliveryLabel::rescheduled);
 
@@ -293,8 +297,9 @@ void DeliveryJob::log(DeliveryLabel result) {
     proxy::log_request_end(request_.process, request_.config(), stored_.head, nullptr, info_);
 }
 
-Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core::RecordId id) {
-    if (!core::sends_once(policy)) co_return true;
+Task<bool> may_send_again(store::Store& store, const core::Policy& policy, const core::Fingerprint& stored,
+                          core::RecordId id) {
+    if (!core::sends_once(policy, stored)) co_return true;
     const store::FindRequest find{id};
     const auto status = co_await store.execute(find);
     if (!status || !*status) co_return false;

@@ -61,7 +61,8 @@ class DeliveryJob {
 /// Returns false if the policy forbids duplicates and the request `id` is no longer queued, or the store cannot confirm
 /// that it is. Another attempt may have sent the request since it was dequeued. The result is final only if the caller
 /// owns the claim.
-Task<bool> may_send_again(store::Store& store, const core::Policy& policy, core::RecordId id);
+Task<bool> may_send_again(store::Store& store, const core::Policy& policy, const core::Fingerprint& stored,
+                          core::RecordId id);
 
 /// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it.
 Task<void> requeue(QueuedRequest message);

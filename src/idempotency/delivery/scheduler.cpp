@@ -190,7 +190,7 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest due, async::Account 
     switch (action.kind) {
         case core::DueAction::Kind::send: {
             // The job checks this too, but a takeover would prevent the previous attempt from storing its result.
-            const bool allowed = co_await may_send_again(engine_.store, *route.policy, due.id);
+            const bool allowed = co_await may_send_again(engine_.store, *route.policy, (*record)->fingerprint, due.id);
             if (!allowed) co_return;
             auto attempt = co_await start_attempt(route, due, **record);
             if (!attempt) co_return;

@@ -42,7 +42,7 @@ Disposition classify_status(int status, std::string_view outcome_field = {},
 }
 
 RetryDecision::Kind next_step(UnknownOutcome rule, Disposition disposition) {
-    return decide_retry(async_policy(rule), disposition, 1, {}).kind;
+    return decide_retry(async_policy(rule), {}, disposition, 1, {}).kind;
 }
 
 }  // namespace
@@ -128,15 +128,15 @@ TEST_CASE("retryable failures are always retried and unknown outcomes only if th
     }
     CHECK(next_step(UnknownOutcome::retry, Disposition::unknown) == RetryDecision::Kind::retry);
     CHECK(next_step(UnknownOutcome::hold, Disposition::unknown) == RetryDecision::Kind::dead_letter);
-    CHECK(sends_once(async_policy(UnknownOutcome::hold)));
-    CHECK_FALSE(sends_once(async_policy(UnknownOutcome::retry)));
+    CHECK(sends_once(async_policy(UnknownOutcome::hold), {}));
+    CHECK_FALSE(sends_once(async_policy(UnknownOutcome::retry), {}));
 }
 
 TEST_CASE("Retry-After extends the delay up to the maximum backoff") {
     auto policy = async_policy(UnknownOutcome::retry);
     policy.completer = CompleterRule{milliseconds(60'000), 6, milliseconds(5'000), milliseconds(30'000)};
     const auto pause = [&](milliseconds retry_after) {
-        return decide_retry(policy, Disposition::retryable, 2, retry_after).pause.count();
+        return decide_retry(policy, {}, Disposition::retryable, 2, retry_after).pause.count();
     };
     CHECK(pause(milliseconds(3'000)) == 10'000);
     CHECK(pause(milliseconds(12'000)) == 12'000);
@@ -147,7 +147,7 @@ TEST_CASE("backoff doubles up to the maximum and the last failure creates a dead
     auto policy = async_policy(UnknownOutcome::retry);
     policy.completer = CompleterRule{milliseconds(60'000), 6, milliseconds(5'000), milliseconds(30'000)};
     const auto pause = [&](std::uint32_t attempts) {
-        const auto decision = decide_retry(policy, Disposition::unknown, attempts, {});
+        const auto decision = decide_retry(policy, {}, Disposition::unknown, attempts, {});
         CHECK(decision.kind == RetryDecision::Kind::retry);
         return decision.pause.count();
     };
@@ -156,8 +156,8 @@ TEST_CASE("backoff doubles up to the maximum and the last failure creates a dead
     CHECK(pause(3) == 20'000);
     CHECK(pause(4) == 30'000);
     CHECK(pause(5) == 30'000);
-    CHECK(decide_retry(policy, Disposition::unknown, 6, {}).kind == RetryDecision::Kind::dead_letter);
-    CHECK(decide_retry(policy, Disposition::retryable, 7, {}).kind == RetryDecision::Kind::dead_letter);
+    CHECK(decide_retry(policy, {}, Disposition::unknown, 6, {}).kind == RetryDecision::Kind::dead_letter);
+    CHECK(decide_retry(policy, {}, Disposition::retryable, 7, {}).kind == RetryDecision::Kind::dead_letter);
     policy.completer->attempts = 1000;
     CHECK(pause(999) == 30'000);  // the doubling must not overflow
 }

@@ -12,8 +12,8 @@ std::string last_operation() { return state().received.back().field("idempotency
 
 void confirmations() {
     begin({"preset: receipts"});
-    new_key({{500}, {503}, {404}, {302}, {201, committed}});
-    for (const auto* status : {"500", "503", "404", "302", "201", "201 replayed"})
+    new_key({{500}, {503}, {404}, {201, committed}});
+    for (const auto* status : {"500", "503", "404", "201", "201 replayed"})
         check(send({}, status).field("idempotency-receipt").empty());
     new_key({{502}, {402, rolled_back}});
     for (const auto* status : {"502", "402", "402 replayed"}) send({}, status);
@@ -32,6 +32,9 @@ void confirmations() {
     new_key();
     for (const auto* status : {"201", "201 replayed"}) send({}, status);
     check(metric("missing_receipts") == 1 && has_logged("missing receipt"));
+    new_key({{502}, {302}, {201, committed}});
+    for (const auto* status : {"502", "302", "201"}) send({}, status);
+    check(metric("missing_receipts") == 2);
 }
 
 void changed_settings() {
@@ -48,6 +51,14 @@ void changed_settings() {
         check_received(1);
     }
 
+    begin({"delivery: async\ncompleter: { backoff: 2s..2s }"});
+    new_key({{429}, {0}});
+    send({}, "202");
+    state().settings.policy += "\nreceipts: true";
+    reload();
+    wait(10s);
+    check_received(2);
+
     begin({"receipts: true"});
     new_key({{502}});
     send({}, "502");
@@ -60,6 +71,20 @@ void changed_settings() {
     begin({"credentials: { include: ['header:Receipt-*'] }"});
     send({.fields = "Receipt-Request-Id: 1"}, "201");
     check(last_operation().empty());
+}
+
+/// A receipt does not make the next message wait, because that message has another ID.
+void slow_ordered_message() {
+    begin({"receipts: true\ndelivery: async\norder: { entity: 'json:/0', sequence: 'json:/1' }"});
+    new_key({{201, committed, "done", 8s}});
+    send({.body = "[1,1]"}, "202");
+    wait(100ms);
+    new_key();
+    send({.body = "[1,2]"}, "202");
+    wait(7s);
+    check_received(0);
+    wait(2s);
+    check_received(1);
 }
 
 /// The short lease applies to a queued request, although another route has a long one.
@@ -81,6 +106,7 @@ void crash_during_delivery() {
 void run_receipt_examples() {
     confirmations();
     changed_settings();
+    slow_ordered_message();
     crash_during_delivery();
 }
 
