@@ -49,6 +49,16 @@ groups:
           summary: Some requests have an unknown outcome and may have been executed
           runbook: deploy/docs/how-to/operations.md#unknown-outcomes
 
+      - alert: OncegateReceiptsMissing
+        # The second condition detects a response that precedes the first scrape of a new route or instance.
+        expr: |
+          sum by (route) (increase(oncegate_missing_receipts_total[1h]) > 0
+            or (oncegate_missing_receipts_total > 0 unless oncegate_missing_receipts_total offset 1h))
+        labels: { severity: critical }
+        annotations:
+          summary: "A response on route {{ $labels.route }} did not confirm a receipt; retries can execute twice"
+          runbook: deploy/docs/how-to/operations.md#missing-receipts
+
       - alert: OncegateResponsesNotRecorded
         expr: sum by (route) (increase(oncegate_unrecorded_total[10m])) > 0
         labels: { severity: warning }

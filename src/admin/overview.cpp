@@ -112,6 +112,7 @@ json::array route_totals_json(const Metrics::View& view, const config::Config& c
                                       {"outcomes", outcomes_json(totals.outcomes)},
                                       {"would_be", outcomes_json(route.would_be.values)},
                                       {"unprotected", route.unprotected.load()},
+                                      {"missing_receipts", route.missing_receipts.load()},
                                       {"latency_ms", latency_json(totals.requests)}});
     }
     return routes;
@@ -146,6 +147,7 @@ json::value record_counts_json(const std::optional<store::RecordCounts>& counts)
     const auto except = [](std::uint64_t all, std::uint64_t part) { return all - std::min(all, part); };
     return json::object{{"unknown", except(counts->unknown, counts->dead_letters)},
                         {"undelivered", counts->dead_letters},
+                        {"awaiting_retry", counts->awaiting_retry},
                         {"running", except(counts->in_flight, counts->queued)},
                         {"queued", counts->queued}};
 }

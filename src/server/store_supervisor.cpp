@@ -11,6 +11,7 @@
 
 #include "base/clock.hpp"
 #include "config/units.hpp"
+#include "core/credentials/binding.hpp"
 #include "core/record/cause.hpp"
 #include "store/cache/cached_store.hpp"
 #include "store/citus/router.hpp"
@@ -262,6 +263,7 @@ Task<std::set<core::OwnerToken>> StoreSupervisor::report_lost_owners(store::Stor
             if (state == core::State::unknown &&
                 core::parse_cause(record.reason).kind != core::Cause::Kind::lease_expired)
                 continue;
+            if (core::awaits_retry(record)) continue;
             if (owners.insert(record.owner).second && !has_no_owner(record) && !expired_owners_.contains(record.owner))
                 ++added;
         }

@@ -260,6 +260,8 @@ struct Reap {
 struct RecordCounts {
     std::uint64_t in_flight = 0;
     std::uint64_t unknown = 0;
+    /// The records that satisfy core::awaits_retry() and have no stored request. `unknown` does not include them.
+    std::uint64_t awaiting_retry = 0;
     std::uint64_t completed = 0;
     std::uint64_t not_replayable = 0;
     std::uint64_t tombstones = 0;

@@ -198,6 +198,7 @@ void Metrics::collect_store(Scrape& scrape) const {
     const auto* help = "Records by state; the number of completed records is an estimate";
     scrape.gauge("records", help, records_->in_flight, {{"state", "in_flight"}});
     scrape.gauge("records", help, records_->unknown, {{"state", "unknown"}});
+    scrape.gauge("records", help, records_->awaiting_retry, {{"state", "awaiting_retry"}});
     scrape.gauge("queued_requests", "Stored requests that await delivery", records_->queued);
     scrape.gauge("dead_letters", "Stored requests that need redelivery by an operator", records_->dead_letters);
     if (records_->disk_bytes > 0) {

@@ -30,7 +30,9 @@ ALERT_SERIES = {
     "OncegateStoreDiskLow": {f"oncegate_store_free_bytes{{{LABELS}}}": ("200x30", "50x30"),
                              f"oncegate_store_disk_bytes{{{LABELS}}}": ("1000x30", "1000x30")},
     "OncegateRecordsUnreadable": {f'oncegate_store_errors_total{{kind="unreadable",{LABELS}}}': ("5x30", "0x25 1x5")},
-    "OncegateOutcomesUnknown": {'oncegate_records{state="unknown"}': ("0x30", "1x30")},
+    "OncegateOutcomesUnknown": {'oncegate_records{state="unknown"}': ("0x30", "1x30"),
+                                'oncegate_records{state="awaiting_retry"}': ("9x30", "9x30")},
+    "OncegateReceiptsMissing": {f"oncegate_missing_receipts_total{{{LABELS}}}": ("0x30", "0x27 1x2")},
     "OncegateResponsesNotRecorded": {f"oncegate_unrecorded_total{{{LABELS}}}": ("5x30", "0x25 1x5")},
     "OncegateKeysStuck": {f'oncegate_requests_total{{outcome="in_flight",{LABELS}}}': ("0+1x30", "0+50x30"),
                           f'oncegate_requests_total{{outcome="forwarded",{LABELS}}}': ("0+100x30", "0+100x30")},
@@ -62,6 +64,9 @@ ORPHANED_QUEUE = {"oncegate_queued_requests": ("0x25 1x5", "1x30")}
 STALLED_ROUTE = {"oncegate_queued_requests": ("5x30", "5x30"),
                  f'oncegate_deliveries_total{{result="delivered",{LABELS}}}': ("0+9x30", "0+9x30"),
                  'oncegate_deliveries_total{result="rescheduled",route="old"}': ("5x30", "0+5x30")}
+# A receipt was missing over an hour ago or just now. The second series does not start at 0.
+LATER_RECEIPTS = [{f"oncegate_missing_receipts_total{{{LABELS}}}": values}
+                  for values in (("0x9 1x80", "0x89 1"), ("1x90", "_x90 1"))]
 
 
 def alerts():
@@ -82,6 +87,7 @@ class Rules(unittest.TestCase):
         self.assertEqual(list(ALERT_SERIES), [rule["alert"] for rule in alerts()])
         others = [("OncegateStoreDown", PARTIAL_OUTAGE), ("OncegateQueueNotDraining", ORPHANED_QUEUE), ("OncegateQueueNotDraining", STALLED_ROUTE)]
         tests = [self.case(name, series, firing) for name, series in [*ALERT_SERIES.items(), *others] for firing in (0, 1)]
+        tests += [self.case("OncegateReceiptsMissing", series, firing, "90m") for series in LATER_RECEIPTS for firing in (0, 1)]
         with tempfile.TemporaryDirectory() as directory:
             path = os.path.join(directory, "tests.yaml")
             with open(path, "w", encoding="utf-8") as file:
@@ -89,8 +95,8 @@ class Rules(unittest.TestCase):
             run("promtool", "test", "rules", path)
 
     @staticmethod
-    def case(name, series, firing):
-        expectation = {"expr": f'count(ALERTS{{alertname="{name}",alertstate="firing"}})', "eval_time": "28m",
+    def case(name, series, firing, time="28m"):
+        expectation = {"expr": f'count(ALERTS{{alertname="{name}",alertstate="firing"}})', "eval_time": time,
                    "exp_samples": [{"labels": "{}", "value": 1}] if firing else []}
         return {"interval": "1m", "name": f"{name} {firing}", "promql_expr_test": [expectation],
                 "input_series": [{"series": selector, "values": values[firing]} for selector, values in series.items()]}

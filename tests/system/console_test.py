@@ -37,6 +37,7 @@ class Console(SystemCase):
              "idempotency": {**policy, **settings}}
             for name, settings in (("hooks", {"delivery": "async", "unknown_outcome": "hold"}),
                                    ("trial", {"mode": "observe"}))]
+        self.settings = config
         self.instance = self.proxy(config)
 
     def overview(self):
@@ -66,7 +67,8 @@ class Console(SystemCase):
         self.assertEqual((routes["trial"]["mode"], routes["trial"]["would_be"]), ("observe", {"replayed": 1}))
         self.assertEqual(routes["rest"]["unprotected"], 1)
         self.assertEqual(overview["store"], {"type": "sqlite", "up": True,
-                                             "records": {"unknown": 0, "undelivered": 1, "running": 0, "queued": 0}})
+                                             "records": {"unknown": 0, "undelivered": 1, "awaiting_retry": 0,
+                                                         "running": 0, "queued": 0}})
         upstream, = overview["upstreams"]
         self.assertEqual(upstream["servers"], [{"address": f"127.0.0.1:{self.app.port}", "up": True}])
         self.assertEqual(upstream["failures"], 1)
@@ -110,6 +112,31 @@ class Console(SystemCase):
         self.open_console()
         self.click("[data-page=records]")
         self.assertCountEqual(self.wait_for_texts("#results td.request", 2), ["POST /pay/old", "POST /pay/new"])
+
+    def enable_receipts(self):
+        self.settings["routes"][0]["idempotency"]["receipts"] = True
+        self.use_new_store()
+        self.instance = self.proxy({**self.settings, "store": self.store_config()})
+
+    def test_the_overview_reports_a_missing_receipt(self):
+        self.enable_receipts()
+        self.open_console()
+        self.assertEqual(self.pay("k").status, 201)
+        self.assertIn("1 on route pay <b>all</b>.", self.wait_for_texts("#missing-receipts", 1)[0])
+
+    def test_a_record_that_awaits_a_retry_needs_no_attention(self):
+        self.enable_receipts()
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual(self.pay("k").status, 502)
+        wait_until(lambda: self.overview()["store"]["records"]["awaiting_retry"] == 1, "the record is counted")
+        self.open_console()
+        self.assertEqual(self.wait_for_texts("#attention .empty", 1), ["No key is waiting for an operator."])
+        self.assertTrue(self.browser.evaluate("document.querySelector('#badge').hidden"))
+        self.browser.evaluate("location.hash = '#/records?state=awaiting_retry'")
+        self.click("#results td.request a")
+        self.assertIn("a retry resolves it", self.wait_for_texts("#advice:not(:empty)", 1)[0])
+        self.click("#record [data-action=release]")
+        self.assertIn("does not delete a receipt", self.wait_for_texts("#change .warning", 1)[0])
 
     def test_the_first_record_appears_on_an_open_page(self):
         self.open_console()

@@ -271,7 +271,7 @@ paths:
                 if: {$ref: "#/components/schemas/Precondition"}
                 state:
                   $ref: "#/components/schemas/State"
-                  description: Confirms the current state. Required unless the state is unknown or undelivered.
+                  description: Confirms the current state. Required unless it is awaiting_retry, unknown or undelivered.
       responses:
         "200": {$ref: "#/components/responses/Change"}
         "409": {$ref: "#/components/responses/Conflict"}
@@ -457,7 +457,9 @@ components:
         title: {type: string}
         status: {type: integer}
         detail: {type: string}
-    State: {enum: [in_flight, unknown, undelivered, completed, not_replayable, tombstone]}
+    State:
+      enum: [in_flight, awaiting_retry, unknown, undelivered, completed, not_replayable, tombstone]
+      description: With receipts, an unknown outcome is awaiting_retry until the record is 15 minutes old.
     Reason: {type: string, minLength: 1, maxLength: 1000, description: The reason for the audit log.}
     Actor: {type: string, maxLength: 200, description: The operator's name for the audit log.}
     Strings: {type: array, items: {type: string}}
@@ -578,10 +580,11 @@ components:
             records:
               type: [object, "null"]
               description: Store-wide counts that do not overlap, or null if there is no recent count.
-              required: [unknown, undelivered, running, queued]
+              required: [unknown, undelivered, awaiting_retry, running, queued]
               properties:
                 unknown: {type: integer}
                 undelivered: {type: integer}
+                awaiting_retry: {type: integer}
                 running: {type: integer}
                 queued: {type: integer}
         routes:
@@ -589,13 +592,14 @@ components:
           description: Totals since startup. The name is empty for the requests that matched no route.
           items:
             type: object
-            required: [name, mode, outcomes, would_be, unprotected, latency_ms]
+            required: [name, mode, outcomes, would_be, unprotected, missing_receipts, latency_ms]
             properties:
               name: {type: string}
               mode: {enum: [enforce, observe, "off"]}
               outcomes: {$ref: "#/components/schemas/OutcomeCounts"}
               would_be: {$ref: "#/components/schemas/OutcomeCounts"}
               unprotected: {type: integer}
+              missing_receipts: {type: integer, description: Successful responses that did not confirm a receipt.}
               latency_ms: {$ref: "#/components/schemas/Latency"}
         upstreams:
           type: array
@@ -658,7 +662,7 @@ components:
       type: object
       description: Lists omit headers, trailers and body.
       required: [id, key_hash, route, state, reason, attempt, request, labels, created_at, lease_until, completed_at,
-                 expires_at, fingerprint, trace_id, recovery_point, delivery, status, body_bytes]
+                 expires_at, fingerprint, operation_id, trace_id, recovery_point, delivery, status, body_bytes]
       properties:
         id: {type: string, pattern: "^[0-9a-f]{64}$"}
         key_hash: {type: string, pattern: "^[0-9a-f]{32}$"}
@@ -682,6 +686,7 @@ components:
         completed_at: {type: [string, "null"], format: date-time}
         expires_at: {type: string, format: date-time}
         fingerprint: {type: string}
+        operation_id: {type: [string, "null"], description: The ID of the receipt in the upstream's database.}
         trace_id: {type: [string, "null"]}
         recovery_point: {oneOf: [{$ref: "#/components/schemas/Checkpoint"}, {type: "null"}]}
         delivery:

@@ -27,10 +27,18 @@ const release_warnings = {
   undelivered: 'The stored request of an undelivered record is discarded and can no longer be redelivered.',
   in_flight: 'A queued request is discarded and will not be delivered.',
 };
+const receipt_warning = 'A release does not delete a receipt. While the receipt exists, an identical retry receives '
+  + 'the saved response, but a retry with other credentials or content executes again.';
+
+function warnings_for(action, record) {
+  if (action !== 'release') return [actions[action].warning];
+  if (record.operation_id) return [receipt_warning, record.delivery && release_warnings[record.state]];
+  return [actions.release.warning, release_warnings[record.state]];
+}
 
 function show_warning(dialog, action, records) {
-  const specific = action === 'release' ? records.map((record) => release_warnings[record.state] ?? '') : [];
-  fill($('.warning', dialog), [actions[action].warning, ...new Set(specific)].join(' '));
+  const warnings = records.flatMap((record) => warnings_for(action, record)).filter(Boolean);
+  fill($('.warning', dialog), [...new Set(warnings)].join(' '));
   $('.check', dialog).hidden = action !== 'redeliver' || !records.some((record) => record.delivery.maybe_executed);
 }
 
@@ -120,7 +128,7 @@ async function show_preview(dialog, action, filter, run) {
   if (run.stopped) return [];
   const selected = records.filter((record) => is_eligible(action, record, filter));
   const rule = action === 'redeliver' ? 'Only a stored request can be redelivered.'
-    : 'A running request is never released, and a finished or queued one only if the filter selects its state.';
+    : 'A running request is never released, and one that needs no attention only if the filter selects its state.';
   fill($('.result', dialog), [
     `Selected ${plural(selected.length, 'record')}. Nothing has been changed yet.`,
     selected.length < records.length && ` Left out ${plural(records.length - selected.length, 'record')}. ${rule}`,

@@ -93,6 +93,13 @@ function show_routes({ routes }) {
   }, routes));
 }
 
+function show_missing_receipts({ routes }) {
+  const counts = routes.filter((route) => route.missing_receipts > 0)
+    .map(({ name, missing_receipts }) => `${format_count(missing_receipts)} on route ${name}`);
+  fill($('#missing-receipts'), counts.length === 0 ? '' : `Missing receipts since startup: ${counts.join(', ')}. `
+    + 'A retry can execute twice. Check that the receipts middleware handles these endpoints.');
+}
+
 function show_observed({ routes }) {
   const observed = routes.filter((route) => route.mode === 'observe' || count_all(route.would_be) > 0);
   const entries = observed.map(({ name, outcomes, would_be }) => {
@@ -107,6 +114,7 @@ function show_observed({ routes }) {
 
 export function show_overview(overview, window) {
   for (const link of $$('#windows a')) link.ariaCurrent = link.hash.endsWith(`=${window}`) ? 'true' : null;
+  show_missing_receipts(overview);
   show_store_tiles(overview);
   show_instance_tiles(overview);
   draw_charts(overview);

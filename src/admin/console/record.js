@@ -17,20 +17,24 @@ const advice = {
   not_replayable: 'The request was executed, but its response was not stored.',
   tombstone: 'The key has expired. Only a marker of its earlier use remains.',
 };
+const receipt_advice = 'This request uses receipts, so a retry resolves it: the upstream returns the saved response or '
+  + 'executes the request once. If no retry arrives, search the receipts for the operation ID. A release does not '
+  + 'delete the receipt.';
 
 let wanted_id = null;
 let displayed = null;
 
-const needs_attention = (record) => attention_states.split(',').includes(record.state);
+const has_unknown_outcome = (record) => ['awaiting_retry', 'unknown'].includes(record.state);
+const is_resolvable = (record) => has_unknown_outcome(record) || record.state === 'undelivered';
 
 function allowed_actions(record) {
   const running = record.state === 'in_flight' && !record.delivery;
-  return { resolve: needs_attention(record), redeliver: Boolean(record.delivery), release: !running };
+  return { resolve: is_resolvable(record), redeliver: Boolean(record.delivery), release: !running };
 }
 
 /** Returns the events that follow from the store's timestamps, as pairs of a time and a text. */
 function store_events(record) {
-  const lease_expired = record.state === 'unknown' && Date.parse(record.lease_until) <= Date.now();
+  const lease_expired = has_unknown_outcome(record) && Date.parse(record.lease_until) <= Date.now();
   return [
     [record.created_at, 'The record was created.'],
     [record.state === 'in_flight' && !record.delivery && record.lease_until, 'The lease expires unless it is renewed.'],
@@ -83,7 +87,8 @@ function show_record(record, requests) {
   const { request, delivery } = record;
   fill($('#record h1'), request_line(record));
   fill($('#record-state'), make_state(record));
-  fill($('#advice'), advice[display_state(record)]);
+  const needs_retry = record.operation_id && has_unknown_outcome(record);
+  fill($('#advice'), needs_retry ? receipt_advice : advice[display_state(record)]);
   fill($('#request'), make_terms({
     Labels: make_labels(record), Method: request?.method, Host: request?.host, Path: request?.path,
     Route: make('a', record.route, { href: records_url({ route: record.route }) }), Upstream: request?.upstream,
@@ -93,6 +98,7 @@ function show_record(record, requests) {
     Reason: record.reason, Attempt: record.attempt, 'Recovery point': record.recovery_point?.name,
     'Delivery attempts': delivery?.attempts, 'Last delivery': delivery?.reason !== record.reason && delivery?.reason,
     Reference: make('code', record.key_hash), 'Trace ID': record.trace_id && make('code', record.trace_id),
+    'Operation ID': record.operation_id && make('code', record.operation_id),
     'Record ID': make('code', record.id), Fingerprint: make('code', record.fingerprint),
   }));
   fill($('#timeline'), build_timeline(record, requests).map(make_event));
@@ -129,7 +135,7 @@ export async function open_record({ id }) {
 
 /** Reloads a record that can still change. A finished record is not reloaded, because its response can be large. */
 export async function refresh_record() {
-  if (displayed && (needs_attention(displayed) || displayed.state === 'in_flight')) await load(wanted_id);
+  if (displayed && (is_resolvable(displayed) || displayed.state === 'in_flight')) await load(wanted_id);
 }
 
 export function set_up_record({ navigate, report_errors }) {

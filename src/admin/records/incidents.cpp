@@ -43,6 +43,7 @@ std::vector<Incident> group_incidents(std::vector<UnknownOutcome> outcomes) {
         std::vector<std::int64_t> durations;
         do {
             ++incident.count;
+            incident.has_receipts = incident.has_receipts && item->has_operation_id;
             incident.until_ms = item->created_ms + 1;
             if (has_duration(*item))
                 durations.push_back(std::max<std::int64_t>(item->lease_until_ms - item->created_ms, 0));

@@ -17,6 +17,7 @@ struct UnknownOutcome {
     std::int64_t created_ms = 0;
     std::int64_t lease_until_ms = 0;
     std::uint32_t attempt = 1;
+    bool has_operation_id = false;
 };
 
 struct Incident {
@@ -27,6 +28,7 @@ struct Incident {
     std::size_t count = 0;
     /// The median time from the claim to the failure of first attempts, or nullopt if no record shows it.
     std::optional<std::int64_t> median_ms{};
+    bool has_receipts = true;  ///< Every record has an operation ID.
 };
 
 /// Groups outcomes that have the same route and reason. A gap of more than a minute between creation times starts a new
@@ -38,5 +40,10 @@ std::string incident_summary(const Incident& incident, std::string_view upstream
 
 /// Returns advice for the operator on the cause that a record's reason names.
 std::string_view incident_remedy(std::string_view reason);
+
+/// The advice for a group with Incident::has_receipts, whatever its cause.
+inline constexpr std::string_view receipts_remedy =
+    "They use receipts, so a retry resolves each one. Find out why the retries fail or have stopped. A release does "
+    "not delete a receipt.";
 
 }  // namespace oncegate::admin

@@ -7,6 +7,7 @@
 
 #include <fmt/chrono.h>
 #include "base/text/encoding.hpp"
+#include "core/credentials/binding.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/summary.hpp"
 #include "store/transitions.hpp"
@@ -105,6 +106,7 @@ std::string_view to_string(State state) {
 }
 
 std::string_view display_state(const Record& record, const RecordDetails& details) {
+    if (!details.request && core::awaits_retry(record)) return awaiting_retry;
     if (record.state != State::unknown || !details.request) return to_string(record.state);
     return details.request->dead_lettered ? undelivered : in_flight;
 }
@@ -114,7 +116,7 @@ bool is_maybe_executed(const RecordDetails& details) {
 }
 
 std::vector<State> stored_states(std::string_view name) {
-    if (name == undelivered) return {State::unknown};
+    if (name == undelivered || name == awaiting_retry) return {State::unknown};
     if (name == in_flight) return {State::in_flight, State::unknown};
     for (const auto state : {State::unknown, State::completed, State::not_replayable, State::tombstone}) {
         if (to_string(state) == name) return {state};
@@ -147,6 +149,7 @@ std::string record_json(const Record& record, const RecordDetails& details, cons
                      {"reason", text_or_null(display_reason(record, details))},
                      {"fingerprint", base::to_hex(record.fingerprint.digest)},
                      {"key_hash", log_ids.encode_record(record.id)},
+                     {"operation_id", text_or_null(core::operation_id(record.fingerprint))},
                      {"trace_id", text_or_null(record.trace.trace())},
                      {"delivery", delivery_json(details)},
                      {"status", response != nullptr ? json::value(response->status) : json::value()},

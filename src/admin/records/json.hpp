@@ -36,8 +36,10 @@ inline constexpr std::string_view undelivered = "undelivered";
 /// The state that the API reports for a request in progress. An `unknown` record with a scheduled background retry is
 /// also reported as `in_flight`, because it needs no operator action.
 inline constexpr std::string_view in_flight = "in_flight";
+/// The state that the API reports for a record that satisfies core::awaits_retry() and has no stored request.
+inline constexpr std::string_view awaiting_retry = "awaiting_retry";
 inline constexpr std::string_view state_names =
-    "in_flight, unknown, undelivered, completed, not_replayable or tombstone";
+    "in_flight, awaiting_retry, unknown, undelivered, completed, not_replayable or tombstone";
 
 /// Converts bytes to UTF-8 for JSON output. A value that is not valid UTF-8 is treated as Latin-1.
 std::string as_utf8(std::string_view bytes);

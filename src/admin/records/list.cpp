@@ -27,6 +27,7 @@
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
 #include "config/units.hpp"
+#include "core/credentials/binding.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/record/record.hpp"
 #include "core/record/redirect.hpp"
@@ -253,7 +254,7 @@ boost::json::object incident_json(const Incident& incident, const RecordFilter& 
     const auto upstream = is_configured ? config.upstreams[route->upstream].name : std::string();
     return {{"count", incident.count},
             {"summary", incident_summary(incident, upstream)},
-            {"remedy", incident_remedy(incident.reason)},
+            {"remedy", incident.has_receipts ? receipts_remedy : incident_remedy(incident.reason)},
             {"filter", std::move(selection)}};
 }
 
@@ -314,7 +315,7 @@ Task<Response> list_incidents(const Request& request) {
         query->cursor = page->next;
         complete = page->next.empty();
         for (const auto& record : page->records) {
-            if (!filter.matches_request(record)) continue;
+            if (!filter.matches_request(record) || core::awaits_retry(record)) continue;
             if (!found.empty() && base::SteadyClock::now() >= deadline) {
                 complete = false;
                 break;
@@ -323,7 +324,8 @@ Task<Response> list_incidents(const Request& request) {
             if (details.has_error()) co_return problem(details.error());
             // A record with a stored request is reported as `in_flight` or `undelivered`.
             if (details->request || !filter.matches_outcome(record, *details)) continue;
-            found[record.id] = {record.route, record.reason, record.created_ms, record.lease_until_ms, record.attempt};
+            found[record.id] = {record.route,          record.reason,  record.created_ms,
+                                record.lease_until_ms, record.attempt, !core::operation_id(record.fingerprint).empty()};
         }
     }
     std::vector<UnknownOutcome> outcomes;

@@ -120,7 +120,8 @@ void print_preview(std::ostream& out, const json::array& preview) {
     out << format_table(preview) << '\n' << records_count(preview.size()) << " selected.\n";
     const auto uncertain = std::ranges::count_if(preview, [](const json::value& record) {
         const auto& delivery = record.at("delivery");
-        return record.at("state").as_string() == "unknown" ||
+        const auto& state = record.at("state").as_string();
+        return state == "unknown" || state == "awaiting_retry" ||
                (!delivery.is_null() && delivery.at("maybe_executed").as_bool());
     });
     if (uncertain > 0) out << "The upstream may already have executed " << uncertain << " of them.\n";
@@ -129,6 +130,13 @@ void print_preview(std::ostream& out, const json::array& preview) {
         return state == "completed" || state == "not_replayable" || state == "tombstone";
     });
     if (executed > 0) out << "The upstream has executed " << executed << " of them. A retry will execute again.\n";
+    const auto receipts = std::ranges::count_if(preview, [](const json::value& record) {
+        const auto* id = record.as_object().if_contains("operation_id");  // Version 0.4.0 does not send it.
+        return id != nullptr && id->is_string();
+    });
+    if (receipts > 0)
+        out << "Receipts apply to " << receipts
+            << " of them. While a receipt exists, an identical retry is not executed again.\n";
 }
 
 void print_dry_run(const KeysOptions& options, const json::array& preview, BulkAction action) {

@@ -253,7 +253,7 @@ void add_filter_options(CLI::App& command, KeysFilter& filter) {
             ->group("Filters");
     };
     add("--state", filter.states, "STATE",
-        "in_flight, unknown, undelivered, completed, not_replayable or tombstone (repeatable)")
+        "in_flight, awaiting_retry, unknown, undelivered, completed, not_replayable or tombstone (repeatable)")
         ->delimiter(',');
     add("--route", filter.route, "NAME", "Route name");
     add("--since", filter.since, "TIME", "Created at or after this RFC 3339 time, or within a duration such as 15m");
@@ -329,7 +329,7 @@ void add_keys_command(CLI::App& program, int& exit_code) {
                      {"ID", "--route create-payment --scope 'caller=Bearer a' --key order-7"});
 
     auto& release = add(std::bind_front(change_records, BulkAction::release), "release",
-                        "Delete records so that retries are executed; states other than unknown and undelivered "
+                        "Delete records so that retries are executed; finished and queued records "
                         "require --state",
                         {"ID --reason 'not in the ledger'", "ID --state completed --reason 'no payment made'",
                          "--route create-payment --since 1h --reason 'not in the ledger' --dry-run"});

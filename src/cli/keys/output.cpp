@@ -201,6 +201,7 @@ std::string format_record(const json::object& record) {
     append_line(out, "lease until", display_time(text_at(record, "lease_until")));
     append_line(out, "completed", display_time(text_at(record, "completed_at")));
     append_line(out, "expires", display_time(text_at(record, "expires_at")));
+    append_line(out, "operation_id", text_at(record, "operation_id"));
     append_line(out, "trace_id", text_at(record, "trace_id"));
     append_line(out, "recovery point", text_at(record, "recovery_point"));
     append_line(out, "delivery", text_at(record, "delivery"));

@@ -77,7 +77,9 @@ void combine_excess(CredentialValues& values) {
     std::size_t count = 0;
     for (auto item = values.begin(); item != values.end();) {
         const auto& [kind, name] = item->first;
-        if (name == combined_credentials || (name.size() <= max_bound_name_bytes && ++count <= max_bound_values)) {
+        // With a null byte, the decoded name of a query parameter could imitate operation_id_marker.
+        const bool is_storable = name.size() <= max_bound_name_bytes && name.find('\0') == name.npos;
+        if (name == combined_credentials || (is_storable && ++count <= max_bound_values)) {
             ++item;
             continue;
         }
@@ -284,6 +286,11 @@ bool has_same_caller(std::string_view key, const Record& earlier, const Record& 
         });
     };
     return std::ranges::all_of(before->digests, is_kept) && std::ranges::all_of(after->digests, is_known);
+}
+
+bool awaits_retry(const Record& record) {
+    return record.state == State::unknown && record.now_ms - record.created_ms < retry_grace_period.count() &&
+           !operation_id(record.fingerprint).empty();
 }
 
 ScopePrefix record_owner(const Record& record) {

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "core/credentials/binding.hpp"
 #include "store/postgres/commands.hpp"
 #include "store/postgres/rows.hpp"
 
@@ -118,14 +119,16 @@ std::pair<RecordCounts, std::int64_t> read_counts(const PgResult& rows, std::int
     for (auto row : pg_rows(rows)) {
         const auto state = row.state();
         const bool is_queued = row.boolean();
+        const bool awaits_retry = row.boolean();
         const auto number = row.integer();
         const auto estimate = static_cast<std::uint64_t>(number * million / ppm);
         seen += number;
         if (!state) continue;
         if (is_queued) counts.queued += estimate;
+        auto& unresolved = awaits_retry ? counts.awaiting_retry : counts.unknown;
         switch (*state) {
             case core::State::in_flight: counts.in_flight += estimate; break;
-            case core::State::unknown: (is_queued ? counts.in_flight : counts.unknown) += estimate; break;
+            case core::State::unknown: (is_queued ? counts.in_flight : unresolved) += estimate; break;
             case core::State::completed: counts.completed += estimate; break;
             case core::State::not_replayable: counts.not_replayable += estimate; break;
             case core::State::tombstone: counts.tombstones += estimate; break;
@@ -215,7 +218,9 @@ Task<StoreResult<RecordCounts>> Maintenance::sample_records(QueryRunner& databas
     const auto rows = sample_rows / std::min<std::int64_t>(static_cast<std::int64_t>(database.partition_count()), 10);
     bool has_timed_out = false;
     for (std::int64_t ppm = state.sample_ppm;;) {
-        const auto sample = co_await database.query_within(count_timeout, make_query(Sql::sample_records, ppm));
+        const auto sample = co_await database.query_within(
+            count_timeout,
+            make_query(Sql::sample_records, ppm, core::operation_id_marker, core::retry_grace_period.count()));
         if (is_timeout(sample) && counts) co_return *counts;
         if (!sample) {
             state.sample_ppm = ppm = std::max<std::int64_t>(1, ppm / 8);
@@ -246,8 +251,9 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_open_records(Q
         const auto from_ms = is_full ? 0 : state.counted_ms - count_overlap.count();
         auto times = state.open_times;
         std::erase_if(times, [&](std::int64_t created_ms) { return created_ms >= from_ms; });
-        const auto open =
-            co_await database.query_within(count_timeout, make_query(Sql::count_open_records, from_ms, times));
+        const auto open = co_await database.query_within(
+            count_timeout, make_query(Sql::count_open_records, from_ms, times, core::operation_id_marker,
+                                      core::retry_grace_period.count()));
         if (is_timeout(open)) {
             if (is_full) state.timed_out_ms = *now_ms;
             continue;
@@ -256,7 +262,7 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_open_records(Q
         state.counted_ms = *now_ms;
         state.open_times.clear();
         for (auto row : pg_rows(*open)) {
-            for (int column = 0; column < 3; ++column) row.bytes();
+            for (int column = 0; column < 4; ++column) row.bytes();
             state.open_times.push_back(row.integer());
         }
         co_return std::optional(read_counts(*open, million).first);
@@ -270,13 +276,14 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_step(QueryRunn
     if (!estimates) co_return estimates.error();
     auto counts = *estimates;
     bool is_exact = false;
-    if (counts.in_flight + counts.unknown <= max_exact_count) {
+    if (counts.in_flight + counts.unknown + counts.awaiting_retry <= max_exact_count) {
         const auto open = co_await count_open_records(database, state);
         if (!open) co_return open.error();
         is_exact = open->has_value();
         const auto exact = open->value_or(counts);
         counts.in_flight = exact.in_flight;
         counts.unknown = exact.unknown;
+        counts.awaiting_retry = exact.awaiting_retry;
         counts.queued = exact.queued;
     }
     if (counts.unknown > 0 || !is_exact) {

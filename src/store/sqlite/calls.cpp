@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/text/ascii.hpp"
+#include "core/credentials/binding.hpp"
 #include "store/record_codec.hpp"
 #include "store/rows.hpp"
 #include "store/sqlite/session.hpp"
@@ -296,10 +297,13 @@ class SqliteCall {
             counts.unknown = row.count();
             counts.queued = row.count();
             counts.dead_letters = row.count();
+            counts.awaiting_retry = row.count();
+            counts.unknown -= counts.awaiting_retry;
             counts.open_only = true;
             return counts;
         };
-        return call_result(db_.query_one(SqliteSql::count_open_records, read, now_ms_, max_exact_count));
+        return call_result(db_.query_one(SqliteSql::count_open_records, read, now_ms_, max_exact_count,
+                                         Blob{core::operation_id_marker}, core::retry_grace_period.count()));
     }
 
     CallResult run(const ListRoutes&) { return call_result(db_.query_all(SqliteSql::list_routes, read_stored_route)); }

@@ -1,4 +1,5 @@
 // Checks that every store keeps the request summary for as long as the record, and supports the searches of operators.
+#include "core/credentials/binding.hpp"
 #include "support/catch.hpp"
 #include "support/store/stores.hpp"
 
@@ -93,6 +94,35 @@ TEST_CASE("open records, queued requests and dead letters are counted") {
     CHECK(counts.queued == 2);
     CHECK(counts.unknown == 2);
     CHECK(counts.dead_letters == 1);
+}
+
+TEST_CASE("an unknown outcome with an operation ID is counted as awaiting a retry for 15 minutes") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const auto with_receipt = [](std::uint32_t number) {
+        auto claim = make_claim(make_id(number));
+        claim.fingerprint.credentials = core::bind_credentials("key", {}, core::CredentialSet::all, std::nullopt);
+        core::add_operation_id(claim.id, claim.fingerprint);
+        return claim;
+    };
+    for (const std::uint32_t number : {0U, 1U, 2U}) require_claimed(client.claim(with_receipt(number)));
+    for (const std::uint32_t number : {3U, 4U}) require_claimed(client.claim(with_request(with_receipt(number))));
+    sut->advance(14min);
+    REQUIRE(client.execute(store::Reschedule{make_id(4), 0, std::nullopt, "retries exhausted"}) ==
+            WriteResult::applied);
+    require_claimed(client.claim(with_receipt(5)));
+
+    auto counts = client.execute(store::CountRecords{}).value();
+    CHECK(counts.in_flight == 2);
+    CHECK(counts.awaiting_retry == 3);
+    CHECK(counts.unknown == 1);
+    CHECK(counts.dead_letters == 1);
+    CHECK(core::awaits_retry(require_record(client.lookup(make_id(0)))));
+
+    sut->advance(1min);
+    counts = client.execute(store::CountRecords{}).value();
+    CHECK(counts.unknown == 4);
+    CHECK_FALSE(core::awaits_retry(require_record(client.lookup(make_id(0)))));
 }
 
 }  // namespace

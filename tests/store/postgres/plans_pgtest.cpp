@@ -78,8 +78,8 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::find_old_invalidations, {"int8, int8, bytea[], int8", {"invalidations_by_time"}}},
     {Sql::delete_old_invalidations, {"bytea[], int8"}},
     {Sql::count_dead_letters, {"int8", {"requests_dead_letters"}}},
-    {Sql::count_open_records, {"int8, int8[]", {"records_by_state", "records_by_state"}}},
-    {Sql::sample_records, {"int8", {sample}}},
+    {Sql::count_open_records, {"int8, int8[], bytea, int8", {"records_by_state", "records_by_state"}}},
+    {Sql::sample_records, {"int8, bytea, int8", {sample}}},
     {Sql::measure_size, {""}},
 
     {Sql::list_newest, {"text, int8, bytea, int8, int8", {"records_by_state"}}},

@@ -1,9 +1,15 @@
 -- Counts the open records exactly, by state and creation time. A record whose request is queued counts as in flight.
+-- The third column is true for the records of RecordCounts::awaiting_retry.
 --   $1 earliest creation time   $2 array of earlier creation times to include
-SELECT effective_state, queued, count(*), created_ms FROM record_status
-WHERE is_open(state) AND created_ms >= $1
-GROUP BY 1, 2, 4
-UNION ALL
-SELECT effective_state, queued, count(*), created_ms FROM record_status
-WHERE is_open(state) AND created_ms = ANY ($2)
-GROUP BY 1, 2, 4;
+--   $3 core::operation_id_marker   $4 core::retry_grace_period
+SELECT effective_state, queued,
+       CASE WHEN effective_state = 'unknown' AND created_ms > now_ms() - $4 AND position($3 IN fingerprint) > 0
+            THEN (SELECT created_ms FROM requests WHERE id = status.id) IS DISTINCT FROM created_ms
+            ELSE false END,
+       count(*), created_ms
+FROM (SELECT id, effective_state, queued, created_ms, fingerprint FROM record_status
+      WHERE is_open(state) AND created_ms >= $1
+      UNION ALL
+      SELECT id, effective_state, queued, created_ms, fingerprint FROM record_status
+      WHERE is_open(state) AND created_ms = ANY ($2)) status
+GROUP BY 1, 2, 3, 5;
