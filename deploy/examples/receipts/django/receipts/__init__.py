@@ -1,0 +1,1 @@
+"""Receipts for Django. Add this package to INSTALLED_APPS, and create its migration."""
