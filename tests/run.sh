@@ -48,7 +48,10 @@ apt_offers() { [ -n "$(apt-cache search --names-only "^$1\$")" ]; }
 # Installs the npm packages of each test folder whose lock file has changed.
 install_node_modules() {
     local lock folder locks=(tests/*/node/package-lock.json)
-    if [ "$tier" = full ]; then locks+=(tests/{system/sdks,differential/packages}/package-lock.json); fi
+    if [ "$tier" = full ]; then
+        locks+=(tests/{system/sdks,differential/packages,receipts/outbox}/package-lock.json)
+        locks+=(deploy/examples/receipts/express/package-lock.json)
+    fi
     for lock in "${locks[@]}"; do
         folder=$(dirname "$lock")
         if cmp -s "$folder/node_modules/.from-lock" "$lock"; then continue; fi
@@ -75,7 +78,8 @@ install_dependencies() {
     install_unstarted redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
     if [ "$tier" = full ]; then
         install_unstarted patroni python3-etcd caddy git apache2-bin litmus docker-registry skopeo
-        install_missing python3-fastapi python3-psycopg2
+        install_missing python3-fastapi python3-psycopg2 python3-sqlalchemy python3-asyncpg
+        install_unstarted mariadb-{server,client}-core nats-server golang-github-{lib-pq,mattn-go-sqlite3}-dev
     fi
     install_programs promtool:promtool  # a separate package since Debian 13
     # Ubuntu provides Chromium only as a snap.

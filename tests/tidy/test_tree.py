@@ -15,7 +15,8 @@ TOP_LEVEL = {
 }
 COMMANDS = ("deploy/quickstart.sh", "deploy/check-image.sh", "deploy/sbom.sh", "deploy/package/manual.sh",
             "deploy/package/optimize.sh", "tests/run.sh", "tests/analysis.sh", "tests/coverage.sh", "tests/fuzz/run.sh",
-            "deploy/package/archive.sh", "deploy/package/launcher.sh", ".ci/run")
+            "deploy/package/archive.sh", "deploy/package/launcher.sh", ".ci/run",
+            "deploy/examples/receipts/crash-test.sh")
 SCRIPTS = (*COMMANDS, "deploy/debian.sh", "tests/deploy/tools.sh", "deploy/package/postinst", "deploy/package/prerm",
            "deploy/package/postrm")
 VAGUE = re.compile(r"(^|[/_])(utils?|common|helpers?|misc)([/_.]|$)")
@@ -52,7 +53,8 @@ class Tree(unittest.TestCase):
         self.assertEqual([path for path in files("src", "tests", "config", "deploy") if VAGUE.search(path)], [])
 
     def test_npm_lock_files_have_checksums_and_no_registry_urls(self):
-        for folder in ("tests/system/node", "tests/deploy/node", "tests/differential/packages"):
+        for folder in ("tests/system/node", "tests/deploy/node", "tests/differential/packages",
+                       "tests/receipts/outbox", "deploy/examples/receipts/express"):
             packages = json.loads(read_text(f"{folder}/package-lock.json"))["packages"]
             self.assertEqual([name for name, package in packages.items() if "resolved" in package], [])
             self.assertTrue(all(package.get("integrity") for name, package in packages.items() if name))

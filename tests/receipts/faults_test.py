@@ -1,0 +1,139 @@
+"""Checks that every operation has exactly one effect despite faults. README.md describes the runs."""
+
+import contextlib
+import unittest
+
+from stacks import HERE, RECOVERY_SECONDS, STACKS, TOKEN, Postgresql, Program, temporary_directory
+from workload import RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
+
+from harness.ports import free_port
+from harness.programs import find_program
+from harness.waiting import wait_until
+
+OPERATIONS, FAULTS = 5000, 30
+COMPLETER = {"after": "1s", "attempts": 100, "backoff": "500ms..2s"}
+
+
+class FaultCase(unittest.TestCase):
+    def setUp(self):
+        self.resources = self.enterContext(contextlib.ExitStack())
+
+    def run_clients(self, deployment, faults, operations=OPERATIONS, count=FAULTS, **options):
+        """Runs the workload until the clients have finished, and returns (clients, keys)."""
+        clients = Clients(self.resources, deployment, **options)
+        keys = run_with_faults(deployment, clients.submit, operations, faults, count)
+        clients.wait()
+        print(f"\nretries: {len(clients.retried)}")
+        return clients, keys
+
+    def assert_exactly_once(self, deployment, keys, responses=()):
+        wait_until(lambda: not deployment.unfinished_records(), "every record has an outcome", RECOVERY_SECONDS, 0.2)
+        result = count_payments(deployment, keys, responses)
+        print(result)
+        self.assertEqual(result, Result(len(keys)))
+        for proxy in deployment.proxies:
+            self.assertTrue(proxy.running())
+            self.assertNotIn("missing receipt", proxy.stderr_text())
+
+
+class Short(FaultCase):
+    def test_one_fault_of_each_kind(self):
+        deployment = Deployment(self.resources, "DjangoSqlite", {**RECEIPTS, "lease": "2s"}, gateways=True)
+        faults = [deployment.erase_store, *deployment.crashes(), deployment.overload]
+        clients, keys = self.run_clients(deployment, faults, 400, len(faults))
+        self.assert_exactly_once(deployment, keys, clients.finished)
+
+
+class StackRuns:
+    """The runs for every stack. The name of the test class selects the stack."""
+
+    def deploy(self, **options):
+        return Deployment(self.resources, type(self).__name__, **options)
+
+    def test_one_proxy(self):
+        deployment = self.deploy()
+        clients, keys = self.run_clients(deployment, deployment.crashes())
+        self.assertTrue(clients.retried)
+        self.assert_exactly_once(deployment, keys, clients.finished)
+
+    def test_gateways_and_erased_store(self):
+        deployment = self.deploy(gateways=True)
+        faults = [deployment.erase_store, *deployment.crashes(), deployment.overload]
+        clients, keys = self.run_clients(deployment, faults)
+        self.assertTrue(any(response and response.body == b"overloaded" for response in clients.retried))
+        clients.submit(keys[:500])  # Most records of these finished operations have been erased.
+        clients.wait()
+        self.assert_exactly_once(deployment, keys, clients.finished)
+
+    def test_control_without_middleware_has_duplicates(self):
+        deployment = self.deploy(gateways=True, middleware=False)
+        _, keys = self.run_clients(deployment, [*deployment.crashes(), deployment.overload], 2000, 12)
+        result = count_payments(deployment, keys)
+        print(result)
+        self.assertGreater(result.duplicates, 0)
+        self.assertIn("missing receipt", deployment.proxies[0].stderr_text())
+
+
+globals().update({name: type(name, (StackRuns, FaultCase), {}) for name in STACKS})
+
+
+class AsyncDelivery(FaultCase):
+    def test_accepted_requests_execute_once(self):
+        policy = {**RECEIPTS, "delivery": "async", "completer": COMPLETER}
+        deployment = Deployment(self.resources, "ExpressMariadb", policy, gateways=True)
+        clients, keys = self.run_clients(deployment, [*deployment.crashes(), deployment.overload])
+        self.assertEqual({response.status for _, response in clients.finished}, {202})
+        self.assert_exactly_once(deployment, keys)
+
+
+class Completer(FaultCase):
+    def test_abandoned_requests_execute_once(self):
+        """A client does not retry after a 500 from the service or a slow 503."""
+        deployment = Deployment(self.resources, "GoPostgres", {**RECEIPTS, "completer": COMPLETER}, gateways=True)
+        clients, keys = self.run_clients(deployment, [*deployment.crashes(), deployment.overload],
+                                         gives_up=lambda response: response.summary() in ((500, None), (503, None)))
+        abandoned = sum(response.status >= 500 for _, response in clients.finished)
+        print(f"abandoned: {abandoned}")
+        self.assertGreater(abandoned, 0)
+        self.assert_exactly_once(deployment, keys, clients.finished)
+
+
+class Outbox(FaultCase):
+    def test_each_order_causes_one_payment(self):
+        deployment = Deployment(self.resources, "DjangoPostgres")
+        source, port = Postgresql(self.resources), free_port()
+        source.rows("CREATE TABLE carts (id text PRIMARY KEY); CREATE TABLE orders (id text PRIMARY KEY);"
+                    "CREATE TABLE outbox (position serial PRIMARY KEY, id text NOT NULL)")
+        nats = Program(self.resources, [find_program("nats-server"), "--jetstream", "--addr=127.0.0.1",
+                                        f"--port={port}", f"--store_dir={temporary_directory(self.resources)}"], port)
+        settings = {"DATABASE_URL": source.url(), "NATS_URL": f"127.0.0.1:{port}", "API_TOKEN": TOKEN,
+                    "PAYMENTS_URL": f"http://127.0.0.1:{deployment.port}/payments"}
+
+        def start(role):
+            return Program(self.resources, ["node", HERE / "outbox/pipeline.mjs", role], environment=settings)
+
+        def run(role):
+            program = start(role)
+            self.assertEqual(program.process.wait(RECOVERY_SECONDS), 0, program.log_text())
+            return program.log_text()
+
+        def crash(program):
+            return lambda: (program.kill(), program.start())
+
+        def submit(keys):
+            source.rows(f"INSERT INTO carts SELECT unnest(ARRAY{keys})")
+
+        run("create")
+        programs = [source.server, start("producer"), start("publisher"), nats, start("subscriber")]
+        keys = run_with_faults(deployment, submit, OPERATIONS, [*map(crash, programs), *deployment.crashes()], FAULTS)
+        wait_until(lambda: not source.rows("SELECT id FROM carts UNION SELECT id FROM outbox"), "the outbox is empty",
+                   RECOVERY_SECONDS, 0.2)
+        messages, deliveries = map(int, run("drain").split())
+        print(f"\nmessages: {messages}, deliveries: {deliveries}")
+        self.assertGreater(deliveries, OPERATIONS)
+        self.assertCountEqual([row[0] for row in source.rows("SELECT id FROM orders")], keys)
+        self.assert_exactly_once(deployment, keys)
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)

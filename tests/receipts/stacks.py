@@ -1,0 +1,195 @@
+"""Runs the services in deploy/examples/receipts and their databases.
+
+Import this module before `harness`, because it extends the module path. Each `resources` argument is an ExitStack that
+stops what the constructor starts.
+"""
+
+import contextlib
+import getpass
+import os
+import pathlib
+import shutil
+import signal
+import socket
+import sqlite3
+import subprocess
+import sys
+import tempfile
+
+HERE = pathlib.Path(__file__).resolve().parent
+sys.path += [str(HERE.parent / "system"), str(HERE.parent / "chaos")]
+
+from harness.client import HttpEndpoint
+from harness.ports import free_port
+from harness.postgres import NO_FSYNC, Postgres
+from harness.processes import spawn
+from harness.programs import find_program, run
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
+
+EXAMPLES = HERE.parents[1] / "deploy/examples/receipts"
+PROBES = HERE / "probes"
+RECOVERY_SECONDS = 6 * DEFAULT_TIMEOUT
+TOKEN = "test-token"
+AUTHORIZATION = ("Authorization", f"Bearer {TOKEN}")
+
+
+def temporary_directory(resources):
+    return resources.enter_context(tempfile.TemporaryDirectory(prefix="oncegate-receipts-"))
+
+
+class Program(HttpEndpoint):
+    """A process group that can be killed and restarted. If `port` is given, start() waits until it is open."""
+
+    def __init__(self, resources, command, port=None, environment=None):
+        self.port, self._command = port, [str(argument) for argument in command]
+        self._environment = {**os.environ, **(environment or {})}
+        self._log = pathlib.Path(temporary_directory(resources), "log")
+        self.process = None
+        resources.callback(self.kill)
+        self.start()
+
+    def start(self):
+        with self._log.open("ab") as log:
+            self.process = spawn(self._command, env=self._environment, stdin=subprocess.DEVNULL, stdout=log,
+                                 stderr=log, start_new_session=True)
+        if self.port:
+            wait_until(lambda: self._listening() or not self.running(), f"{self._command} listens", 60)
+            assert self.running(), self.log_text()
+
+    def _listening(self):
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", self.port)) == 0
+
+    def running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def send_signal(self, number):
+        os.killpg(self.process.pid, number)
+
+    def kill(self):
+        if self.running():
+            self.send_signal(signal.SIGKILL)
+            self.process.wait()
+            wait_until(lambda: not (self.port and self._listening()), "the workers exit")
+
+    def log_text(self):
+        return self._log.read_text(errors="replace")
+
+
+# --- Databases. rows() runs a statement and returns lists of strings. url() accepts the port of a relay.
+# wait_for_row() polls inside the server, because starting a client for each poll would delay the workload.
+
+class Sqlite:
+    port = None
+
+    def __init__(self, resources):
+        self._path = f"{temporary_directory(resources)}/payments.db"
+        self.rows("PRAGMA journal_mode = WAL")
+
+    def url(self, port=None):
+        return f"sqlite:{self._path}"
+
+    def rows(self, statement):
+        with contextlib.closing(sqlite3.connect(self._path, timeout=30, isolation_level=None)) as connection:
+            return [[str(value) for value in row] for row in connection.execute(statement)]
+
+    def wait_for_row(self, query):
+        wait_until(lambda: self.rows(query), "the query returns a row", RECOVERY_SECONDS)
+
+
+class Postgresql:
+    def __init__(self, resources):
+        self.server = Postgres(NO_FSYNC)
+        resources.callback(self.server.remove)
+        self.port = self.server.start().port
+
+    def url(self, port=None):
+        return f"postgresql://postgres@127.0.0.1:{port or self.port}/postgres"
+
+    def rows(self, statement):
+        return [line.split("|") for line in self.server.sql("postgres", statement).splitlines()]
+
+    def wait_for_row(self, query):
+        self.rows(f"SET statement_timeout = '{RECOVERY_SECONDS}s';"
+                  f"DO $$BEGIN WHILE NOT EXISTS ({query}) LOOP PERFORM pg_sleep(0.01); END LOOP; END$$")
+
+    def has_lock_wait(self):
+        return self.rows("SELECT 1 FROM pg_locks WHERE NOT granted")
+
+    def end_connections(self):
+        self.rows("SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
+                  "WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()")
+
+
+class Mariadb:
+    def __init__(self, resources):
+        directory, self.port = temporary_directory(resources), free_port()
+        options = ["--no-defaults", f"--datadir={directory}/data", "--innodb-log-file-size=16M"]
+        run("mariadb-install-db", *options, "--auth-root-authentication-method=normal", "--skip-test-db")
+        self.server = Program(resources, [
+            find_program("mariadbd"), *options, f"--user={getpass.getuser()}", f"--port={self.port}",
+            "--bind-address=127.0.0.1", f"--socket={directory}/socket"], self.port)
+        client = ["mariadb", "--no-defaults", f"--socket={directory}/socket", "--user=root", "-BNn"]
+        run(*client, "-e", "CREATE DATABASE shop; CREATE USER shop@'127.0.0.1'; GRANT ALL ON shop.* TO shop@'127.0.0.1'")
+        self.client = [*client, "shop"]
+
+    def url(self, port=None):
+        return f"mysql://shop@127.0.0.1:{port or self.port}/shop"
+
+    def rows(self, statement):
+        return [line.split("\t") for line in run(*self.client, "-e", statement).decode().splitlines()]
+
+    def wait_for_row(self, query):
+        run(*self.client, "--delimiter=$$", "-e", "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED$$"
+            f"WHILE NOT EXISTS ({query}) DO DO sleep(0.01); END WHILE")
+
+    def has_lock_wait(self):
+        return self.rows("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_current_waits'")[0][1] != "0"
+
+    def end_connections(self):
+        self.rows("KILL USER shop")
+
+
+# --- Services
+
+STACKS = {
+    "DjangoSqlite": ("django", Sqlite), "DjangoPostgres": ("django", Postgresql),
+    "FastapiPostgres": ("fastapi", Postgresql),
+    "ExpressMariadb": ("express", Mariadb), "ExpressPostgres": ("express", Postgresql),
+    "GoSqlite": ("go", Sqlite), "GoPostgres": ("go", Postgresql),
+}
+
+
+def build_go(directory, probe):
+    """Builds the Go example with Debian's drivers, and returns the program's path."""
+    for source in [*EXAMPLES.glob("go/*.go"), *([PROBES / "probe.go"] if probe else [])]:
+        shutil.copy(source, directory)
+    subprocess.run(["go", "build", "-tags", "libsqlite3", "-o", "payments"], cwd=directory, check=True, env={
+        **os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode",
+        "GOCACHE": os.path.join(tempfile.gettempdir(), "oncegate-go-cache")})
+    return f"{directory}/payments"
+
+
+class Service(Program):
+    """Creates an example's tables in the database `url`, and runs the example. `probe` adds POST /probe."""
+
+    def __init__(self, resources, framework, url, probe=False):
+        folder, port, python = EXAMPLES / framework, free_port(), [sys.executable, "-B"]
+        module = f"{framework}_probe" if probe else "app"
+        self._tool = [*python, folder / "app.py"]
+        if framework == "django":
+            command = [*python, "-m", "gunicorn", "--threads=8", f"--bind=127.0.0.1:{port}", module]
+        elif framework == "fastapi":
+            command = [*python, "-m", "uvicorn", "--no-access-log", f"--port={port}", f"{module}:app"]
+        elif framework == "express":
+            self._tool = ["node", folder / "app.js"]
+            command = ["node", PROBES / "express_probe.mjs"] if probe else self._tool
+        else:
+            command = self._tool = [build_go(temporary_directory(resources), probe)]
+        self._settings = {"API_TOKEN": TOKEN, "DATABASE_URL": url, "PORT": str(port), "PGSSLMODE": "disable",
+                          "PYTHONPATH": f"{folder}:{PROBES}"}
+        self.run_command("init")
+        super().__init__(resources, command, port, self._settings)
+
+    def run_command(self, name):
+        run(*self._tool, name, env=self._settings)
