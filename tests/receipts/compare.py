@@ -1,6 +1,6 @@
 """Kills the Django example and the proxy under load, and compares three policies.
 
-deploy/examples/receipts/crash-test.sh runs this script. It fails unless receipts give exactly one payment per operation.
+deploy/examples/receipts/crash-test.sh runs this script. It fails unless receipts give one payment per operation.
 """
 
 import contextlib

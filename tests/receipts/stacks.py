@@ -130,7 +130,8 @@ class Mariadb:
             find_program("mariadbd"), *options, f"--user={getpass.getuser()}", f"--port={self.port}",
             "--bind-address=127.0.0.1", f"--socket={directory}/socket"], self.port)
         client = ["mariadb", "--no-defaults", f"--socket={directory}/socket", "--user=root", "-BNn"]
-        run(*client, "-e", "CREATE DATABASE shop; CREATE USER shop@'127.0.0.1'; GRANT ALL ON shop.* TO shop@'127.0.0.1'")
+        run(*client, "-e",
+            "CREATE DATABASE shop; CREATE USER shop@'127.0.0.1'; GRANT ALL ON shop.* TO shop@'127.0.0.1'")
         self.client = [*client, "shop"]
 
     def url(self, port=None):

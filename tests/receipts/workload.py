@@ -31,7 +31,8 @@ server { listen 127.0.0.1:{port};
 # This gateway responds with 503 after one second, although the service can still execute the request.
 BACK_GATEWAY = """
 server { listen 127.0.0.1:{port};
-  location / { proxy_pass http://127.0.0.1:%d; proxy_http_version 1.1; proxy_read_timeout 1s; error_page 504 = @busy; %s }
+  location / { proxy_pass http://127.0.0.1:%d; proxy_http_version 1.1; proxy_read_timeout 1s;
+               error_page 504 = @busy; %s }
   location @busy { return 503 overloaded; } }"""
 
 
@@ -49,7 +50,8 @@ class Deployment(HttpEndpoint):
         directory, port = temporary_directory(resources), self.service.port
         if gateways:
             self._store = Postgresql(resources)
-            port = self._nginx(BACK_GATEWAY % (port, "" if middleware else 'proxy_set_header Idempotency-Operation "";'))
+            directive = "" if middleware else 'proxy_set_header Idempotency-Operation "";'
+            port = self._nginx(BACK_GATEWAY % (port, directive))
         config = {
             "server": {"threads": 1},
             "store": {"url": self._store.url() if gateways else f"sqlite:{directory}/records.db", "timeout": "10s"},
@@ -189,4 +191,5 @@ def count_payments(deployment, keys, responses=()):
     payments = deployment.payments()
     return Result(
         len(keys), sum(len(ids) - 1 for ids in payments.values()), sum(key not in payments for key in keys),
-        sum(response.status == 201 and response.json()["id"] not in payments.get(key, ()) for key, response in responses))
+        sum(response.status == 201 and response.json()["id"] not in payments.get(key, ())
+            for key, response in responses))

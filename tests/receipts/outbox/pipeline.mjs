@@ -6,7 +6,8 @@ import pg from 'pg';
 
 const { API_TOKEN, DATABASE_URL, NATS_URL, PAYMENTS_URL } = process.env;
 const database = new pg.Pool({ connectionString: DATABASE_URL }).on('error', console.error);
-const nats = await connect({ servers: NATS_URL, waitOnFirstConnect: true, maxReconnectAttempts: -1, reconnectTimeWait: 200 });
+const nats = await connect(
+  { servers: NATS_URL, waitOnFirstConnect: true, maxReconnectAttempts: -1, reconnectTimeWait: 200 });
 const jetstream = nats.jetstream({ timeout: 2000 });
 
 async function repeat(step) {
@@ -31,7 +32,8 @@ const roles = {
   async create() {
     const manager = await nats.jetstreamManager();
     await manager.streams.add({ name: 'orders', subjects: ['orders'], storage: StorageType.File });
-    await manager.consumers.add('orders', { durable_name: 'payments', ack_policy: AckPolicy.Explicit, ack_wait: nanos(3000) });
+    await manager.consumers.add('orders',
+      { durable_name: 'payments', ack_policy: AckPolicy.Explicit, ack_wait: nanos(3000) });
   },
 
   // An order and its event commit together.

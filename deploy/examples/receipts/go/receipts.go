@@ -1,9 +1,7 @@
 package main
 
 import (
-	"context"
 	"database/sql"
-	"database/sql/driver"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -48,11 +46,11 @@ func WithReceipt(db *sql.DB, handler TxHandler) http.Handler {
 }
 
 func execute(db *sql.DB, id string, handler TxHandler, r *http.Request) (*response, error) {
-	conn, tx, err := begin(r.Context(), db)
+	// The transaction continues after a disconnect, so that a slow operation can finish before the next retry.
+	tx, err := db.Begin()
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close()
 	defer tx.Rollback()
 
 	if id != "" {
@@ -80,29 +78,7 @@ func execute(db *sql.DB, id string, handler TxHandler, r *http.Request) (*respon
 			return nil, fmt.Errorf("cannot save the receipt: %w", err)
 		}
 	}
-	if err := tx.Commit(); err != nil {
-		conn.ExecContext(context.Background(), "ROLLBACK") // SQLite can keep the transaction open.
-		return nil, err
-	}
-	return res, nil
-}
-
-// begin is like db.Begin, but also returns the connection. The context limits only the wait for a connection, so that
-// a slow operation can finish after the proxy has disconnected.
-func begin(ctx context.Context, db *sql.DB) (*sql.Conn, *sql.Tx, error) {
-	for attempt := 1; ; attempt++ {
-		conn, err := db.Conn(ctx)
-		if err != nil {
-			return nil, nil, err
-		}
-		tx, err := conn.BeginTx(context.Background(), nil)
-		if err != nil {
-			conn.Close()
-		}
-		if attempt == 3 || !errors.Is(err, driver.ErrBadConn) {
-			return conn, tx, err
-		}
-	}
+	return res, tx.Commit()
 }
 
 // saveResponse returns sql.ErrNoRows if the database has already rolled the transaction back.

@@ -1,3 +1,5 @@
+"""Executes a request once for each Idempotency-Operation header that Oncegate sends."""
+
 from django.db import IntegrityError, transaction
 from django.http import HttpResponse
 

@@ -1,3 +1,5 @@
+"""The table of receipts."""
+
 from datetime import timedelta
 
 from django.db import models
