@@ -279,7 +279,9 @@ class ExpressMariadb(WithDatabaseServer, unittest.TestCase):
 
 
 class ExpressPostgres(OnPostgres, unittest.TestCase):
-    pass
+    def test_response_through_the_request_object_is_committed(self):
+        self.assert_response(self.attempt(through_request=True), 201, "committed")
+        self.assert_rows(1, 1)
 
 
 class GoSqlite(WithDeferredConstraints, unittest.TestCase):

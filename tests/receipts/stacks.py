@@ -188,7 +188,7 @@ class Service(Program):
         else:
             command = self._tool = [build_go(temporary_directory(resources), probe)]
         self._settings = {"API_TOKEN": TOKEN, "DATABASE_URL": url, "PORT": str(port), "PGSSLMODE": "disable",
-                          "PYTHONPATH": f"{folder}:{PROBES}"}
+                          "PYTHONPATH": f"{folder}:{PROBES}:{PROBES}/../../system"}
         self.run_command("init")
         super().__init__(resources, command, port, self._settings)
 

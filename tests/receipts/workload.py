@@ -51,7 +51,8 @@ class Deployment(HttpEndpoint):
         if gateways:
             self._store = Postgresql(resources)
             directive = "" if middleware else 'proxy_set_header Idempotency-Operation "";'
-            port = self._nginx(BACK_GATEWAY % (port, directive))
+            self._back_gateway = HttpEndpoint()
+            port = self._back_gateway.port = self._nginx(BACK_GATEWAY % (port, directive))
         config = {
             "server": {"threads": 1},
             "store": {"url": self._store.url() if gateways else f"sqlite:{directory}/records.db", "timeout": "10s"},
@@ -81,7 +82,7 @@ class Deployment(HttpEndpoint):
         """Returns the first nonempty page of the records that have no outcome, or an empty list."""
         cursor = ""
         while True:
-            target = f"/v1/records?state=in_flight,unknown,undelivered{cursor}"
+            target = f"/v1/records?state=in_flight,awaiting_retry,unknown,undelivered{cursor}"
             page = self.proxies[0].admin_request("GET", target).json()
             if page["records"] or not page["next"]:
                 return page["records"]
@@ -104,9 +105,10 @@ class Deployment(HttpEndpoint):
         self.database.server.start()
 
     def overload(self):
-        """Suspends the service for longer than the gateway waits. The service then executes its backlog."""
+        """Suspends the service for two timeouts of the gateway. The service then executes its backlog."""
         self.service.send_signal(signal.SIGSTOP)
-        time.sleep(2)
+        for _ in range(2):
+            assert self._back_gateway.request("GET", "/").status == 503
         self.service.send_signal(signal.SIGCONT)
 
     def erase_store(self):

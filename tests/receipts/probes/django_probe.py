@@ -3,7 +3,6 @@
 import contextlib
 import json
 import pathlib
-import time
 
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
@@ -13,6 +12,7 @@ from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
 
 from app import Payment, urlpatterns
+from harness.waiting import wait_until
 
 
 class RedirectOnError(MiddlewareMixin):
@@ -29,8 +29,7 @@ def probe(request):
     if plan["gate"]:
         gate = pathlib.Path(plan["gate"])
         gate.touch()
-        while gate.exists():
-            time.sleep(0.01)
+        wait_until(lambda: not gate.exists(), "the test opens the gate")
     if plan["error"]:
         raise Http404 if plan["error"] == "not-found" else RuntimeError(plan["error"])
     if plan["stream"]:

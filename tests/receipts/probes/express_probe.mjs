@@ -18,6 +18,7 @@ app.post('/probe', withReceipt(knex, async (req, res) => {
   }
   if (plan.error) throw Object.assign(new Error(plan.error), plan.error === 'not-found' && { status: 404 });
   if (plan.stream) return pipeline(Readable.from(['first part', 'second part']), res);
+  if (plan.through_request) return req.res.sendStatus(201);
   res.cookie('first', 'a b', { maxAge: 60000, httpOnly: true }).cookie('second', '2');
   res.status(plan.status).location(`/payments/${++executions}`).send(Buffer.from(plan.body, 'hex'));
 }));

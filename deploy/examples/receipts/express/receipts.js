@@ -15,7 +15,7 @@ export const withReceipt = (knex, handler) => async (req, res) => {
       if (id) await trx('receipts').insert({ id }); // This waits for an overlapping attempt.
       stage = 'handler';
       req.trx = trx;
-      response = await record(handler, req, res);
+      response = await record(handler, req, res).finally(() => { req.res = res; });
       if (response.status >= 400) throw new Error('the response has an error status');
       stage = 'commit';
       if (id && !(await trx('receipts').where({ id, status: null }).update(response))) {
@@ -45,6 +45,7 @@ function record(handler, req, res) {
     const draft = Object.setPrototypeOf(new ServerResponse(req), req.app.response);
     const refuse = () => reject(new Error('a receipt cannot hold a streamed response or a late response'));
     let response;
+    req.res = draft;
     draft.locals = res.locals;
     draft.write = draft.writeHead = refuse;
     draft.end = (chunk, encoding) => {
