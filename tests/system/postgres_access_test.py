@@ -79,9 +79,9 @@ class Password(AuthCase):
             self.postgres.sql("postgres",
                               "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'")
             load.wait_for(30, (503, "store-unavailable"))
-            reason = wait_until(lambda: (response := proxy.admin("/readyz")).status == 503 and response.body,
-                                "/readyz returns 503")
-            self.assertIn(b"password authentication failed", reason)
+            # The first failed probe can report the terminated session instead.
+            wait_until(lambda: (response := proxy.admin("/readyz")).status == 503
+                       and b"password authentication failed" in response.body, "/readyz reports the password")
             self.write_passfile(NEW_PASSWORD)
             seconds = load.seconds_until_first(time.monotonic())
             load.wait_for(30)
