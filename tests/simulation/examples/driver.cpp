@@ -91,7 +91,7 @@ void new_key(std::deque<Answer> answers, bool is_random) {
 
 void wait(Time duration) { world().run_until(now() + duration); }
 
-Call& start(const Request& request) {
+Call& start(Request request) {
     auto& instance = state().instance != nullptr ? *state().instance : world().any_instance();
     note(all_keys, "client -> {}: {}: {:.80} {:.80?} {:.80}", instance.name, state().key, request.line, request.fields,
          request.body);
@@ -109,8 +109,8 @@ const Message& finish(const Call& call, std::string_view result, Where where) {
     return response;
 }
 
-const Message& send(const Request& request, std::string_view result, Where where) {
-    return finish(start(request), result, where);
+const Message& send(Request request, std::string_view result, Where where) {
+    return finish(start(std::move(request)), result, where);
 }
 
 Message admin(std::string_view request, std::string_view body) {
