@@ -60,7 +60,7 @@ void slow_receivers() {
 void changed_delivery() {
     begin({});
     new_key({{502, "", "", 2s}});
-    const auto& first = start();
+    const auto* first = start();
     wait(100ms);
     state().settings.policy = async_policy + "hold";
     reload();

@@ -91,7 +91,7 @@ void new_key(std::deque<Answer> answers, bool is_random) {
 
 void wait(Time duration) { world().run_until(now() + duration); }
 
-Call& start(Request request) {
+const Call* start(const Request& request) {
     auto& instance = state().instance != nullptr ? *state().instance : world().any_instance();
     note(all_keys, "client -> {}: {}: {:.80} {:.80?} {:.80}", instance.name, state().key, request.line, request.fields,
          request.body);
@@ -100,17 +100,17 @@ Call& start(Request request) {
     const auto key = request.has_key ? fmt::format("Idempotency-Key: \"{}\"\r\n", state().key) : "";
     const auto text = fmt::format("{} HTTP/1.1\r\nHost: {}.test\r\n{}{}Content-Length: {}\r\n\r\n{}", request.line,
                                   route_name(), key, header_lines(request.fields), request.body.size(), request.body);
-    return open_call(link, text, request.timeout);
+    return &open_call(link, text, request.timeout);
 }
 
-const Message& finish(const Call& call, std::string_view result, Where where) {
-    const auto& response = response_of(call);
-    expect_at(where, call.result() == result, fmt::format("received {} instead of {}", call.result(), result));
+Message finish(const Call* call, std::string_view result, Where where) {
+    const auto& response = response_of(*call);
+    expect_at(where, call->result() == result, fmt::format("received {} instead of {}", call->result(), result));
     return response;
 }
 
-const Message& send(Request request, std::string_view result, Where where) {
-    return finish(start(std::move(request)), result, where);
+Message send(const Request& request, std::string_view result, Where where) {
+    return finish(start(request), result, where);
 }
 
 Message admin(std::string_view request, std::string_view body) {

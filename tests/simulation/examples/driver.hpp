@@ -72,10 +72,10 @@ void reload();
 void new_key(std::deque<Answer> answers = {}, bool is_random = false);
 void wait(Time duration);
 
-Call& start(Request request = {});
+const Call* start(const Request& request = {});
 /// Waits for the end of `call`, and expects `result` as defined by Call::result().
-const Message& finish(const Call& call, std::string_view result, Where where = Where::current());
-const Message& send(Request request, std::string_view result, Where where = Where::current());
+Message finish(const Call* call, std::string_view result, Where where = Where::current());
+Message send(const Request& request, std::string_view result, Where where = Where::current());
 Message admin(std::string_view request, std::string_view body = {});
 
 void check(bool condition, Where where = Where::current());

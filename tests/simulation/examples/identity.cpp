@@ -165,7 +165,7 @@ void requests_without_a_key() {
         new_key({{status}});
         const Request request{"POST /pay", user, state().key, false};
         send(request, std::to_string(status));
-        const auto& response = send(request, soon);
+        const auto response = send(request, soon);
         check((status == 502) == base::contains(response.body, "repeats a recent one"));
         wait(11s);
         send(request, later);

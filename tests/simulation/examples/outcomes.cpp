@@ -146,11 +146,11 @@ void refreshed_replays() {
     const Request request{"POST /pay?ClientToken=a"};
     new_key({{201, "Location: /pay/1\nDate: " + date}, {403}, {200}, {500}, {200}, {200, "", "current"}});
     send(request, "201");
-    const auto& denied = send(request, "201 replayed");
+    const auto denied = send(request, "201 replayed");
     check(denied.body == "done" && denied.field("date") != date);
     check_received(2);
     check(send(request, "201 replayed").field("idempotency-refreshed") == "false");
-    const auto& refreshed = send(request, "201 replayed");
+    const auto refreshed = send(request, "201 replayed");
     check(refreshed.body == "current" && refreshed.field("x-lookup") == "used");
     retry_after({200}, "200 replayed", {"POST /pay?ClientToken=b"});
     check_received(1);
@@ -173,9 +173,9 @@ void upstream_commits() {
     int mismatches = 0;
     for (const auto& [status, body] : {std::pair(201, "done"), {201, "other"}, {500, "done"}}) {
         new_key({{status, fields, body, 1s}});
-        const auto& call = start();
+        const auto* call = start();
         commit();
-        const auto& response = finish(call, "201");
+        const auto response = finish(call, "201");
         check(response.body == "done" && response.field("x-source") == "commit" &&
               response.field("grpc-message").empty());
         check(response.field("x-added").empty() == (status != 201) &&
@@ -184,7 +184,7 @@ void upstream_commits() {
     }
     for (const auto& late : {Answer{201, "", "other", 1s, 2s}, Answer{.delay = 1h}}) {
         new_key({late});
-        const auto& call = start();
+        const auto* call = start();
         commit();
         check(finish(call, "201").body == "done");
     }
@@ -224,10 +224,10 @@ void streams() {
     // A client that does not read delays neither the recording nor its own later reading.
     const Answer large{.body = std::string(300'000, 'x'), .duration = 3s};
     new_key({large});
-    const auto& stalled = start({.window = 0});
+    const auto* stalled = start({.window = 0});
     wait(4s);
-    const auto& replay = send({}, "201 replayed");
-    stalled.link->set_window(Link::unlimited);
+    const auto replay = send({}, "201 replayed");
+    stalled->link->set_window(Link::unlimited);
     check(replay.body.size() == 1'200'000 && finish(stalled, "201").body == replay.body);
 
     begin({"record: { body_limit: 10B }"});
@@ -254,7 +254,7 @@ void late_responses() {
     for (const auto& first : {Answer{.delay = 1s}, Answer{.delay = 3s, .duration = 2s}}) {
         new_key({first, {202}});
         state().instance = instances[0];
-        const auto& call = start();
+        const auto* call = start();
         wait(100ms);
         instances[0]->pause(2s);
         wait(1500ms);
@@ -284,7 +284,7 @@ void store_outage() {
     start();
     wait(100ms);
     state().instance = &instance;
-    const auto& duplicate = start();
+    const auto* duplicate = start();
     wait(100ms);
     instance.store_down_until = now() + 1s;
     finish(duplicate, "store-unavailable");
@@ -296,7 +296,7 @@ int admitted(int count, const Answer& each, const Request& request = {}) {
     std::vector<const Call*> calls;
     for (int index = 0; index < count; ++index) {
         new_key(std::deque(static_cast<std::size_t>(count), each));
-        calls.push_back(&start(request));
+        calls.push_back(start(request));
     }
     wait(each.delay + 50ms);
     return static_cast<int>(
