@@ -125,9 +125,9 @@ std::string policy_page_json(const config::Config& config, std::string_view page
     return json::serialize(json::object{
         {"promise",
          "By default, a request with an idempotency key is forwarded at most once before the key expires. Later "
-         "requests with the same key receive the recorded response. This is not an exactly-once guarantee: if a "
-         "forwarded request is interrupted, its outcome is unknown, and the client receives an error that reports "
-         "this."},
+         "requests with the same key receive the recorded response. If a forwarded request is interrupted, its "
+         "outcome is unknown, and the client receives an error that reports this. An exactly-once guarantee needs "
+         "a service that saves a receipt with each change."},
         {"draft", "draft-ietf-httpapi-idempotency-key-header-08"},
         {"limits", {{"request_head", limits.request_head}, {"request_body", limits.request_body}}},
         {"routes", std::move(routes)},
