@@ -41,6 +41,13 @@ bool saw_record(const Pending& item) {
     return lookup != nullptr && lookup->saw_record;
 }
 
+/// A claim does not show that a batch wrote anything, because it may have found a record. The call and its
+/// result have been moved from, which changes neither their types nor a WriteResult.
+bool has_recorded_response(const std::shared_ptr<Pending>& item) {
+    const auto* result = item->result ? std::get_if<WriteResult>(&*item->result) : nullptr;
+    return std::holds_alternative<Complete>(item->call) && result != nullptr && *result == WriteResult::applied;
+}
+
 StoreError timeout_error(const Pending& item) {
     const auto make_error = item.is_running ? maybe_applied : not_applied;
     if (item.met_lock) return make_error(StoreError::Kind::locked, "store.timeout expired while waiting for a lock");
@@ -190,6 +197,7 @@ class Batcher {
                 co_await run_batch(slot, items, start);
                 pool_.end_batch(items.size(), slot);
                 now = Clock::now();
+                if (std::ranges::any_of(items, has_recorded_response)) pool_.record_commit(items.size(), now - start);
             }
             const auto until = now + std::max<Clock::duration>(now - start, min_command_time);
             for (; pool_.is_usable(slot) && now < until && next_background_at() <= now; now = Clock::now()) {

@@ -10,6 +10,12 @@ namespace {
 constexpr milliseconds connect_interval{500};
 constexpr std::chrono::seconds idle_connection_timeout{30};
 
+/// If even the fastest commit takes this long, the server spends most of that time waiting, so batches can overlap.
+constexpr milliseconds slow_commit{2};
+constexpr int batches_per_slow_commit = 4;
+/// With this many running operations, the server may be saturated, and smaller batches would lower its throughput.
+constexpr std::size_t max_overlapping_operations = 24;
+
 bool is_open(const ConnectionPool::Slot& slot) { return slot.backend->is_connected(); }
 
 }  // namespace
@@ -76,7 +82,17 @@ Instant ConnectionPool::next_batch_at(bool is_full) const {
     using namespace std::chrono_literals;
     const auto nearness = 1ms / std::clamp<std::chrono::microseconds>(latency_, 100us, 1ms);
     const auto longest = is_full ? 20ms : 20ms * batches_ * batches_;
-    return last_batch_at_ + std::min<Instant::duration>(static_cast<int>(operations_) * nearness * 150us, longest);
+    auto delay = std::min<Instant::duration>(static_cast<int>(operations_) * nearness * 150us, longest);
+    if (commit_time_ >= slow_commit && batches_ <= batches_per_slow_commit && operations_ < max_overlapping_operations)
+        delay = std::min(delay, *commit_time_ / batches_per_slow_commit);
+    return last_batch_at_ + delay;
+}
+
+void ConnectionPool::record_commit(std::size_t operations, Instant::duration time) {
+    // The estimate rises slowly, and only with small batches, because a large one is also slow on a fast disk.
+    constexpr std::size_t small_batch = 4;
+    const auto previous = commit_time_.value_or(time);
+    commit_time_ = std::min(time, operations <= small_batch ? previous + previous / 64 : previous);
 }
 
 void ConnectionPool::start_batch(std::size_t operations, Instant now) {

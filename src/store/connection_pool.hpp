@@ -44,6 +44,9 @@ class ConnectionPool {
     Instant next_batch_at(bool is_full) const;
     void start_batch(std::size_t operations, Instant now);
     void end_batch(std::size_t operations, const Slot& slot);
+    /// Reports the duration of a batch that recorded a response. Unlike the latency of a connection, it includes the
+    /// wait for the disk and for a synchronous standby.
+    void record_commit(std::size_t operations, Instant::duration time);
 
     /// Returns true if another command or retry may start. One connection is reserved for operations.
     bool has_background_slot() const { return background_ < std::max<std::size_t>(capacity_ - 1, 1); }
@@ -62,7 +65,8 @@ class ConnectionPool {
     std::size_t operations_ = 0;  ///< The running operations, without retries.
     std::size_t background_ = 0;  ///< The slots that are running a command or a retry.
     Instant last_batch_at_{};
-    std::chrono::microseconds latency_{};  ///< The lowest of the open connections when the last batch started.
+    std::optional<Instant::duration> commit_time_;  ///< The shortest duration of a recent commit.
+    std::chrono::microseconds latency_{};           ///< The lowest of the open connections when the last batch started.
 };
 
 }  // namespace oncegate::store
