@@ -82,6 +82,7 @@ int run_migrate(const MigrateOptions& options) {
         if (const auto path = database->created_path(); !path.empty())
             std::cout << "created a new database: " << path << '\n';
         std::cout << "the store schema is up to date\n";
+        if (const auto enabled = database->enable_compression(); !enabled) report(enabled.error().message);
         if (!options.from) return exit_ok;
         const auto& schema = options.from_schema.empty() ? target.schema : options.from_schema;
         const auto conflicts = store::import_store({*options.from, schema, target.timeout}, target, std::cout);

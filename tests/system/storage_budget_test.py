@@ -1,6 +1,7 @@
 """Tests that a client that fills the store is refused while other clients continue."""
 
 import contextlib
+import os
 import sqlite3
 import sys
 import unittest
@@ -13,7 +14,7 @@ from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 LONG = "--long" in sys.argv
 MAX_SIZE = 8 << 20
-PAGE = response_bytes(404, bytes(60_000))
+PAGE = response_bytes(404, os.urandom(60_000))  # The store would compress a repetitive page.
 SMALL = response_bytes(201, b"done")
 
 

@@ -166,7 +166,7 @@ $partition$);
 
 SELECT in_each_partition($partition$
 
--- Tables. Compression is disabled for messages, because it costs four times as much as storing them.
+-- Tables. The default compression, pglz, is disabled for messages, because it costs four times as much as storing them.
 
 CREATE TABLE records (
     created_ms         bigint       NOT NULL,
@@ -619,6 +619,11 @@ BEGIN
     END LOOP;
 END
 $$;
+
+-- Citus cannot change the compression of a distributed table, so this step comes first.
+SELECT in_each_partition('ALTER TABLE responses ALTER body SET STORAGE EXTENDED, ALTER body SET COMPRESSION lz4;
+                          ALTER TABLE chunks ALTER bytes SET STORAGE EXTENDED, ALTER bytes SET COMPRESSION lz4')
+FROM pg_settings WHERE name = 'default_toast_compression' AND 'lz4' = ANY (enumvals);
 
 -- Distributes the partitions. The views show all of them to an operator; the program does not use them.
 DO $$

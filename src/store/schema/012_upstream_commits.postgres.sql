@@ -1,5 +1,5 @@
 -- Changes the functions for upstreams. They accept a commit that follows the HTTP response, and statuses up to 999, and
--- do not depend on the caller's settings. Replacing a function keeps its grants.
+-- do not depend on the caller's settings. Replacing a function keeps its grants. Also adds compress_bodies().
 
 -- Returns true if the attempt that owns a record may commit a response with this status. If the proxy has already
 -- finished the record, the reason starts with the status of the HTTP response (idempotency/attempt).
@@ -155,6 +155,35 @@ $$;
 
 -- Otherwise, session_replication_role = replica skips the trigger. The lock does not conflict with that of pg_dump.
 ALTER TABLE pending ENABLE ALWAYS TRIGGER apply_pending;
+
+-- Makes a store of an earlier version compress new response bodies with LZ4. No row is rewritten. Returns true if the
+-- store compresses them, NULL if it cannot, and false if the caller lacks a lock or a privilege. The function runs after
+-- each migration and start, so that a backup delays only this change.
+CREATE FUNCTION compress_bodies() RETURNS boolean LANGUAGE plpgsql
+SET search_path FROM CURRENT SET lock_timeout = '2s' AS $$
+DECLARE
+    responses CONSTANT regclass := concat_ws('.', quote_ident((partition_schemas())[1]), 'responses');
+BEGIN
+    IF EXISTS (SELECT FROM pg_attribute WHERE attrelid = responses AND attname = 'body' AND attcompression = 'l') THEN
+        RETURN true;
+    END IF;
+    IF cardinality(partition_schemas()) > 0
+       OR NOT EXISTS (SELECT FROM pg_settings WHERE name = 'default_toast_compression' AND 'lz4' = ANY (enumvals)) THEN
+        RETURN NULL;
+    END IF;
+    IF NOT pg_has_role((SELECT relowner FROM pg_class WHERE oid = responses), 'USAGE') THEN
+        RETURN false;
+    END IF;
+    -- This wait delays no request, and makes the server cancel an autovacuum. The wait of ALTER blocks all requests.
+    LOCK responses, chunks IN SHARE UPDATE EXCLUSIVE MODE;
+    SET LOCAL lock_timeout = '50ms';
+    ALTER TABLE responses ALTER body SET STORAGE EXTENDED, ALTER body SET COMPRESSION lz4;
+    ALTER TABLE chunks ALTER bytes SET STORAGE EXTENDED, ALTER bytes SET COMPRESSION lz4;
+    RETURN true;
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+    RETURN false;
+END
+$$;
 
 -- On a single server, the migration itself adds this row.
 SELECT in_each_partition('INSERT INTO schema_migrations VALUES (12)') WHERE cardinality(partition_schemas()) > 0;
