@@ -135,7 +135,7 @@ Server::Server(ConfigLoader load, config::Config config)
         store_.emplace(*reloader_.snapshot(), process_, idempotency_.storage, log_ids_);
         if (const auto& status = store_->startup_status(); !status && active.store.required)
             throw StartupError(Subject::store, fmt::format("store: {}", status.error().message));
-        admin_store_ = store_->make_admin_store(main_context_.get_executor());
+        admin_store_ = store_->make_separate_store(main_context_.get_executor());
         route_check_.emplace(main_context_.get_executor(), *admin_store_, *reloader_.snapshot(), process_.metrics,
                              log_);
     }

@@ -43,8 +43,20 @@ constexpr std::int64_t records_per_expiry_step = 100;
 
 /// The default maximum of connections per process, to one server or to each node of a cluster.
 constexpr std::size_t default_connections = 8;
-/// By default, each worker thread has a connection for commands and retries besides the one for new operations.
-constexpr std::size_t min_connections_per_thread = 2;
+/// By default, each batcher has a connection for commands and retries besides the one for new operations.
+constexpr std::size_t min_connections_per_batcher = 2;
+
+/// With fewer workers, passing the calls to another thread costs more than the larger commits save.
+constexpr std::size_t min_workers_to_share = 3;
+/// The limit keeps the thread of a shared batcher from becoming the bottleneck.
+constexpr std::size_t max_workers_per_batcher = 8;
+
+/// An instance that has stored nothing for this long counts and expires records less often. The interval of expiry must
+/// be less than half of the lease that elects one instance for it, and less than the margin with which
+/// `migrate --from` detects running instances.
+constexpr auto idle_after = 30s;
+constexpr auto idle_count_interval = 15s;
+constexpr auto idle_expiry_interval = 4s;
 
 /// The step of a service that has nothing to do while the store is unavailable.
 Task<async::NextStep> skip_step() { co_return std::nullopt; }
@@ -127,6 +139,10 @@ Result<void, Error> StoreSupervisor::prepare_schema() {
         return Error{fmt::format("{}; user ID {} must own the directory and its files", message, ::geteuid())};
     }
     has_used_schema_ = true;
+    if (migrates) {
+        if (const auto enabled = database_->enable_compression(); !enabled)
+            log_.warning("store: " + enabled.error().message);
+    }
     if (const auto name = database_->created_path(); migrates && !name.empty())
         log_.info(fmt::format(
             "created new database {}; idempotency keys recorded in any previous database will be treated as new",
@@ -136,24 +152,36 @@ Result<void, Error> StoreSupervisor::prepare_schema() {
 }
 
 std::unique_ptr<store::Store> StoreSupervisor::make_worker_store(const Executor& executor, proxy::WorkerIndex worker) {
-    const auto share = [&](std::size_t total) { return proxy::per_worker_limit(total, worker.index, worker.workers); };
+    // SQLite's writer already combines the batches of all workers.
+    const bool is_shared = database_->has_concurrent_writers() && worker.workers >= min_workers_to_share;
+    const auto batchers = is_shared ? (worker.workers - 1) / max_workers_per_batcher + 1 : worker.workers;
+    const auto index = worker.index % batchers;
+    const auto share = [&](std::size_t total) { return proxy::per_worker_limit(total, index, batchers); };
     store::BatcherLimits limits;
+    limits.queue_operations *= share(worker.workers);
+    limits.queue_bytes *= share(worker.workers);
     if (config_.connections > 0) {
         limits.connections = share(config_.connections);
     } else if (database_->has_concurrent_writers()) {
-        limits.connections = std::max(share(default_connections), min_connections_per_thread);
+        limits.connections = std::max(share(default_connections), min_connections_per_batcher);
     }
-    limits.result_bytes = [&budget = budget_, batches = limits.connections * worker.workers] {
+    limits.result_bytes = [&budget = budget_, batches = limits.connections * batchers] {
         const auto limit = budget.limit(async::Resource::memory);
         return (limit - std::min(limit, budget.total(async::Resource::memory))) / 2 / batches;
     };
-    return make_store(executor, limits);
+    if (!is_shared) return add_layers(make_batcher(executor, limits));
+    if (index == store_threads_.size())
+        store_threads_.emplace_back([&](Executor own) { return make_batcher(own, limits); });
+    return add_layers(store_threads_.at(index).connect(executor));
 }
 
-std::unique_ptr<store::Store> StoreSupervisor::make_store(const Executor& executor, store::BatcherLimits limits) {
+std::unique_ptr<store::Store> StoreSupervisor::make_batcher(const Executor& executor, store::BatcherLimits limits) {
     limits.operation_timeout = config_.timeout;
-    auto store = store::make_routed_store(executor, *database_, limits, metrics_);
-    store = store::make_encrypted_store(std::move(store), keys_, metrics_);
+    return store::make_routed_store(executor, *database_, limits, metrics_);
+}
+
+std::unique_ptr<store::Store> StoreSupervisor::add_layers(std::unique_ptr<store::Store> batcher) {
+    auto store = store::make_encrypted_store(std::move(batcher), keys_, metrics_);
     if (cache_) store = store::make_cached_store(std::move(store), *cache_);
     return store;
 }
@@ -161,7 +189,7 @@ std::unique_ptr<store::Store> StoreSupervisor::make_store(const Executor& execut
 void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blocking) {
     auto& services = thread.services();
     auto& requests = *thread.worker().store;
-    auto& maintenance = thread.set_maintenance_store(make_store(thread.executor(), {}));
+    auto& maintenance = thread.set_maintenance_store(make_separate_store(thread.executor()));
     services.every("store monitor", store_poll_interval, [&] { return monitor(requests, maintenance, blocking); });
     services.every("counting", store_poll_interval,
                    [&] { return status() ? count_records(maintenance) : skip_step(); });
@@ -279,6 +307,13 @@ Task<std::set<core::OwnerToken>> StoreSupervisor::report_lost_owners(store::Stor
     co_return owners;
 }
 
+/// Returns true if the instance should spare a database server that many instances may share.
+bool StoreSupervisor::is_idle() {
+    const auto mark = storage_.mark(Clock::now());
+    if (mark.written != last_write_.written) last_write_ = mark;
+    return database_->has_concurrent_writers() && mark.time - last_write_.time >= idle_after;
+}
+
 /// Updates the exported record counts. Returns a delay with which counting takes about 1% of the time. Its
 /// upper limit bounds the number of new records that a count under an old snapshot has to read.
 Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
@@ -303,6 +338,8 @@ Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
         log_.warning(fmt::format("store: cannot count records: {}", counts.error().detail));
     }
     has_count_failed_ = !counts;
+    // An operator who resolves outcomes expects the counts to follow.
+    if (is_idle() && counts && *counts && (*counts)->unknown == 0) co_return idle_count_interval;
     co_return std::clamp<Clock::duration>(100 * (finished - started), 1s, 15s);
 }
 
@@ -357,6 +394,7 @@ Task<async::NextStep> StoreSupervisor::expire_records(store::Store& store) {
         co_return reap_retry_delay;
     }
     metrics_.reaped += reaped->records;
+    if (is_idle() && reaped->records == 0 && !reaped->more) co_return idle_expiry_interval;
     const store::Reaped average{reaped->records / partitions, reaped->more};
     co_return expiry_delay(average, Clock::now() - started, interval);
 }

@@ -5,6 +5,7 @@
 #include <array>
 #include <atomic>
 #include <chrono>
+#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -19,6 +20,7 @@
 #include "store/batcher.hpp"
 #include "store/cache/response_cache.hpp"
 #include "store/citus/placement.hpp"
+#include "store/store_thread.hpp"
 
 namespace oncegate::server {
 
@@ -45,10 +47,13 @@ class StoreSupervisor {
     StoreSupervisor(const proxy::ConfigSnapshot& snapshot, proxy::ProcessContext& process,
                     idempotency::StorageBudget& storage, core::LogIdCodec& log_ids);
 
-    /// Creates the store of one worker thread, with that thread's share of the database connections.
+    /// Creates the store of one worker thread, with that thread's share of the database connections. Workers may
+    /// share a batcher, so call it for all of them in order.
     std::unique_ptr<store::Store> make_worker_store(const Executor& executor, proxy::WorkerIndex worker);
-    /// Creates a store with one connection.
-    std::unique_ptr<store::Store> make_admin_store(const Executor& executor) { return make_store(executor, {}); }
+    /// Creates a store with one connection of its own.
+    std::unique_ptr<store::Store> make_separate_store(const Executor& executor) {
+        return add_layers(make_batcher(executor, {}));
+    }
     /// Adds the periodic work to `thread` before it starts. Expiry and counting share a connection
     /// that has no other use, so they cannot delay requests or probes. Retries of the schema setup run on `blocking`.
     void start(WorkerThread& thread, async::BlockingThread& blocking);
@@ -70,7 +75,9 @@ class StoreSupervisor {
 
  private:
     Task<std::set<core::OwnerToken>> report_lost_owners(store::Store& store, core::State state);
-    std::unique_ptr<store::Store> make_store(const Executor& executor, store::BatcherLimits limits);
+    std::unique_ptr<store::Store> make_batcher(const Executor& executor, store::BatcherLimits limits);
+    std::unique_ptr<store::Store> add_layers(std::unique_ptr<store::Store> batcher);
+    bool is_idle();
     Result<void, Error> prepare_schema();
     void set_status(const Result<void, Error>& status);
     Task<void> monitor(store::Store& requests, store::Store& maintenance, async::BlockingThread& blocking);
@@ -93,6 +100,9 @@ class StoreSupervisor {
     base::CurrentKeys keys_;
     std::unique_ptr<store::Database> database_;
     std::unique_ptr<store::ResponseCache> cache_;  ///< Null if the cache is disabled.
+    std::deque<store::StoreThread> store_threads_;
+    /// Used only by is_idle().
+    idempotency::StorageBudget::Mark last_write_ = storage_.mark(base::SteadyClock::now());
     std::atomic<std::chrono::milliseconds> reap_grace_;
     std::optional<std::chrono::steady_clock::time_point> counted_at_;  ///< Used only by the periodic work.
     std::chrono::steady_clock::time_point expired_at_;                 ///< Used only by expire_records().

@@ -247,10 +247,10 @@ class PgImportTransaction final : public ImportTransaction {
     }
 
     /// While any instance runs, one of them renews the lease for expiry, which lasts 10 seconds. Another instance takes
-    /// over an expired lease within a second.
+    /// over an expired lease within four seconds.
     bool has_instances() {
         return std::ranges::max(
-                   in_each_partition("SELECT 1 FROM maintenance_leader WHERE until_ms > now_ms() - 3000")) > 0;
+                   in_each_partition("SELECT 1 FROM maintenance_leader WHERE until_ms > now_ms() - 5000")) > 0;
     }
 
  private:

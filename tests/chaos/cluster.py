@@ -97,7 +97,8 @@ class Cluster:
         if self._external_schema:
             host, port = external_address()
             stores = [Relay(port, host)]
-        proxy = Oncegate(self._directory, self._config(mode, upstream, stores), f"proxy{number}",
+        threads = 2 + number % 2  # Three workers share a batcher, and two have one each.
+        proxy = Oncegate(self._directory, self._config(mode, upstream, stores, threads), f"proxy{number}",
                          {**environment, **clock.environment}, program=program)
         proxy.port, proxy.admin_port = free_port(), free_port()  # The ports must not change across restarts.
         self._cleanup.callback(self._kill_if_running, proxy)
@@ -118,7 +119,7 @@ class Cluster:
         hosts = ",".join(f"127.0.0.1:{server.port}" for server in links or self._databases)
         return f"postgresql://postgres@{hosts}/{self._database_name}?target_session_attrs=read-write"
 
-    def _config(self, mode, upstream, stores):
+    def _config(self, mode, upstream, stores, threads):
         # The small pool makes claimed requests wait for a connection, so a paused proxy has unsent requests when it
         # resumes.
         timeouts = {"connect": "3s", "response": f"{round(plans.UPSTREAM_TIMEOUT_SECONDS * 1000)}ms"}
@@ -140,7 +141,7 @@ class Cluster:
                   for outcome in sorted(outcomes) for variant in in_flight_rules]
         if "ask" in outcomes:
             routes.append({"name": "probe", "match": {"methods": ["GET"], "path": "/probe/**"}, "upstream": "app"})
-        return {"server": {"threads": 2, "timeouts": {"drain": "2s"}},
+        return {"server": {"threads": threads, "timeouts": {"drain": "2s"}},
                 "store": {**self._store_location(stores), "timeout": "1s"},
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"], "timeouts": timeouts,
                                       "protocol": self.upstream.protocol, "pool": {"max_connections": 4}}},

@@ -16,6 +16,7 @@ foreach(name real_clients exactly_once kill takeover examples byte_exact bad_inp
         browser front_proxies
         init equivalent_requests long_work incident grpc protocol_change storage_budget system_limits awaiting_retry
         postgres_failover postgres_pgbouncer postgres_access postgres_limits postgres_batch postgres_settings
+        postgres_compression
         postgres_locks postgres_operations citus citus_failures citus_routing upstream_transactions operation_id)
   # The label postgres selects the files that can use the database in ONCEGATE_TEST_STORE_URL.
   set(labels system)

@@ -34,8 +34,8 @@ std::optional<std::string> read_admin_bind(const std::string& path, const Enviro
 /// Returns `store` with the URL that its `url_file` contains now, if it has one. An error does not contain the URL.
 Result<Store, Error> reread_url_file(Store store);
 
-/// Returns the number of worker threads for a process that can use `cpus` CPUs. Each worker needs its own PostgreSQL
-/// connection, so `threads: 0` starts no more workers than `store.connections` allows.
+/// Returns the number of worker threads for a process that can use `cpus` CPUs. With PostgreSQL, `threads: 0` starts
+/// no more workers than `store.connections`, so that no batcher lacks a connection.
 std::size_t worker_threads(const Config& config, std::size_t cpus);
 
 }  // namespace oncegate::config

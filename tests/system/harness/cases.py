@@ -33,6 +33,7 @@ PROBLEM_STATUS = {
 
 class SystemCase(unittest.TestCase):
     maxDiff = 4000
+    threads = 2
     client_protocol, upstream_protocol = PROTOCOLS.split("-")
 
     def run(self, result=None):
@@ -99,7 +100,7 @@ class SystemCase(unittest.TestCase):
         """Returns a configuration with a keyed route for POST and PATCH on `/pay/**` and a pass-through route for
         all other requests. `policy` and `sections` override the defaults as described in merge_config()."""
         idempotency = {"key": {"syntax": "any"}, "scope": ["route"], "lease": "60s", "ttl": "1h"}
-        server = {"threads": 2, "timeouts": {"drain": "2s"}}
+        server = {"threads": self.threads, "timeouts": {"drain": "2s"}}
         base = {"server": server, "store": self.store_config(),
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"]}},
                 "routes": [
@@ -175,6 +176,8 @@ def merge_config(base, overrides):
 class OnPostgres:
     """Mixin that gives each test a new database on a shared PostgreSQL server or, if ONCEGATE_TEST_STORE_URL is set, a
     new schema in that database. `schema` is the name of the current store's schema."""
+
+    threads = 3  # This many workers share a batcher, as on most servers.
 
     def setUp(self):
         super().setUp()
