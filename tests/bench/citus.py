@@ -159,7 +159,7 @@ def capacity(options, load, clients=CAPACITY_CLIENTS):
         with contextlib.ExitStack() as stack:
             stores = [stack.enter_context(Store(options, binary, workers)) for workers in (0, 1, 4)]
             server, one, four = results = interleave(options, stores, clients, load, options.quota)
-        to_server, to_one = ({"at_least": 1.5, "goal": 2}, {"at_least": 3, "goal": 3.6}) if load == "keys" else ({}, {})
+        to_server, to_one = ({"at_least": 1.7, "goal": 2}, {"at_least": 3, "goal": 3.6}) if load == "keys" else ({}, {})
         yield [Figure("rate of 4 workers / one server", ratio(four, "rate", server, "rate"), **to_server),
                Figure("rate of 4 workers / 1 worker", ratio(four, "rate", one, "rate"), **to_one),
                *(figure for store, runs in zip(stores, results) for figure in details(store.name, store, runs))]

@@ -28,10 +28,11 @@ class Redis(RedisServer):
 class NginxLua(NginxProcess):
     """Runs nginx-lua.conf in front of the port `upstream`, with the Redis server on the port `redis`."""
 
-    def __init__(self, directory, upstream, redis):
+    def __init__(self, directory, upstream, redis, workers):
         port = free_port()
         with open(CONFIG, encoding="ascii") as file:
             config = file.read()
-        for name, value in {"MODS": MODULES, "DIR": directory, "PORT": port, "UP": upstream, "REDIS": redis}.items():
+        values = {"MODS": MODULES, "DIR": directory, "PORT": port, "UP": upstream, "REDIS": redis, "WORKERS": workers}
+        for name, value in values.items():
             config = config.replace(f"@{name}@", str(value))
         super().__init__(directory, "lua", port, config)

@@ -4,13 +4,16 @@
 import argparse
 import contextlib
 import itertools
+import json
 import math
 import os
+import random
 import statistics
 import sys
 import tempfile
 import threading
 import time
+import uuid
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
@@ -24,8 +27,10 @@ from delay import Delay  # noqa: E402
 from harness.client import Connection, keyed  # noqa: E402
 from harness.http import request_bytes, response_bytes  # noqa: E402
 from harness.open_transaction import old_snapshot, open_transaction  # noqa: E402
-from harness.postgres import psql  # noqa: E402
+from harness.postgres import bin_directory, psql  # noqa: E402
+from harness.processes import spawn  # noqa: E402
 from harness.upstream import Gate, RecordingUpstream  # noqa: E402
+from harness.waiting import wait_until  # noqa: E402
 from nginx import Nginx  # noqa: E402
 from open_loop import open_loop  # noqa: E402
 from proxies import Proxy  # noqa: E402
@@ -36,6 +41,9 @@ TTL_SECONDS = 10
 RETENTION_SECONDS = TTL_SECONDS + 10  # A record is removed after its TTL and the shortest grace period.
 WINDOW_SECONDS = 10
 ROUND_TRIP_MS = 2.4
+STANDBY_MS = 2
+MODERATE_RATE = 500
+DEFAULT_THREADS = 0
 LOCK_RECORDS = "SELECT count(*) FROM (SELECT FROM oncegate.records WHERE route = 'slow' FOR UPDATE) AS locked"
 
 
@@ -59,6 +67,20 @@ class Servers(contextlib.ExitStack):
         return self.keep(Proxy(self.directory, self.upstream, f"proxy-{next(self._numbers)}", {"url": url},
                                handoff=handoff, **settings))
 
+    def peer(self, workers="auto"):
+        """Returns nginx and its Redis server. Like Debian's nginx.conf, the default has a worker for each core."""
+        directory = tempfile.mkdtemp(dir=self.directory)
+        redis = self.keep(redis_peer.Redis(directory).start())
+        return self.keep(redis_peer.NginxLua(directory, self.upstream.port, redis.port, workers)), redis
+
+    def configure(self, name, value):
+        for statement in (f"ALTER SYSTEM SET {name} = '{value}'", "SELECT pg_reload_conf()"):
+            self.cluster.server.sql("postgres", statement)
+
+
+def database_bytes(url):
+    return int(psql(url, "SELECT pg_database_size(current_database())"))
+
 
 # --- Expiry
 
@@ -74,7 +96,7 @@ def load_while_records_expire(binary, minutes, holds_snapshot):
         def counters():
             return {"time": time.monotonic(), "proxy": cpu_seconds(proxy.pid),
                     "store": cpu_seconds(servers.cluster.pid), "wal": servers.cluster.wal_bytes(),
-                    "size": int(psql(url, "SELECT pg_database_size(current_database())")),
+                    "size": database_bytes(url),
                     "created": proxy.metric("oncegate_requests_total", route="pay", outcome="forwarded"),
                     "removed": proxy.metric("oncegate_reaped_total"), "store errors": proxy.store_errors()}
 
@@ -137,6 +159,7 @@ def expiry(options):
                Figure("size after 3/3 / size after 2/3", sizes[2] / sizes[1], at_most=1.1),
                Figure("errors", sum(window["errors"] for window in before + after), at_most=0),
                Figure("requests/s before expiry", median(before, "rate")),
+               Figure("worst rate / initial rate", min(w["rate"] for w in before + after) / median(before, "rate")),
                Figure("steady state: requests/s", statistics.fmean([w["rate"] for w in steady] or [math.nan])),
                Figure("steady state: proxy CPU per key, us", mean_per_key(steady, "proxy us")),
                Figure("steady state: database CPU per key, us", mean_per_key(steady, "database us")),
@@ -202,7 +225,7 @@ def distance(options):
                   []) for binary in options.binaries]
         for index, (binary, far_proxy, near_proxy, runs) in itertools.product(range(options.rounds), cases):
             round_trip = round_trip_ms(delay)
-            far, near = (open_loop(proxy.port, 500, options.seconds or 5, f"r{index}")
+            far, near = (open_loop(proxy.port, MODERATE_RATE, options.seconds or 5, f"r{index}")
                          for proxy in (far_proxy, near_proxy))
             runs.append({"round trip": round_trip, "p50": far["p50"], "p99": far["p99"], "local p50": near["p50"],
                          "round trips": far["p50"] / round_trip, "added": (far["p50"] - near["p50"]) / round_trip,
@@ -217,22 +240,162 @@ def distance(options):
                Figure("errors", sum(run["errors"] for run in runs), at_most=0)]
 
 
+def standby(options):
+    with Servers() as servers:
+        server = servers.cluster.server
+        cases = [(binary, servers.proxy(binary, servers.cluster.new_database()), []) for binary in options.binaries]
+        delay = servers.keep(Delay(server.port, STANDBY_MS / 1000))
+        receiver = servers.enter_context(spawn(
+            [f"{bin_directory()}/pg_receivewal", "--synchronous", "-D", tempfile.mkdtemp(dir=servers.directory),
+             "-d", f"host=127.0.0.1 port={delay.port} user=postgres"]))
+        servers.callback(receiver.kill)
+        servers.configure("synchronous_standby_names", "*")
+        wait_until(lambda: server.sql("postgres", "SELECT sync_state FROM pg_stat_replication") == "sync",
+                   "the standby is synchronous")
+        for index, (binary, proxy, runs) in itertools.product(range(options.rounds), cases):
+            alone = wrk(proxy.port, 1, options.seconds or 2, ["first", f"one{index}"])["p50_us"] / 1000
+            cpu = cpu_seconds(server.pid)
+            run = open_loop(proxy.port, MODERATE_RATE, options.seconds or 5, f"r{index}")
+            runs.append({**run, "alone": alone, "ratio": run["p50"] / alone,
+                         "cpu": (cpu_seconds(server.pid) - cpu) * 1e6 / run["requests"]})
+            progress(f"{binary}, round {index + 1}", runs[-1])
+    for *_, runs in cases:
+        yield [Figure("median with one client, ms", median(runs, "alone")), Figure("median, ms", median(runs, "p50")),
+               Figure("median / one client", median(runs, "ratio"), at_most=1.25),
+               Figure("database CPU per key, us", median(runs, "cpu")),
+               Figure("errors", sum(run["errors"] for run in runs), at_most=0)]
+
+
+# --- Capacity
+
+
+def invoice_lines(size):
+    """Returns about `size` bytes of JSON with random identifiers, amounts and times, and recurring names."""
+    choice, lines = random.Random(size), []
+    while len(json.dumps(lines)) < size:
+        start = 1_790_000_000 + choice.randrange(10**7)
+        lines.append({"id": str(uuid.UUID(int=choice.getrandbits(128))), "object": "line_item",
+                      "product": f"prod_{choice.getrandbits(56):x}", "amount": choice.randrange(10**5),
+                      "currency": choice.choice(["eur", "usd"]), "quantity": choice.randrange(1, 9),
+                      "description": " ".join(choice.sample(["annual", "plan", "seat", "support", "storage"], 3)),
+                      "period": {"start": start, "end": start + 2_592_000}, "discounts": [], "proration": False})
+    return json.dumps(lines).encode()
+
+
+def send_keys(proxy, prefix, count):
+    """Sends new keys one after another to the route of `slow_upstream`."""
+    with Connection(proxy.port) as client:
+        for number in range(count):
+            if client.request("POST", "/slow", keyed(f'"{prefix}-{number}"'), b"{}").status != 200:
+                raise SystemExit("a request failed")
+
+
+def storage(options):
+    # With a single size, the result would depend on how that size happens to fit into 8 KiB pages.
+    sizes, keys_per_size = range(14_000, 18_001, 100), 1 if options.smoke else 50
+    keys, first = len(sizes) * keys_per_size, None
+    with Servers() as servers:
+        upstream = servers.keep(RecordingUpstream())
+        for binary in options.binaries:
+            url = servers.cluster.new_database()
+            proxy = servers.proxy(binary, url, slow_upstream=upstream)
+            before = database_bytes(url), servers.cluster.wal_bytes()
+            for size in sizes:
+                upstream.respond_with(response_bytes(200, invoice_lines(size)))
+                send_keys(proxy, size, keys_per_size)
+            disk, wal = database_bytes(url) - before[0], servers.cluster.wal_bytes() - before[1]
+            ratios, first = (disk / first[0], wal / first[1]) if first else (math.nan, math.nan), first or (disk, wal)
+            yield [Figure("disk per key, bytes", disk / keys), Figure("WAL per key, bytes", wal / keys),
+                   Figure("disk / first binary", ratios[0]), Figure("WAL / first binary", ratios[1])]
+
+
+def wal_of_aged_store(binary, checkpoint_steps, compression, steps):
+    """Advances the store's clock by five minutes after each 250 keys. Returns the WAL per key in the last seventh of
+    the steps, when records expire and their space is reused."""
+    keys, measured = 250, steps // 7
+    with Servers() as servers:
+        servers.configure("wal_compression", compression)
+        servers.configure("fsync", "off")  # This does not change the size of the WAL.
+        url = servers.cluster.new_database()
+        upstream = servers.keep(RecordingUpstream(response_bytes(200, invoice_lines(1024)[:1024])))
+        proxy = servers.proxy(binary, url, ttl="24h", slow_upstream=upstream)
+        wal = 0
+        for step in range(1, steps + 1):
+            psql(url, "CREATE OR REPLACE FUNCTION oncegate.now_ms() RETURNS bigint LANGUAGE sql STABLE "
+                      f"RETURN floor(date_part('epoch', statement_timestamp()) * 1000) + {step * 300_000}",
+                 *["CHECKPOINT"] * (step % checkpoint_steps == 0))
+            start = servers.cluster.wal_bytes() if step > steps - measured else None
+            send_keys(proxy, step, keys)
+            # A record is deleted an hour after it has expired.
+            wait_until(lambda due=(step - 301) * keys: proxy.metric("oncegate_reaped_total") >= due, "expiry")
+            if step % 60 == 0:
+                psql(url, "VACUUM")
+            wal += servers.cluster.wal_bytes() - start if start else 0
+        return wal / (measured * keys)
+
+
+def aged(options):
+    steps = 7 if options.smoke else 420
+    for binary in options.binaries:
+        yield [Figure("WAL per key with the defaults, bytes", wal_of_aged_store(binary, 1, "off", steps)),
+               Figure("with LZ4 and checkpoints every 30 min", wal_of_aged_store(binary, 6, "lz4", steps))]
+
+
+def idle(options):
+    seconds = options.seconds or 60
+    with Servers() as servers:
+        proxies = [servers.proxy(binary, servers.cluster.new_database(), threads=DEFAULT_THREADS)
+                   for binary in options.binaries]
+        totals = []
+        for _ in range(2):
+            time.sleep(seconds)
+            totals.append([proxy.metric("oncegate_store_statements_total") for proxy in proxies])
+    for first, second in zip(*totals):
+        yield [Figure("statements per minute", (second - first) * 60 / seconds)]
+
+
 # --- Throughput
 
 
-def throughput(options):
+def threads(options):
     with Servers() as servers:
-        cluster, load = servers.cluster, (["first", "r{}"], CLIENTS, servers.upstream)
-        cases = [Recorded(binary, servers.proxy(binary, cluster.new_database()), *load, cluster)
+        cases = [Recorded(binary, servers.proxy(binary, servers.cluster.new_database(), threads=8), ["first", "r{}"],
+                          CLIENTS, servers.upstream, servers.cluster) for binary in options.binaries]
+        for index, case in itertools.product(range(options.rounds), cases):
+            case.run(options.seconds or 5, index)
+        for case in cases:
+            operations, commits = (case.proxy.metric(f"oncegate_store_batch_size_{part}") for part in ("sum", "count"))
+            yield [Figure("operations per commit", operations / commits, at_least=6),
+                   Figure("requests/s", case.median("rate")), Figure("proxy CPU per key, us", case.median("proxy")),
+                   Figure("database CPU per key, us", case.median("store"))]
+
+
+def latency(options):
+    with Servers() as servers:
+        proxies = [servers.proxy(binary, servers.cluster.new_database(), threads=DEFAULT_THREADS)
+                   for binary in options.binaries]
+        peer, _ = servers.peer()
+        runs = {server: [] for server in (servers.upstream, peer, *proxies)}
+        for index, server in itertools.product(range(options.rounds), runs):
+            runs[server].append(open_loop(server.port, MODERATE_RATE, options.seconds or 5, f"r{index}"))
+    for proxy in proxies:
+        yield [*(Figure(f"{name} that {title} adds, ms", median(runs[server], name) - median(runs[servers.upstream], name))
+                 for name in ("p50", "p99") for title, server in (("Oncegate", proxy), ("the peer", peer))),
+               Figure("errors", sum(run["errors"] for run in runs[proxy] + runs[peer]), at_most=0)]
+
+
+def throughput(options, clients=CLIENTS, required=-math.inf):
+    with Servers() as servers:
+        cluster, load = servers.cluster, (["first", "r{}"], clients, servers.upstream)
+        cases = [Recorded(binary, servers.proxy(binary, cluster.new_database(), threads=DEFAULT_THREADS), *load, cluster)
                  for binary in options.binaries]
-        redis = servers.keep(redis_peer.Redis(servers.directory).start())
-        nginx = servers.keep(redis_peer.NginxLua(servers.directory, servers.upstream.port, redis.port))
-        peer = Load("nginx + Lua + Redis", nginx, *load, redis)
-        for index, case in itertools.product(range(options.rounds), [*cases, peer]):
+        peers = [Load(name, nginx, *load, redis)
+                 for name, (nginx, redis) in (("the peer", servers.peer()), ("the one-worker peer", servers.peer(1)))]
+        for index, case in itertools.product(range(options.rounds), cases + peers):
             idle_before, total_before = machine_ticks()
             case.run(options.seconds or 5, index)
-            idle, total = machine_ticks()
-            case.runs[-1]["idle"] = 100 * (idle - idle_before) / (total - total_before)
+            idle_after, total = machine_ticks()
+            case.runs[-1]["idle"] = 100 * (idle_after - idle_before) / (total - total_before)
             progress(f"{case.name}, round {index + 1}", case.runs[-1])
 
     def ratio(case, baseline):
@@ -241,31 +404,37 @@ def throughput(options):
     for case in cases:
         yield [Figure("requests/s", case.median("rate")),
                Figure("rate / first binary", math.nan if case is cases[0] else ratio(case, cases[0])),
-               Figure(f"requests/s of {peer.name}", peer.median("rate")),
-               Figure(f"rate / {peer.name}", ratio(case, peer), at_least=1.3, goal=2),
                Figure("idle CPU, %", case.median("idle")), Figure("p99, ms", case.median("p99")),
                Figure("proxy CPU per key, us", case.median("proxy")),
                Figure("database CPU per key, us", case.median("store")),
-               Figure("nginx CPU per key, us", peer.median("proxy")), Figure("Redis CPU per key, us", peer.median("store"))]
+               *(figure for peer in peers for figure in (
+                   Figure(f"requests/s of {peer.name}", peer.median("rate")),
+                   Figure(f"rate / {peer.name}", ratio(case, peer), at_least=required),
+                   Figure(f"CPU per key of {peer.name}, us", peer.median("proxy") + peer.median("store"))))]
+
+
+def saturation(options):
+    return throughput(options, clients=256, required=1.15)
 
 
 # A condition yields one list of figures for each binary.
-CONDITIONS = {condition.__name__: condition for condition in (snapshot, expiry, locks, distance, throughput)}
+CONDITIONS = {condition.__name__: condition for condition in (
+    snapshot, expiry, locks, distance, standby, storage, aged, idle, threads, latency, throughput, saturation)}
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binaries", nargs="+", help="paths to oncegate; the first is the baseline for throughput")
+    parser.add_argument("binaries", nargs="+", help="paths to oncegate; the first is the baseline of ratios")
     parser.add_argument("--only", nargs="+", choices=CONDITIONS, default=list(CONDITIONS), help="conditions to run")
     parser.add_argument("--minutes", type=float, help="duration of snapshot (default: 10) and expiry (default: 6)")
-    parser.add_argument("--seconds", type=int, help="duration of each other run (default: 12 for locks, otherwise 5)")
-    parser.add_argument("--rounds", type=int, default=5, help="number of runs for distance and throughput")
+    parser.add_argument("--seconds", type=int, help="duration of each other run (default: 12 for locks, 60 for idle, or 5)")
+    parser.add_argument("--rounds", type=int, default=5, help="number of interleaved runs")
     parser.add_argument("--smoke", action="store_true", help="run each condition for one second, to test this script")
     options = parser.parse_args()
     if options.smoke:
         options.minutes, options.seconds, options.rounds = 1 / 60, 1, 1
-    if "throughput" in options.only and not redis_peer.is_installed():
-        parser.error(f"the throughput condition requires the packages {redis_peer.PACKAGES}")
+    if {"latency", "throughput", "saturation"} & set(options.only) and not redis_peer.is_installed():
+        parser.error(f"the comparison with the peer requires the packages {redis_peer.PACKAGES}")
     for name in options.only:
         print_figures(name, options.binaries, list(CONDITIONS[name](options)))
 

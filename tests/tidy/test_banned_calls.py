@@ -44,7 +44,7 @@ PYTHON_SLEEP = re.compile(r"\btime\.sleep\(")
 # load generators and relays that keep a rate.
 PYTHON_SLEEP_ALLOWED = re.compile(
     r"tests/(system|store|support)/(.*/)?wait\w*\.py$|tests/system/apps/ledger\.py$"
-    r"|tests/bench/(instructions|attackers|hostile|blocking_app)\.py$|tests/system/harness/slow_link\.py$")
+    r"|tests/bench/(instructions|attackers|hostile|blocking_app|shared_database)\.py$|tests/system/harness/slow_link\.py$")
 
 
 def cpp_findings(path: str, source: str) -> list[Finding]:
