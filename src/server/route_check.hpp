@@ -1,6 +1,6 @@
 #pragma once
 // Compares the configured routes with the settings that the store has for each route ID, and refuses a change after
-// which a retry would not find its record. See "Route settings" in ARCHITECTURE.md.
+// which a retry would not find its record. See "Route settings" in server/README.md.
 
 #include <functional>
 #include <map>
