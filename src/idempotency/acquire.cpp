@@ -248,11 +248,13 @@ class Acquisition {
         return ready(Replayed{record});
     }
 
-    Task<Step> on(core::Reject action, const OwnRecord&) { return ready(reject(action.kind)); }
+    Task<Step> on(core::Reject action, const OwnRecord& record) {
+        return ready(keyed_.rejection(action.kind, &*record));
+    }
 
     Task<Step> on(core::Accept, OwnRecord record) {
         const auto deliver = co_await prepare_resend(request_, engine_.store, id_, *record);
-        if (!deliver) co_return reject(deliver.error());
+        if (!deliver) co_return keyed_.rejection(deliver.error(), &*record);
         if (!*deliver) co_return Acknowledged();
         co_return co_await claim_unknown(record, request_.info.tracing.span);
     }

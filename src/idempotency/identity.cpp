@@ -7,6 +7,7 @@
 #include "core/key/content.hpp"
 #include "core/key/key.hpp"
 #include "core/policy/grpc.hpp"
+#include "core/record/retry_schedule.hpp"
 #include "core/record/summary.hpp"
 #include "http/content_coding.hpp"
 #include "http/field_values.hpp"
@@ -260,7 +261,7 @@ http::RequestHead KeyedRequest::upstream_head() const {
     return head;
 }
 
-proxy::Rejection KeyedRequest::rejection(core::ProblemKind kind) const {
+proxy::Rejection KeyedRequest::rejection(core::ProblemKind kind, const core::Record* record) const {
     using core::ProblemKind;
     auto error = proxy::rejection(kind);
     if (identity.is_content && kind != ProblemKind::store_unavailable)
@@ -268,8 +269,8 @@ proxy::Rejection KeyedRequest::rejection(core::ProblemKind kind) const {
             "This request was not forwarded, because it repeats a recent one whose response is not available. "
             "Check whether that request took effect before you send it again.";
     if (kind != ProblemKind::in_flight && kind != ProblemKind::outcome_unknown) return error;
-    const bool held =
-        kind == ProblemKind::outcome_unknown && request.route.policy->unknown_outcome == core::UnknownOutcome::hold;
+    const bool held = kind == ProblemKind::outcome_unknown && record != nullptr &&
+                      core::sends_once(*request.route.policy, record->fingerprint);
     error.problem.retry_after = held ? core::held_retry_after : core::InFlightRule::retry_after;
     return error;
 }

@@ -47,8 +47,9 @@ struct KeyedRequest {
 
     /// Returns the head to send to the upstream, without the headers that depend on the attempt.
     http::RequestHead upstream_head() const;
-    /// Returns the error for a request that its key's record prevents, with the Retry-After of the policy.
-    proxy::Rejection rejection(core::ProblemKind kind) const;
+    /// Returns the error for a request that its key's record prevents, with the Retry-After of the policy. The delay
+    /// is longer if `record` has an unknown outcome that only an operator can settle.
+    proxy::Rejection rejection(core::ProblemKind kind, const core::Record* record = nullptr) const;
 };
 
 /// Reads the key, the scope and the body of a request, and computes its record ID, `key_hash` and fingerprint. Returns

@@ -35,7 +35,9 @@ class OperationId(ProxyCommandCase):
         before.stop()
         proxy = self.start(*self.to, "--receipts", "/orders")
         self.assert_replay_of(first, proxy.order("completed"))
-        self.assert_problem(proxy.order("unknown"), "outcome-unknown")
+        held = proxy.order("unknown")
+        self.assert_problem(held, "outcome-unknown")
+        self.assertEqual(held.all("Retry-After"), ["30"])
         self.assertEqual(self.app.hits(), 2)
 
     def test_a_new_store_gives_the_same_id_only_to_the_same_request_and_caller(self):

@@ -50,7 +50,7 @@ proxy::Rejection Comparison::rejection(const core::Mismatch& mismatch, const cor
         return proxy::rejection(kind,
                                 "The idempotency key was already used, and the body of this request cannot be compared "
                                 "with the original. The request was not forwarded. Retry without compression.");
-    if (kind != ProblemKind::key_reused) return keyed_.rejection(kind);
+    if (kind != ProblemKind::key_reused) return keyed_.rejection(kind, &record);
     if (core::differs_in_spelling(record.fingerprint, fingerprint()))
         return proxy::rejection(ProblemKind::bad_request,
                                 "The idempotency key was first used with another spelling of this path. This request "
