@@ -4,6 +4,7 @@
 
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::observe {
 
@@ -38,16 +39,31 @@ bool is_literal(std::string_view segment) {
     return true;
 }
 
+/// Returns true for a Protocol Buffers name, such as "etcdserverpb.KV", in a gRPC or gRPC-Web call.
+bool is_grpc_name(std::string_view segment, const http::Fields& fields) {
+    const auto is_name_char = [](char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_' || c == '.'; };
+    return !segment.empty() && base::is_alpha(segment[0]) && std::ranges::all_of(segment, is_name_char) &&
+           fields.find("Content-Type").value_or("").starts_with("application/grpc");
+}
+
 }  // namespace
 
-std::string endpoint_name(std::string_view method, std::string_view path) {
+bool is_write(std::string_view method) {
+    return !http::is_safe_method(method) && method != "PRI" && method != "PROPFIND" && method != "QUERY" &&
+           method != "REPORT" && method != "SEARCH";
+}
+
+std::string endpoint_name(std::string_view method, std::string_view path, const http::Fields& fields) {
     if (method.size() > 16 || !path.starts_with('/')) return {};
     std::string name(method);
     name += ' ';
     while (base::consume(path, '/')) {
         const auto segment = base::take_while(path, [](char c) { return c != '/'; });
         name += '/';
-        name += is_literal(segment) ? segment : "{id}";
+        // The service and the method are the last two segments. A gateway's prefix can contain an identifier.
+        const bool is_kept =
+            is_literal(segment) || (is_grpc_name(segment, fields) && std::ranges::count(path, '/') < 2);
+        name += is_kept ? segment : "{id}";
         if (name.size() > 200) return {};
     }
     return name;

@@ -6,11 +6,18 @@
 #include <string>
 #include <string_view>
 
+#include "http/message.hpp"
+
 namespace oncegate::observe {
+
+/// Returns false if the IANA HTTP Method Registry lists `method` as safe. Only the report uses this list. Resending and
+/// deduplication depend on the shorter one of http::is_safe_method().
+bool is_write(std::string_view method);
 
 /// Returns the method and the path template, such as "POST /orders/{id}/refunds". Every segment that does not read as
 /// words becomes `{id}`, so the result is printable ASCII. Returns an empty string for an overlong method or template.
-std::string endpoint_name(std::string_view method, std::string_view path);
+/// If `fields` declare gRPC or gRPC-Web, the names of the service and its method are kept.
+std::string endpoint_name(std::string_view method, std::string_view path, const http::Fields& fields = {});
 
 /// What had happened to a write when it was repeated.
 enum class Cause : std::uint8_t { disconnected, timed_out, failed, running, succeeded };

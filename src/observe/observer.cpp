@@ -74,7 +74,7 @@ std::int64_t steady_ms() { return base::SteadyClock::coarse_now().time_since_epo
 Observer::Observer(WriteTable& table, const config::Route& route, const http::RequestHead& head,
                    telemetry::RequestInfo& info, telemetry::Metrics::Route& metrics)
     : table_(table), route_(route), head_(head), info_(info), metrics_(metrics) {
-    write_.endpoint = endpoint_name(head.method, http::split_target(head.target).path);
+    write_.endpoint = endpoint_name(head.method, http::split_target(head.target).path, head.fields);
 }
 
 void Observer::on_identity(std::string_view key, bool is_content, const core::Sender& sender,
@@ -115,7 +115,7 @@ void Observer::count_would_be(telemetry::Outcome outcome) {
 }
 
 void Observer::on_passthrough(const core::ScopeSource& source, const http::Peer& peer) {
-    if (write_.key != 0 || write_.is_content) return;
+    if (write_.key != 0 || write_.is_content || !is_write(head_.method)) return;
     write_.key = hash_key_header(head_.fields);
     const auto* policy = route_.policy && write_.key == 0 ? &*route_.policy : &dedupe_policy();
     auto scope = core::read_scope(policy->scope, source);
@@ -153,6 +153,7 @@ void Observer::on_end(int status) {
             policy().record.unknown_statuses.contains(status) && policy().unknown_outcome == core::UnknownOutcome::hold;
         table_.end_key(*first_use_);
     }
+    if (!is_write(head_.method)) return;
     if (write_.cause || write_.is_content) {
         write_.user_agent = example_value(head_.fields.find("User-Agent").value_or(""));
         write_.request_id = example_value(head_.fields.find("X-Request-Id").value_or(info_.tracing.span.trace()));
@@ -172,6 +173,7 @@ void Observer::add_sender(const core::Sender& sender) {
 }
 
 void Observer::begin(const base::Digest& digest) {
+    if (!is_write(head_.method)) return;
     write_.content = std::max<std::uint64_t>(1, hash_ ^ boost::endian::load_big_u64(digest.data()));
     write_.start_ms = steady_ms();
     table_.begin(write_, policy().key.content_window.count());

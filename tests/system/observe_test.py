@@ -86,6 +86,20 @@ class Transparency(ReportCase):
 
 
 class Report(ReportCase):
+    def test_registered_safe_methods_are_not_writes(self):
+        self.begin("--observe")
+        for method in ("PROPFIND", "QUERY", "REPORT", "SEARCH", "PROPPATCH"):
+            self.assertEqual(self.write(method=method, times=2).status, 201)
+        self.assert_total(writes=2, repeats=1)
+
+    def test_grpc_names_are_not_identifiers(self):
+        self.begin("--observe")
+        self.write("/etcdserverpb.KV/Put", [("Content-Type", "application/grpc")])
+        self.write("/t42/s3.IAM/GetACL", [("Content-Type", "application/grpc-web+proto")])
+        self.write("/ann.B42/Put")
+        self.assertCountEqual([row["endpoint"] for row in self.report()["endpoints"]],
+                              ["POST /etcdserverpb.KV/Put", "POST /{id}/s3.IAM/GetACL", "POST /{id}/Put"])
+
     def test_cause_is_the_result_of_the_first_request(self):
         self.begin("--observe")
         for status in 201, 500, 504:
