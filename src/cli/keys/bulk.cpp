@@ -70,8 +70,8 @@ std::string shell_argument(std::string_view text) {
 }
 
 /// Returns the command line that has the same effect as `options`.
-std::string bulk_command(const KeysOptions& options, BulkAction action) {
-    auto command = fmt::format("oncegate keys {}", action_name(action));
+std::string keys_command(const KeysOptions& options, std::string_view subcommand) {
+    auto command = fmt::format("oncegate keys {}", subcommand);
     const auto add = [&](std::string_view option, std::string_view value) {
         if (!value.empty()) command += fmt::format(" {} {}", option, shell_argument(value));
     };
@@ -102,7 +102,7 @@ std::string confirming_command(KeysOptions options, const json::array& preview, 
     options.filter.until = admin::format_time(admin::parse_time(*times.rbegin()).value_or(0) + 1);
     options.dry_run = false;
     options.confirm = confirmation_value(preview, action);
-    return bulk_command(options, action);
+    return keys_command(options, action_name(action));
 }
 
 /// Returns the command that previews the release of a group. `options` supplies the labels and the request ID.
@@ -113,7 +113,13 @@ std::string incident_command(KeysOptions options, const json::object& filter) {
     options.filter.since = string_at(filter, "since");
     options.filter.until = string_at(filter, "until");
     options.dry_run = true;
-    return bulk_command(options, BulkAction::release);
+    return keys_command(options, "release");
+}
+
+/// Returns the command that resolves one record, with placeholders in capitals.
+std::string resolve_command(KeysOptions options) {
+    options.filter = {};
+    return keys_command(options, "resolve REFERENCE --status STATUS --body BODY --reason REASON");
 }
 
 void print_preview(std::ostream& out, const json::array& preview) {
@@ -242,9 +248,12 @@ void print_incidents(const AdminClient& admin, const KeysOptions& options) {
         std::cerr << "\nUnknown outcomes by cause and period. These requests may have executed.\n";
         for (std::size_t i = 0; i < std::min(incidents.size(), max_shown); ++i) {
             const auto& incident = incidents[i].as_object();
-            std::cerr << fmt::format("\n{}\n  {}\n  {}\n", string_at(incident, "summary"),
-                                     string_at(incident, "remedy"),
-                                     incident_command(options, incident.at("filter").as_object()));
+            std::cerr << fmt::format(
+                "\n{}\n  {}\n"
+                "  For each request that executed, record its response:\n    {}\n"
+                "  If none of the others executed, let their retries execute:\n    {}\n",
+                string_at(incident, "summary"), string_at(incident, "remedy"), resolve_command(options),
+                incident_command(options, incident.at("filter").as_object()));
         }
         if (incidents.size() > max_shown)
             std::cerr << fmt::format("\nThese are the {} largest of {} groups.\n", max_shown, incidents.size());
