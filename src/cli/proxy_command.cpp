@@ -545,7 +545,8 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
         ->delimiter(',')
         ->allow_extra_args(false);
     add(dedupe_flag, options->dedupe, "PATH",
-        "Path on which equal POST requests without a key execute once (repeatable or comma-separated); list a path "
+        "Experimental: path on which equal POST requests without a key execute once (repeatable or comma-separated); "
+        "list a path "
         "only if the request alone describes the operation")
         ->delimiter(',')
         ->allow_extra_args(false);

@@ -156,10 +156,10 @@ constexpr Setting<KeyRule> key_settings[] = {
     {"ignore_uuid_case", member<&KeyRule::ignore_uuid_case>(), boolean, "Compares UUID keys case-insensitively."},
     {"content_paths", member<&KeyRule::content_paths, read_content_paths, show_content_paths>(),
      list_of(text_value(), "list of path patterns"), described("the route's path"),
-     "The paths on which the key source `content` identifies requests that have no key."},
+     "The paths on which the experimental key source `content` identifies requests that have no key."},
     {"content_window", member<&KeyRule::content_window, nullptr, show_content_window>(),
      duration(std::chrono::seconds(1), std::chrono::hours(1)), described("`10s`"),
-     "How long after a request has completed the key source `content` treats an equal request as a copy."},
+     "How long after a request has completed the experimental key source `content` treats an equal request as a copy."},
 };
 
 /// Describes one kind of entry in the `scope` or `fingerprint.include` list. An entry has the form

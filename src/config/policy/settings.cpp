@@ -131,7 +131,8 @@ constexpr ValueType probe_statuses = single_or_list(status_type, "status or stat
 
 constexpr Setting<AskRule> ask_settings[] = {
     {"get", member<&AskRule::get>(), text_value("URL path with optional query", probe_path), required,
-     "The upstream URL that Oncegate requests with `GET` to find out whether an earlier request executed."},
+     "The upstream URL that Oncegate requests with `GET` to find out whether an earlier request executed (a lookup by "
+     "label is experimental)."},
     {"result", member<&AskRule::result>(), text_value("JSON pointer", result_pointer), none,
      "The place of the requested value in a response that is a list, such as `/results/*/order_id`."},
     {"release_if_empty", member<&AskRule::release_if_empty>(), boolean,
