@@ -1,6 +1,7 @@
 // Serves the web console, a client of the admin API whose files (console/) are embedded in the binary. The files
 // contain no record data and need no authentication. The console's API calls need the admin token, if one is set.
 
+#include <algorithm>
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
 #include <string>
@@ -9,6 +10,7 @@
 #include "admin/endpoints.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
+#include "base/text/ascii.hpp"
 
 namespace oncegate::admin {
 
@@ -25,6 +27,34 @@ constexpr std::string_view content_security_policy =
 Response file_response(std::string_view type, std::string_view body) {
     const http::Fields fields{{"Content-Security-Policy", content_security_policy}, {"Referrer-Policy", "no-referrer"}};
     return {200, std::string(type), std::string(body), fields};
+}
+
+constexpr std::size_t max_listed_requests = 100;
+
+Result<telemetry::RequestFilter, Response> read_request_filter(const http::RequestHead& head) {
+    telemetry::RequestFilter filter;
+    for (const auto& [name, value] : query_parameters(head)) {
+        if (name == "path") {
+            filter.path = value;
+        } else if (name == "status") {
+            const bool is_class = value.size() == 3 && base::iequals(value.substr(1), "xx");
+            const auto status = base::parse_integer<std::uint16_t>(is_class ? value.substr(0, 1) + "00" : value);
+            if (!status || *status > 999)
+                return problem(400,
+                               "The status must be a code such as 413, a class such as 5xx, or 0 for no response.");
+            filter.min_status = *status;
+            filter.max_status = *status + (is_class ? 99 : 0);
+        } else if (name == "outcome") {
+            const auto& names = telemetry::outcome_names;
+            const auto index = std::ranges::find(names, std::string_view(value)) - names.begin();
+            if (index == std::ssize(names))
+                return problem(400, "The outcome must be one of those in the access log, such as \"rejected\".");
+            filter.outcome = static_cast<telemetry::Outcome>(index);
+        } else {
+            return problem(400, "The only parameters are path, status and outcome.");
+        }
+    }
+    return filter;
 }
 
 }  // namespace
@@ -57,7 +87,7 @@ json::array events_json(const std::vector<telemetry::RecentRequest>& requests) {
                                       {"attempt", event.attempt},
                                       {"replayed", event.replayed}});
         if (!event.differing_credential.empty()) events.back().as_object()["credential"] = event.differing_credential;
-        if (!event.rejection.empty()) events.back().as_object()["detail"] = event.rejection;
+        if (!event.rejection.empty()) events.back().as_object()["detail"] = as_utf8(event.rejection);
     }
     return events;
 }
@@ -67,6 +97,13 @@ Task<Response> show_events(const Request& request) {
     if (id.has_error()) co_return id.error();
     auto events = events_json(request.services.recent.find(request.services.log_ids.encode_record(*id)));
     co_return json_response(json::object{{"events", std::move(events)}});
+}
+
+Task<Response> list_requests(const Request& request) {
+    const auto filter = read_request_filter(request.head);
+    if (filter.has_error()) co_return filter.error();
+    auto requests = events_json(request.services.recent.latest(max_listed_requests, *filter));
+    co_return json_response(json::object{{"requests", std::move(requests)}});
 }
 
 }  // namespace oncegate::admin

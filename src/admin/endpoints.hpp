@@ -31,6 +31,8 @@ Task<Response> show_console(const Request& request);
 boost::json::array events_json(const std::vector<telemetry::RecentRequest>& requests);
 /// Returns the recent requests that this process handled for a record. See telemetry::RecentRequests.
 Task<Response> show_events(const Request& request);
+/// Returns the recent requests of this process that match the parameters `path`, `status` and `outcome`.
+Task<Response> list_requests(const Request& request);
 
 // report.cpp
 

@@ -172,7 +172,7 @@ json::object overview_json(const Services& services, std::size_t stride) {
         out["upstreams"] = upstream_health_json(view);
     });
     out["window"] = interval_json(samples.front(), samples.back());
-    out["requests"] = events_json(services.recent.latest(50));
+    out["requests"] = events_json(services.recent.latest(50, {.requires_key = true}));
     out["rejections"] = events_json(services.recent.rejections());
     const auto writes = services.writes.figures().total;
     out["keyless_repeats"] = writes.forwarded - writes.new_key;

@@ -58,6 +58,7 @@ constexpr std::array endpoints{
     Endpoint{"GET", "/console", Access::anyone, show_console},
     Endpoint{"GET", "/console/{}", Access::anyone, show_console},
     Endpoint{"GET", "/v1/overview", Access::operators, show_overview},
+    Endpoint{"GET", "/v1/requests", Access::operators, list_requests},
     Endpoint{"GET", "/v1/report", Access::operators, show_report},
 
     Endpoint{"GET", "/v1/incidents", Access::operators, list_incidents},

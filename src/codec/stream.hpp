@@ -97,10 +97,18 @@ struct PeerInfo {
     const net::PeerCertificate* certificate = nullptr;  ///< The verified client certificate, if there is one.
 };
 
+/// The method and target of an invalid request, for diagnostics only. Each can be empty, truncated or arbitrary bytes.
+struct RequestLine {
+    std::string_view method;
+    std::string_view target;
+};
+
 /// A received request. The first read() sends 100 Continue if the client expects it (RFC 9110, section 10.1.1).
 class ServerStream : public Stream {
  public:
     virtual const http::RequestHead& request() const = 0;
+    /// Returns the start of the head that was discarded. Call it only if request() is empty.
+    virtual RequestLine discarded_line() const { return {}; }
     virtual PeerInfo peer() const = 0;
 
     /// Sends a 1xx response other than 101. Does nothing for an HTTP/1.0 client or for a duplicate 100 Continue.
@@ -150,6 +158,8 @@ class RequestHandler {
     /// Sends the error response for a request that cannot be served. `stream.request()` is empty unless the error
     /// concerns only the length of the body. The connection closes afterwards.
     virtual Task<void> reject(ServerStream& stream, StreamError error) = 0;
+    /// Reports that an HTTP/2 stream or connection was refused without a response, a handle() or a reject().
+    virtual void on_refused(RequestLine /*line*/, std::string_view /*reason*/) {}
 };
 
 /// Enforces a minimum transfer rate for a body by shortening its idle timeout. Waiting for the sender increases the

@@ -55,6 +55,7 @@ Task<void> execute(const KeyedRequest& keyed, Attempt& attempt, Exchange& exchan
 
     if (auto* relay = exchange.relay()) {
         // The client must not receive a complete response that differs from the recorded one.
+        if (finished.is_replaced) request.info.rejection = "The response was aborted because another one was recorded.";
         auto ending = finished.is_replaced ? relay->abort() : relay->finish();
         co_return co_await std::move(ending);
     }

@@ -50,6 +50,7 @@ Task<void> ResponseRelay::push(std::string_view data, WhenFull when_full) {
             request_.warn("slow client on route",
                           "client disconnected because there is no space to buffer its response; check "
                           "server.limits.spool and TMPDIR");
+            request_.info.rejection = "The client read too slowly, and there was no space to buffer its response.";
             request_.client.stream().reset();
             break;
         }
@@ -109,6 +110,7 @@ void ResponseRelay::set_last_part(std::string_view last_part, http::Fields trail
 
 void ResponseRelay::fail(core::ProblemKind kind) {
     request_.info.outcome = proxy::outcome_of(kind);
+    request_.info.rejection = core::explanation(kind);
     if (!is_grpc_) return request_.client.stream().reset();
     request_.client.set_trailers(core::grpc_trailers(proxy::rejection(kind).problem));
 }
@@ -136,7 +138,10 @@ Task<void> ResponseRelay::send_queued() {
             continue;
         }
         auto& segment = queue_.front();
-        if (segment.data.read(segment.sent, part)) break;
+        if (segment.data.read(segment.sent, part)) {
+            request_.info.rejection = "The response could not be read from its temporary file.";
+            break;
+        }
         segment.sent += part.size();
         if (segment.sent == segment.data.size()) {
             pop_segment();

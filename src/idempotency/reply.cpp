@@ -31,7 +31,10 @@ Task<void> send_chunks(proxy::RequestContext& request, store::Store& store, cons
         co_await request.client.write(**chunk);
         if (request.client.disconnected()) co_return;
         chunk = co_await call_store(request, store, next);
-        if (!chunk || !*chunk) co_return request.client.stream().reset();
+        if (!chunk || !*chunk) {
+            request.info.rejection = "The rest of the recorded response could not be read from the store.";
+            co_return request.client.stream().reset();
+        }
     }
     co_await request.client.finish(**chunk);
 }
@@ -189,7 +192,11 @@ Reply reply_for(proxy::RequestContext& request, UpstreamResult& result, const Fi
     if (finished.write != Finished::Write::applied) request.response_fields.add("Idempotency-Recorded", "false");
     auto& response = *result.response;
     FirstResponse reply{std::move(response.head()), std::move(response.trailers()), response.stored()};
-    if (result.failure) reply.outcome = proxy::outcome_of(result.error().problem.kind);
+    if (result.failure) {
+        const auto error = result.error();
+        reply.outcome = proxy::outcome_of(error.problem.kind);
+        request.info.rejection = core::client_message(error.problem);
+    }
     return reply;
 }
 

@@ -175,6 +175,7 @@ Task<void> fail_call(RequestContext& request, const UpstreamRequest& upstream, c
     // Cancelling is a normal way to end a streaming call.
     const bool cancelled = upstream.client_error() && request.client.disconnected();
     request.info.outcome = cancelled ? telemetry::Outcome::passthrough : outcome_of(error.problem.kind);
+    request.info.rejection = cancelled ? std::string() : core::client_message(error.problem);
     request.client.set_trailers(core::grpc_stream_trailers(error.problem));
     return request.client.finish("");
 }
@@ -207,6 +208,9 @@ Task<Result<void, core::Failure>> relay_response(RequestContext& request, Upstre
     }
     if (!part) {
         request.info.outcome = outcome_of(problem_kind(part.error()));
+        if (!client.disconnected())
+            request.info.rejection =
+                core::client_message(upstream.client_error().value_or(rejection_for(part.error())).problem);
         if (!is_call || !http::is_grpc(received.fields) || upstream.stream().declared_length()) client.stream().reset();
         if (is_call) co_await fail_call(request, upstream, part.error());
     } else if (part->last) {
@@ -292,7 +296,13 @@ Task<void> passthrough(RequestContext& request, const BufferedBody* buffered) {
         auto work = upstream.run(forward_once(request, upstream, body, options));
         auto attempted = options.is_call ? watch_call(request, upstream, std::move(work)) : std::move(work);
         const auto result = co_await std::move(attempted);
-        if (result || request.client.disconnected()) co_return;
+        if (result) co_return;
+        if (request.client.disconnected()) {
+            // An invalid HTTP/2 body resets the stream, so the error cannot be sent.
+            if (const auto& error = upstream.client_error(); error && !options.is_call)
+                request.info.rejection = core::client_message(error->problem);
+            co_return;
+        }
         // Do not retry a failure to connect, because the connection pool has already tried every server.
         using Cause = core::Failure::Cause;
         const auto cause = result.error().cause;

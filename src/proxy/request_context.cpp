@@ -46,8 +46,9 @@ Task<void> RequestContext::reject(Rejection rejection) const {
     info.rejection = core::client_message(rejection.problem);
     rejection.problem.reference = reference();
     if (rejection.problem.kind == core::ProblemKind::body_too_large && client.exceeds_body_limit()) {
-        warn("large request on route", route.request_body_limit ? "the body exceeds the route's limits.request_body"
-                                                                : "the body exceeds server.limits.request_body");
+        const auto* limit = route.request_body_limit ? "the route's limits.request_body" : "server.limits.request_body";
+        warn("large request on route", fmt::format("the body exceeds {}", limit));
+        info.rejection += fmt::format(" See {}.", limit);
     }
     return client.reject(std::move(rejection), &route);
 }

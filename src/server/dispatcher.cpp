@@ -33,6 +33,13 @@ constexpr std::uint64_t admitted_request_bytes = 12U << 10;
 
 std::uint64_t head_bytes(const http::RequestHead& head) { return head.target.size() + head.fields.memory_bytes(); }
 
+/// Sets the method and path of an invalid request. Input of another form is omitted, because it may be part of a body.
+void set_request_line(telemetry::RequestInfo& info, codec::RequestLine line) {
+    const bool is_plausible = base::is_token(line.method) && line.target.starts_with('/');
+    info.method = is_plausible ? line.method : "";
+    info.path = is_plausible ? line.target.substr(0, line.target.find_first_of("?#")) : "";
+}
+
 /// The state of one request. It keeps the configuration with which the request started.
 class ActiveRequest {
  public:
@@ -91,6 +98,7 @@ class ActiveRequest {
     /// still uses that route's error format and CORS headers.
     Task<void> reject(proxy::Rejection error) {
         info_.outcome = telemetry::Outcome::rejected;
+        info_.rejection = core::client_message(error.problem);
         const auto index = routes().find(head_);
         const auto* route = index && !head_.method.empty() ? &config_.routes[*index] : nullptr;
         if (route != nullptr) client_.set_cors(proxy::cors_fields(process_, client_, *route));
@@ -99,16 +107,20 @@ class ActiveRequest {
 
     void mark_aborted() {
         if (info_.attempt > 0) info_.outcome = telemetry::Outcome::outcome_unknown;
+        info_.rejection = "The request was aborted by a shutdown or an internal error.";
     }
 
     void log() {
         if (observer_) observer_->on_end(0);
         in_flight_ = {};
-        if (client_.was_shed() && !client_.is_abandoned())
+        if (client_.was_shed() && !client_.is_abandoned()) {
+            if (info_.rejection.empty()) info_.rejection = "The proxy is overloaded and ended this stalled request.";
             process_.log.warn_throttled(
                 "overload", fmt::format("ended a stalled request of {}, which held more than its share", info_.client));
+        }
         proxy::log_request_end(process_, config_, head_, &client_, info_);
         (context_ ? context_->metrics() : process_.metrics.unmatched()).requests[info_.outcome].observe(info_.total);
+        if (head_.method.empty()) set_request_line(info_, client_.stream().discarded_line());
         process_.recent.add(info_);
     }
 
@@ -295,6 +307,13 @@ Task<void> Dispatcher::reject(codec::ServerStream& stream, codec::StreamError er
     ActiveRequest request(worker_, listener_, connection_, requests_, stream);
     co_await request.reject(rejection(kind, error.detail, error.status));
     request.log();
+}
+
+void Dispatcher::on_refused(codec::RequestLine line, std::string_view reason) {
+    telemetry::RequestInfo info;
+    set_request_line(info, line);
+    info.rejection = reason;
+    worker_.process.recent.add(info);
 }
 
 }  // namespace oncegate::server

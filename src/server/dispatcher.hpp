@@ -23,6 +23,7 @@ class Dispatcher final : public codec::RequestHandler {
     async::Consumer* consumer() override { return &connection_; }
     Task<void> handle(codec::ServerStream& stream) override;
     Task<void> reject(codec::ServerStream& stream, codec::StreamError error) override;
+    void on_refused(codec::RequestLine line, std::string_view reason) override;
 
  private:
     Worker& worker_;

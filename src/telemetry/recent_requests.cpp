@@ -8,10 +8,25 @@
 
 namespace oncegate::telemetry {
 
+bool RequestFilter::matches(const RecentRequest& request) const {
+    return request.status >= min_status && request.status <= max_status && (!outcome || request.outcome == *outcome) &&
+           (!requires_key || !request.key_hash().empty()) && request.path.find(path) != std::string::npos;
+}
+
+std::size_t RecentRequests::shard_of(std::string_view key_hash) {
+    return std::hash<std::string_view>()(key_hash) % key_shards;
+}
+
+std::size_t RecentRequests::shard_of(const RequestInfo& info) {
+    if (info.key_hash.empty()) return info.route.empty() ? unrouted_errors : keyless_errors;
+    return info.attempt == 0 && !info.rejection.empty() ? keyed_refusals : shard_of(info.key_hash);
+}
+
 void RecentRequests::add(const RequestInfo& info) {
-    if (info.key_hash.empty()) return;
+    if (info.key_hash.empty() && info.rejection.empty()) return;
     RecentRequest request{base::SystemClock::now(),  info.outcome, info.status,    info.attempt, info.replayed,
                           info.differing_credential, {},           info.key_digest};
+    request.rejection = info.rejection.substr(0, 400);
     request.duration = info.total;
     request.method = info.method.substr(0, 32);
     // A path parameter such as ";jsessionid=" can be a credential.
@@ -20,8 +35,7 @@ void RecentRequests::add(const RequestInfo& info) {
     using enum Outcome;
     constexpr std::array conflicts{in_flight,   key_reused,      credentials_mismatch,
                                    key_expired, outcome_unknown, not_replayable};
-    if (info.attempt == 0 && std::ranges::count(conflicts, info.outcome) > 0) {
-        request.rejection = info.rejection;
+    if (!info.key_hash.empty() && info.attempt == 0 && std::ranges::count(conflicts, info.outcome) > 0) {
         const std::lock_guard lock(rejections_mutex_);
         const auto earlier = std::find_if(rejections_.begin(), rejections_.end(), [&](const auto& other) {
             return other.key_hash() == request.key_hash() && other.outcome == request.outcome;
@@ -29,17 +43,19 @@ void RecentRequests::add(const RequestInfo& info) {
         if (earlier != rejections_.end()) rejections_.erase(earlier);
         rejections_.push_front(request);
     }
-    auto& shard = shards_[std::hash<std::string_view>()(info.key_hash) % shards_.size()];
+    auto& shard = shards_[shard_of(info)];
     const std::lock_guard lock(shard.mutex);
     shard.ring.push_back(std::move(request));
 }
 
 std::vector<RecentRequest> RecentRequests::find(std::string_view key_hash) const {
-    const auto& shard = shards_[std::hash<std::string_view>()(key_hash) % shards_.size()];
     std::vector<RecentRequest> found;
-    const std::lock_guard lock(shard.mutex);
-    std::ranges::copy_if(shard.ring, std::back_inserter(found),
-                         [&](const auto& request) { return request.key_hash() == key_hash; });
+    for (const auto index : {shard_of(key_hash), keyed_refusals}) {
+        const std::lock_guard lock(shards_[index].mutex);
+        std::ranges::copy_if(shards_[index].ring, std::back_inserter(found),
+                             [&](const auto& request) { return request.key_hash() == key_hash; });
+    }
+    std::ranges::stable_sort(found, {}, &RecentRequest::at);
     return found;
 }
 
@@ -49,17 +65,20 @@ std::set<std::string> RecentRequests::key_hashes(std::string_view key) const {
     for (const auto& shard : shards_) {
         const std::lock_guard lock(shard.mutex);
         for (const auto& request : shard.ring) {
-            if (request.key_digest == digest) found.emplace(request.key_hash());
+            if (request.key_digest == digest && !request.key_hash().empty()) found.emplace(request.key_hash());
         }
     }
     return found;
 }
 
-std::vector<RecentRequest> RecentRequests::latest(std::size_t count) const {
+std::vector<RecentRequest> RecentRequests::latest(std::size_t count, const RequestFilter& filter) const {
     std::vector<RecentRequest> found;
     for (const auto& shard : shards_) {
         const std::lock_guard lock(shard.mutex);
-        std::copy_n(shard.ring.rbegin(), std::min(count, shard.ring.size()), std::back_inserter(found));
+        const auto limit = found.size() + count;
+        for (auto request = shard.ring.rbegin(); request != shard.ring.rend() && found.size() < limit; ++request) {
+            if (filter.matches(*request)) found.push_back(*request);
+        }
     }
     std::ranges::stable_sort(found, std::greater(), &RecentRequest::at);
     found.resize(std::min(count, found.size()));

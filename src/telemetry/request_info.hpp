@@ -75,7 +75,7 @@ struct RequestInfo {
     Tracing tracing;
     std::string client;
     std::string differing_credential;  ///< The name that caused a credentials mismatch, such as "cookie:session".
-    std::string rejection;             ///< The problem detail sent to the client, if the request was rejected.
+    std::string rejection;             ///< Why Oncegate refused or failed the request, or empty.
 };
 
 }  // namespace oncegate::telemetry

@@ -151,7 +151,7 @@ class Responses(SystemCase):
 
     def call_status_operations(self):
         for path in ("/healthz", "/readyz", "/metrics", "/v1/policies", "/v1/overview", "/v1/report", "/v1/log",
-                     "/console"):
+                     "/v1/requests", "/console"):
             self.call(200, "GET", path)
         self.call(200, "PUT", "/v1/log", body={"level": "info", "route": "pay", "duration": "1m"})
         self.call(400, "PUT", "/v1/log", body={"level": "odd"})

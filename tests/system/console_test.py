@@ -7,10 +7,13 @@ import shutil
 import subprocess
 import unittest
 
+import h2.config
+import h2.connection
+
 from harness.browser import Browser
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
-from harness.http import request_bytes
+from harness.http import request_bytes, response_bytes
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
@@ -19,6 +22,91 @@ TOKEN = "console test admin token"
 AUTHORIZATION = [("Authorization", f"Bearer {TOKEN}")]
 TRUNCATED = (b"HTTP/1.1 201 Cre", CLOSE)
 HOSTILE_ORDER = "<img src=x onerror=alert(1)>\u202e"
+
+
+class RefusedRequests(SystemCase):
+    def setUp(self):
+        super().setUp()
+        self.app = self.upstream()
+        config = self.config(self.app, server={"limits": {"request_body": "1KiB", "request_head": "8KiB"}})
+        config["routes"][1]["match"]["path"] = "/files/**"
+        config["routes"].append({"name": "private", "match": {"path": "/private"}, "upstream": "app",
+                                 "authorize": {"url": f"http://127.0.0.1:{self.app.port}/check"}})
+        self.instance = self.proxy(config)
+
+    def listed(self, query=""):
+        return self.instance.admin_request("GET", f"/v1/requests?{query}").json()["requests"]
+
+    def assert_listed(self, path, status, reason):
+        event, = wait_until(lambda: [item for item in self.listed() if item["path"] == path], f"{path} is listed")
+        self.assertEqual(event["status"], status)
+        self.assertIn(reason, event["detail"])
+        self.assertNotIn("secret", json.dumps(event))
+
+    def test_each_error_has_its_reason(self):
+        self.app.respond_once(response_bytes(401, b"secret"))
+        self.app.respond_once(*TRUNCATED)
+        self.app.respond_once(*TRUNCATED)
+        for path, fields, body, status, reason in (
+                ("/private", [], b"", 401, "credentials"),
+                ("/files/broken", [], b"1", 502, "upstream"),
+                ("/pay/broken", keyed("secret"), b"1", 502, "upstream"),
+                ("/files/large", [], b"secret" * 200, 413, "server.limits.request_body"),
+                ("/pay/large", keyed("secret"), b"secret" * 200, 413, "server.limits.request_body"),
+                ("/pay/key", keyed("secret" * 200), b"", 400, "too long"),
+                ("/nowhere", [], b"", 404, "No route"),
+                ("/files/expect", [("Expect", "secret")], b"", 417, "Expect"),
+                ("/files/field", [("a b", "secret")], b"", 400, "invalid name"),
+                ("/files/head", [("Cookie", "secret" * 1500)], b"", 431, "size limit")):
+            with self.subTest(path):
+                self.assertEqual(self.instance.request("POST", f"{path}?secret", fields, body).status, status)
+                self.assert_listed(path, status, reason)
+
+    def test_input_that_is_no_request_is_not_shown(self):
+        with self.instance.connect() as client:
+            client.send(b"secret secret\xff\r\n\r\n")
+            self.assert_listed("", 400, "request line")
+
+    def test_a_response_that_breaks_after_its_head(self):
+        gate = Gate()
+        self.app.respond_once(response_bytes(200, b"12")[:-1], gate, CLOSE)
+        with self.instance.connect() as client:
+            client.send(request_bytes("GET", "/files/cut"))
+            client.receive_head()
+            gate.set()
+            self.assert_listed("/files/cut", 200, "complete")
+
+    def test_http2_errors(self):
+        session = h2.connection.H2Connection(
+            h2.config.H2Configuration(validate_outbound_headers=False, normalize_outbound_headers=False))
+        session.initiate_connection()
+        with Connection(self.instance.port) as client:
+            for path, field, status, reason in (("/files/head", ("a", "a" * 9000), 431, "size limit"),
+                                                ("/files/field", ("connection", "secret"), 0, "PROTOCOL_ERROR"),
+                                                ("/files/huge", ("a", "a" * 60000), 0, "oversized")):
+                head = [(":method", "GET"), (":scheme", "http"), (":authority", "a"), (":path", f"{path}?secret")]
+                session.send_headers(session.get_next_available_stream_id(), [*head, field], end_stream=True)
+                client.send(session.data_to_send())
+                self.assert_listed(path, status, reason)
+            client.send(bytes(9))  # DATA on stream 0 is a connection error (RFC 9113, section 6.1).
+            self.assert_listed("", 0, "connection was closed with PROTOCOL_ERROR")
+
+    def test_a_flood_displaces_only_its_own_kind(self):
+        self.instance.request("GET", "/files/passed")
+        self.instance.request("PUT", "/files/large", body=b"x" * 2000)
+        with self.instance.connect() as client:
+            client.request("POST", "/pay", keyed("k"), b"1")
+            for number in range(1030):
+                client.request("GET", f"/nowhere/{number}/")
+                client.request("POST", "/pay", keyed("k"), b"2")
+        self.assertEqual(len(self.listed()), 100)
+        self.assertEqual(self.listed("path=/nowhere/0/"), [])
+        self.assertEqual([event["path"] for event in self.listed("status=2xx")], ["/pay"])
+        self.assertEqual([event["status"] for event in self.listed("path=files&outcome=rejected")], [413])
+
+    def test_invalid_filters_are_rejected(self):
+        for query in ("status=abc", "status=1000", "status=xxx", "outcome=lost", "route=pay"):
+            self.assertEqual(self.instance.admin_request("GET", f"/v1/requests?{query}").status, 400, query)
 
 
 class Console(SystemCase):
@@ -56,6 +144,7 @@ class Console(SystemCase):
 
     def test_the_overview_counts_requests_and_records(self):
         self.assertEqual(self.instance.admin_request("GET", "/v1/overview").status, 401)
+        self.assertEqual(self.instance.admin_request("GET", "/v1/requests").status, 401)
         self.assertEqual(self.instance.admin_request("GET", "/v1/overview?window=2m", fields=AUTHORIZATION).status, 400)
         for target in ("/pay", "/pay", "/trial", "/trial", "/elsewhere"):
             self.assertEqual(self.instance.post("k", target=target).status, 201)
@@ -160,11 +249,28 @@ class Console(SystemCase):
                          [f"POST {path}", "422: The key was used for a different request."])
 
         self.click("[data-page=requests]")
+        rows[1] += " " + self.overview()["rejections"][0]["detail"]
         self.assertEqual(self.wait_for_texts("#request-list tbody tr", 4), rows)
         self.assertEqual(self.wait_for_texts("#request-list a", 3), [f"POST {path}"] * 3)
         self.assertEqual(self.browser.evaluate("document.querySelectorAll('main img').length"), 0)
         self.click("#request-list tr:last-child a")
         self.assertEqual(self.wait_for_texts("#record h1", 1), [f"POST {path}"])
+
+    def test_the_filters_find_a_failed_upload(self):
+        path = "/files/<img/src=x>"
+        self.assertEqual(self.pay("k").status, 201)
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual(self.instance.request("PUT", path, body=b"1").status, 502)
+        self.open_console()
+        self.assertIn(f"127.0.0.1:{self.app.port}", self.wait_for_texts("#health li", 3)[1])
+        for name, value in (("path", "files/<"), ("status", "5xx"), ("outcome", "bad_gateway")):
+            self.click("[data-page=requests]")
+            self.wait_for_texts("#request-list tbody tr", 2)
+            self.browser.evaluate(f"document.querySelector('#request-filter').{name}.value = '{value}'")
+            self.click("#request-filter button")
+            self.assertRegex(self.wait_for_texts("#request-list tbody tr", 1)[0],
+                             f"^PUT {path} 502 bad gateway .* did not return a complete")
+        self.assertEqual(self.browser.evaluate("document.querySelectorAll('#request-list :is(a, img)').length"), 0)
 
     def crash(self):
         """Kills the proxy while three payments are running."""

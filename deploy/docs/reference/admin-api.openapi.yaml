@@ -95,6 +95,29 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Overview"}}}
         default: {$ref: "#/components/responses/Problem"}
 
+  /v1/requests:
+    get:
+      operationId: listRequests
+      summary: List the recent requests that had a key, or that this instance refused or failed
+      parameters:
+        - {name: path, in: query, description: A substring of the path., schema: {type: string}}
+        - name: status
+          in: query
+          description: A code such as 413, a class such as 5xx, or 0 for no response.
+          schema: {type: string, pattern: "^([0-9]{1,3}|[0-9]xx)$"}
+        - {name: outcome, in: query, description: An outcome of the access log., schema: {type: string}}
+      responses:
+        "200":
+          description: The latest requests that match all filters, newest first.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [requests]
+                properties:
+                  requests: {type: array, maxItems: 100, items: {$ref: "#/components/schemas/Event"}}
+        default: {$ref: "#/components/responses/Problem"}
+
   /v1/report:
     get:
       operationId: getReport
@@ -648,15 +671,15 @@ components:
       required: [time, key_hash, method, path, duration_ms, outcome, status, attempt, replayed]
       properties:
         time: {type: string, format: date-time}
-        method: {type: string}
+        method: {type: string, description: Empty if the request line was not read.}
         path: {type: string, description: At most 256 bytes before any semicolon or query.}
         duration_ms: {type: number}
         outcome: {type: string}
         status: {type: integer}
         attempt: {type: integer}
         replayed: {type: boolean}
-        key_hash: {type: string}
-        detail: {type: string}
+        key_hash: {type: string, description: Empty if no key was read.}
+        detail: {type: string, description: Why Oncegate refused or failed the request.}
         credential: {type: string}
     Record:
       type: object

@@ -55,15 +55,17 @@ const make_entry = (name, status, ...lines) =>
 
 const describe_p95 = (subject, latency) => (latency ? `, ${subject} p95 of ${format_ms(latency.p95)}` : '');
 
+const describe_server = ({ address, ip }) => (ip ? `${address} (${ip})` : address);
+
 function show_health({ instance, store, window, upstreams }) {
   const ready = instance.not_ready.length === 0;
   const entries = upstreams.map(({ name, servers, failures, pool_full, latency_ms }) => {
-    const down = servers.filter((server) => !server.up)
-      .map(({ address, ip }) => (ip ? `${address} (${ip})` : address));
+    const down = servers.filter((server) => !server.up).map(describe_server);
     const color = down.length === 0 ? 'good' : down.length < servers.length ? 'warn' : 'bad';
     return make_entry(`Upstream ${name}`,
       pool_full ? make('span.pill.bad', 'pool full')
         : make(`span.pill.${color}`, `${servers.length - down.length} of ${servers.length} up`),
+      servers.map(describe_server).join(', '),
       `Since startup: ${plural(failures, 'failure')}${describe_p95('response', latency_ms)}`,
       pool_full && 'Requests were refused in the last minute; see pool.max_connections',
       down.length > 0 && `Down: ${down.join(', ')}`);
@@ -130,7 +132,8 @@ async function make_incidents() {
   const { incidents, complete } = await call_api('/v1/incidents');
   const entries = incidents.slice(0, max_shown).map(({ summary, remedy, filter: { label, ...filter } }) => make_entry(
     make('a', summary, { href: records_url(filter) }), make('span.muted', make_time(filter.since)),
-    `Route ${filter.route}. These requests may have executed. ${remedy}`));
+    `Route ${filter.route}. These requests may have executed. Resolve those that did, and release the others.`,
+    remedy));
   return make('ul.entries', [
     entries,
     incidents.length > max_shown && make('li.muted', `${plural(incidents.length - max_shown, 'more group')} not shown`),

@@ -5,7 +5,7 @@ import { count_attention, show_attention, show_overview } from './overview.js';
 import { open_record, refresh_record, set_up_record } from './record.js';
 import { open_records, refresh_records, set_up_records, show_attention_link, show_route_names } from './records.js';
 import { show_report } from './report.js';
-import { show_requests } from './requests.js';
+import { open_requests, refresh_requests, set_up_requests } from './requests.js';
 import { open_policies, set_up_search } from './search.js';
 
 const poll_ms = 2000;
@@ -15,7 +15,7 @@ const list_max_age_ms = 30000;
 /** `open` loads a page for a URL. `refresh` is called after each poll; `stale` says whether lists may be outdated. */
 const pages = {
   overview: { title: 'Overview', open: show_attention, refresh: (stale) => stale && show_attention() },
-  requests: { title: 'Requests', open: async () => { $('#pause').checked = false; }, refresh: () => {} },
+  requests: { title: 'Requests', open: open_requests, refresh: refresh_requests },
   report: { title: 'Repeats', open: show_report, refresh: show_report },
   records: { title: 'Records', open: open_records, refresh: refresh_records },
   record: { title: 'Record', open: open_record, refresh: refresh_record },
@@ -23,7 +23,7 @@ const pages = {
 };
 
 let connected = false;  // Whether the admin API has accepted the token, if it needs one.
-let observing = false;  // Whether the instance has no store, so that only the report applies.
+let observing = false;  // Whether the instance has no store, so that only the report and the requests apply.
 let page_failed = false;  // Whether the page must be loaded again after an outage.
 let latest = null;  // The last overview and the time at which it arrived.
 let listed = { counts: '', at: 0 };
@@ -34,7 +34,7 @@ function read_url() {
   const [, path, search] = /^#?\/?([^?]*)\??(.*)$/.exec(location.hash);
   const [first, id] = path.split('/');
   const page = ['requests', 'report', 'records', 'policies'].includes(first) ? first : 'overview';
-  const name = observing ? 'report' : first === 'records' && id ? 'record' : page;
+  const name = observing && page !== 'requests' ? 'report' : first === 'records' && id ? 'record' : page;
   const query = new URLSearchParams(search);
   return { name, id, query, window: ['15m', '60m'].includes(query.get('window')) ? query.get('window') : '5m' };
 }
@@ -98,7 +98,7 @@ async function refresh_page({ instance, store }) {
   if (!connected || (page_failed && store.up)) {
     set_connected(true);
     await open_page();
-  } else if (store.up) {
+  } else if (store.up || read_url().name === 'requests') {
     await pages[read_url().name].refresh(stale);
   }
 }
@@ -124,7 +124,6 @@ async function poll() {
     show_route_names(overview);
     show_attention_link(count_attention(overview));
     if (name === 'overview' && !observing) show_overview(overview, window);
-    if (name === 'requests') show_requests(overview);
     latest = { overview, at: Date.now() };
     await refreshed;
   }
@@ -134,7 +133,9 @@ async function poll() {
 function set_connected(value) {
   connected = value;
   $('#login').hidden = connected;
-  $('#top nav').hidden = $('#search').hidden = !connected || observing;
+  $('#top nav').hidden = !connected;
+  for (const link of $$('[data-page]')) link.hidden = observing && !['requests', 'report'].includes(link.dataset.page);
+  $('#search').hidden = !connected || observing;
   $('#sign-out').hidden = !connected || !has_token();
 }
 
@@ -169,5 +170,7 @@ addEventListener('hashchange', () => {
   open_page();
   poll();
 });
-for (const set_up of [set_up_search, set_up_records, set_up_record]) set_up({ navigate, report_errors });
+for (const set_up of [set_up_search, set_up_requests, set_up_records, set_up_record]) {
+  set_up({ navigate, report_errors });
+}
 poll();

@@ -1,8 +1,10 @@
-// The lists of recent requests and rejected retries. They show the events in GET /v1/overview.
+// The lists of recent requests and rejected retries. They show the events of GET /v1/overview and /v1/requests.
+import { call_api } from './api.js';
 import { outcome_groups } from './charts.js';
 import { $, fill, format_ms, make, make_table, make_time, words } from './dom.js';
 
 const overview_rows = 8;
+const form = $('#request-filter');
 const outcome_colors = { forwarded: 'info', replayed: 'good', conflict: 'warn', rejected: 'warn', failed: 'bad' };
 
 /** The record's timeline shows the whole message that the client received. */
@@ -15,16 +17,21 @@ const short_reasons = {
   not_replayable: 'The first response was not stored.',
 };
 
-/** Returns the method and path as a link to the record. A request that was passed through has no record. */
+/** The filter of the Requests page. It is replaced when it changes, so that late responses can be ignored. */
+let filter = null;
+
+/** Returns the method and path, as a link if the request can have a record. */
 function make_request({ method, path, outcome, key_hash }) {
-  const line = `${method} ${path}`;
-  return outcome === 'passthrough' ? line : make('a', line, { href: `#/records/${key_hash}` });
+  const line = method ? `${method} ${path}` : '(not read)';
+  const has_record = key_hash && !['passthrough', 'rejected'].includes(outcome);
+  return has_record ? make('a', line, { href: `#/records/${key_hash}` }) : line;
 }
+
+const outcome_text = (outcome) => (outcome === 'passthrough' ? 'pass-through' : words(outcome));
 
 function make_outcome({ outcome }) {
   const group = Object.keys(outcome_groups).find((name) => outcome_groups[name].outcomes.includes(outcome));
-  const text = outcome === 'passthrough' ? 'pass-through' : words(outcome);
-  return make(`span.pill.${outcome_colors[group] ?? 'plain'}`, text);
+  return make(`span.pill.${outcome_colors[group] ?? 'plain'}`, outcome_text(outcome));
 }
 
 const request_columns = {
@@ -52,13 +59,37 @@ function make_rejection(event) {
 export function show_request_panels({ requests, rejections }) {
   fill($('#recent'), [
     make_request_table(requests.slice(0, overview_rows)),
-    requests.length > overview_rows && make('footer', make('a', 'Show more', { href: '#/requests' })),
+    make('footer', make('a', 'Show more, including refused requests', { href: '#/requests' })),
   ]);
   fill($('#rejections'),
     rejections.length > 0 ? rejections.map(make_rejection) : make('li.muted', 'No retry has been rejected.'));
 }
 
+const read_filter = () => new URLSearchParams([...new FormData(form)].filter(([, value]) => value));
+
 /** Fills the Requests page, unless the operator has paused it to read or select a row. */
-export function show_requests({ requests }) {
-  if (!$('#pause').checked) fill($('#request-list'), make_request_table(requests));
+export async function refresh_requests() {
+  const current = filter;
+  const { requests } = await call_api(`/v1/requests?${current}`);
+  if (current !== filter || $('#pause').checked) return;
+  const columns = { ...request_columns, Reason: (event) => make('td.reason', event.detail) };
+  fill($('#request-list'), requests.length > 0 ? make_table(columns, requests)
+    : make('p.empty', 'No matching requests. Only the access log has the requests that passed through without a key.'));
+}
+
+export async function open_requests({ query }) {
+  for (const name of ['path', 'status', 'outcome']) form[name].value = query.get(name) ?? '';
+  filter = read_filter();
+  $('#pause').checked = false;
+  fill($('#request-list'), '');
+  await refresh_requests();
+}
+
+export function set_up_requests({ navigate }) {
+  form.outcome.append(...Object.values(outcome_groups).map(({ label, outcomes }) =>
+    make('optgroup', outcomes.map((value) => make('option', outcome_text(value), { value })), { label })));
+  form.addEventListener('submit', (event) => {
+    event.preventDefault();
+    navigate(`#/requests?${read_filter()}`);
+  });
 }

@@ -42,6 +42,15 @@ class IncomingRequest final : public MessageStream<ServerStream, true> {
     bool waits_for_client() const override { return waits_for_peer(); }
     void close_after_response() override { keep_alive_ = false; }
 
+    /// An invalid head is not consumed, so it is still at the start of the buffer.
+    RequestLine discarded_line() const override {
+        auto input = connection_.buffered();
+        base::take_while(input, [](char c) { return c == '\r' || c == '\n'; });
+        auto line = input.substr(0, input.find_first_of("\r\n"));
+        const auto method = base::take_until(line, ' ');
+        return {method, base::take_until(line, ' ')};
+    }
+
     PeerInfo peer() const override {
         const auto& stream = connection_.stream();
         return {stream.peer_address(), stream.encrypted(), stream.peer_certificate()};

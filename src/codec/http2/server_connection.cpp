@@ -21,6 +21,7 @@ constexpr std::uint32_t max_streams = 128;
 /// The server discards up to this much of an unread body before it resets the stream. Some clients ignore a response
 /// that is followed by a reset, although RFC 9113, section 8.1, forbids that.
 constexpr std::uint64_t max_discarded_body_bytes = 256U << 10;
+constexpr std::size_t max_discarded_line_bytes = 256;
 constexpr Timeout discard_timeout{2'000};
 constexpr std::size_t discarding_stream_bytes = 4U << 10;
 constexpr net::LingerTimeouts linger_timeouts{std::chrono::seconds(1), std::chrono::seconds(2)};
@@ -57,6 +58,11 @@ class ReceivedRequest final : public MessageStream<ServerStream> {
     void cancel() override { fail_read({StreamError::Kind::truncated, "The body is incomplete."}); }
     /// An unread body does not affect other streams, so the connection stays open.
     void close_after_response() override {}
+
+    RequestLine discarded_line() const override {
+        const auto& head = discarded_ ? *discarded_ : request_;
+        return {head.method, head.target};
+    }
 
     PeerInfo peer() const override {
         const auto& stream = session_.connection().stream();
@@ -138,6 +144,9 @@ class ReceivedRequest final : public MessageStream<ServerStream> {
             // The method still determines whether the error response has a body.
             is_head_request_ = request_.method == "HEAD";
             const bool is_grpc = http::is_grpc(request_.fields);
+            discarded_ = std::make_unique<http::RequestHead>();
+            discarded_->method = request_.method.substr(0, max_discarded_line_bytes);
+            discarded_->target = request_.target.substr(0, max_discarded_line_bytes);
             request_ = {{}, {}, http::HttpVersion::http2, {}};
             if (is_grpc) request_.fields.add("content-type", "application/grpc");  // This selects the error format.
         }
@@ -167,6 +176,7 @@ class ReceivedRequest final : public MessageStream<ServerStream> {
     }
 
     http::RequestHead request_;
+    std::unique_ptr<http::RequestHead> discarded_;  ///< The method and target of an invalid head.
     http::ResponseHead response_;
     BodyLength response_length_;
     std::optional<StreamError> head_error_;
@@ -181,6 +191,15 @@ std::array<nghttp2_settings_entry, 2> server_settings(const ServerLimits& limits
     const auto head_bytes = static_cast<std::uint32_t>(std::min<std::size_t>(limits.head_bytes, UINT32_MAX));
     return {
         {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, max_streams}, {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, head_bytes}}};
+}
+
+/// Describes an error code that the server has sent (RFC 9113, section 7). `scope` is "stream" or "connection".
+std::string refusal_reason(std::string_view scope, std::uint32_t error_code) {
+    std::string_view cause = "The client sent an invalid header or frame";
+    if (error_code == NGHTTP2_NO_ERROR) cause = "The request headers were not received before the timeout expired";
+    if (error_code == NGHTTP2_REFUSED_STREAM) cause = "The proxy has reached a concurrency limit or is shutting down";
+    if (error_code == NGHTTP2_ENHANCE_YOUR_CALM) cause = "The client sent oversized headers or too many frames";
+    return fmt::format("{}. The HTTP/2 {} was closed with {}.", cause, scope, nghttp2_http2_strerror(error_code));
 }
 
 }  // namespace
@@ -241,6 +260,29 @@ class ServerSession final : public Session {
             return;
         }
         starting_.push_back(std::make_unique<ReceivedRequest>(*this, id, handler_.limits()));
+    }
+
+    /// Reports the refusals that no handler sees. nghttp2 makes most of them itself.
+    void on_control_frame_sent(const nghttp2_frame& frame) override {
+        if (frame.hd.type == NGHTTP2_RST_STREAM) {
+            const auto code = frame.rst_stream.error_code;
+            const auto line = starting_line(frame.hd.stream_id);
+            if (line || code == NGHTTP2_REFUSED_STREAM)
+                handler_.on_refused(line.value_or(RequestLine()), refusal_reason("stream", code));
+        } else if (frame.hd.type == NGHTTP2_GOAWAY) {
+            const auto code = frame.goaway.error_code;
+            const auto line = starting_line(highest_id_);
+            if (code != NGHTTP2_NO_ERROR || (line && !is_draining_))
+                handler_.on_refused(line.value_or(RequestLine()), refusal_reason("connection", code));
+        }
+    }
+
+    /// Returns the method and target of the stream `id`, if it is waiting for a handler.
+    std::optional<RequestLine> starting_line(std::int32_t id) const {
+        for (const auto& request : starting_) {
+            if (request && request->id() == id) return request->discarded_line();
+        }
+        return std::nullopt;
     }
 
     /// Starts handlers only after a whole read, so that a request that was reset immediately costs almost nothing.

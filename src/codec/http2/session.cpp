@@ -113,6 +113,7 @@ struct Session::Callbacks {
     }
 
     static int frame_sent(Session& self, const nghttp2_frame* frame) {
+        if (!is_message_frame(*frame)) self.on_control_frame_sent(*frame);
         auto* stream = is_message_frame(*frame) ? self.find_stream(frame->hd.stream_id) : nullptr;
         if (stream == nullptr) return 0;
         self.add_credit(credit_per_useful_frame);

@@ -106,6 +106,8 @@ class Session {
     virtual void before_frame(const nghttp2_frame_hd& header) = 0;
     /// Called after each valid frame that has no stream, such as PING or GOAWAY.
     virtual void on_connection_frame(const nghttp2_frame& /*frame*/) {}
+    /// Called after each sent frame other than HEADERS and DATA.
+    virtual void on_control_frame_sent(const nghttp2_frame& /*frame*/) {}
     /// Called when the peer opens a stream.
     virtual void on_new_stream(std::int32_t /*id*/) {}
     /// Called after the frames of each read have been processed.
