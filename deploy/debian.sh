@@ -5,6 +5,9 @@
 say() { printf '\n\033[1m==> %s\033[0m\n' "$*"; }
 fail() { printf '\nerror: %s\n' "$*" >&2; exit 1; }
 
+# The functions in this file install nothing if ONCEGATE_NO_INSTALL is set, as it is by tests/run.sh --no-install.
+may_install() { [ -z "${ONCEGATE_NO_INSTALL-}" ]; }
+
 # Runs a command as root, with sudo if necessary.
 as_root() {
     if [ "$(id -u)" = 0 ]; then "$@"
@@ -31,6 +34,7 @@ update_package_lists() {
 
 # Installs the named packages without prompting. Needs neither root nor the network if all of them are installed.
 install_missing() {
+    may_install || return 0
     local missing
     mapfile -t missing < <(missing_packages "$@")
     if [ ${#missing[@]} -eq 0 ]; then return 0; fi
@@ -42,6 +46,7 @@ install_missing() {
 
 # Like install_missing, but does not start the packages' services. See invoke-rc.d(8).
 install_unstarted() (
+    may_install || return 0
     policy=/usr/sbin/policy-rc.d
     if [ -n "$(missing_packages "$@")" ] && [ ! -e "$policy" ]; then
         as_root sh -c "printf '#!/bin/sh\nexit 101\n' >$policy && chmod +x $policy"
@@ -52,6 +57,7 @@ install_unstarted() (
 
 # The tests and the training run start their own servers, so Debian's default cluster is not created.
 install_postgresql() {
+    may_install || return 0
     if compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then return 0; fi
     if [ -n "$(missing_packages postgresql-common)" ]; then
         install_unstarted postgresql-common
@@ -85,6 +91,7 @@ oldest_supported_boost() {
 
 # Installs the compiler, the libraries that the build needs, and any packages given as arguments.
 install_build_packages() {
+    may_install || return 0
     local boost
     # The development packages of different Boost versions conflict, so a suitable installed version is kept.
     boost=$(dpkg-query --search /usr/include/boost/version.hpp 2>/dev/null | oldest_supported_boost) || true

@@ -11,12 +11,13 @@ usage: tests/coverage.sh core | all
 
   core   Measure src/base, src/http and src/core with their unit tests. Fails if any folder is below 95%.
   all    Measure src with the default test suite. Fails below 85%. The build takes an hour on two cores.
+         The tests need the packages that tests/run.sh installs.
 TEXT
 }
 
 case ${1-} in
     core) targets=(base_tests http_tests core_tests) tests=(-R '^(base|http|core)_tests:') folders=(src/base src/http src/core) min=95 ;;
-    all) targets=(all) tests=(-E '^(bench|tidy): ' -LE full) folders=(src) min=85 ;;
+    all) targets=(all) tests=(-LE full) folders=(src) min=85 ;;
     -h | --help) usage; exit 0 ;;
     *) usage >&2; exit 1 ;;
 esac
@@ -25,8 +26,14 @@ install_build_packages catch2 python3
 cmake --preset coverage >/dev/null
 cmake --build build/coverage -j "$(build_jobs)" --target "${targets[@]}" </dev/null
 find build/coverage -name '*.gcda' -delete
-ctest --test-dir build/coverage --output-on-failure --no-tests=error -j "$(nproc)" "${tests[@]}" </dev/null | tail -n 20
+status=0
+ctest --test-dir build/coverage --output-on-failure --no-tests=error -j "$(nproc)" "${tests[@]}" </dev/null | tail -n 20 || status=1
+if [ "$1" = all ]; then
+    ONCEGATE_BIN=$PWD/build/coverage/src/oncegate "${ONCEGATE_TEST_PYTHON:-/usr/bin/python3}" -B -m pytest tests -q \
+        -n "$(nproc)" --max-worker-restart=0 -m "not full and not tidy" </dev/null || status=1
+fi
 for folder in "${folders[@]}"; do
     say "Line coverage of $folder"
-    python3 -B tests/coverage.py build/coverage "$folder" "$min"
+    python3 -B tests/coverage.py build/coverage "$folder" "$min" || status=1
 done
+exit "$status"

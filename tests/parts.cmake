@@ -44,8 +44,9 @@ function(oncegate_test folder)
   if(folder STREQUAL "simulation")
     set(timeout 900)  # One case runs all default seeds, while other tests share the cores.
   endif()
-  catch_discover_tests(${name} TEST_PREFIX "${build_prefix}${name}: " ${arguments}
-      PROPERTIES SKIP_REGULAR_EXPRESSION SKIPPED: TIMEOUT ${timeout} LABELS ${folder})
+  # CTest starts the tests with the highest cost first.
+  catch_discover_tests(${name} TEST_PREFIX "${name}: " ${arguments}
+      PROPERTIES SKIP_REGULAR_EXPRESSION SKIPPED: TIMEOUT ${timeout} COST ${timeout} LABELS ${folder})
 endfunction()
 
 if(NOT ONCEGATE_SANITIZE MATCHES "thread")

@@ -15,9 +15,19 @@ defaults:
 
 jobs:
   test:
-    name: Run the full test suite on Debian 12
+    name: Run ${{ matrix.steps }} on Debian 12
     runs-on: ubuntu-24.04
     timeout-minutes: 360
+    # One job could exceed the time limit. Together, these are the steps of tests/run.sh --full.
+    strategy:
+      fail-fast: false
+      matrix:
+        steps:
+          - default long receipts serial protocols postgres18
+          - asan asan-system tsan fuzz
+          - optimized
+          - ruff debug analysis
+          - coverage-core coverage-all
     container:
       image: debian:12
       # Some tests create namespaces and mount file systems. Others kill servers, whose children --init then reaps.
@@ -30,10 +40,16 @@ jobs:
           persist-credentials: false
       # The workspace belongs to the runner's user, but the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # tests/deploy/tools.sh installs Kubernetes, Podman and PostgreSQL 18 with micromamba.
+      # tests/deploy/tools.sh installs Kubernetes, Podman, ruff and PostgreSQL 18 with micromamba.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
-      - run: tests/run.sh --full
+      - name: Run the steps
+        env:
+          STEPS: ${{ matrix.steps }}
+        run: |
+          options=()
+          for step in $STEPS; do options+=(--step "$step"); done
+          tests/run.sh "${options[@]}"

@@ -260,7 +260,7 @@ def main():
         if options.update:
             raise SystemExit(f"Not updated: {reason}.")
         print(f"SKIPPED: {reason}")
-        raise SystemExit(77)  # ctest reports this status as a skip.
+        raise SystemExit(77)  # run_script() reports this status as a skip.
     print("Counts per request:", ", ".join(options.binaries), flush=True)
     counts = measure_all(options)
     if options.update:

@@ -222,7 +222,7 @@ def main():
     finally:
         bench.close()
         shutil.rmtree(directory, ignore_errors=True)
-    return 77 if options.skips_groups else 0  # ctest reports status 77 as a skip.
+    return 77 if options.skips_groups else 0  # run_script() reports status 77 as a skip.
 
 
 if __name__ == "__main__":

@@ -1,12 +1,19 @@
 """Verifies that each deliberate bug in faults.cpp is detected by the expected rule."""
 
 import concurrent.futures
+import os
 import tempfile
 import unittest
+from unittest import mock
 
-import run  # Adds the harness to sys.path.
+import pytest
+
+import run
 from harness.postgres import shared_postgres
+from harness.proxy import binary
 from plan import Plan
+
+pytestmark = pytest.mark.full
 
 # Maps each bug to (rule that must detect it, plan mode, minimum duration in seconds).
 FAULTS = {
@@ -46,6 +53,8 @@ def is_detected(fault):
 class Faults(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
+        faulty = os.path.join(os.path.dirname(binary()), "../tests/oncegate_faulty")
+        cls.enterClassContext(mock.patch.dict(os.environ, ONCEGATE_BIN=faulty))
         shared_postgres()  # Start PostgreSQL here, because it exits with the thread that started it.
         # The "store" mode disrupts the shared PostgreSQL server, so it cannot overlap with other runs.
         serial = [fault for fault, (_, mode, _) in FAULTS.items() if mode == "store"]
@@ -68,6 +77,3 @@ def make_test(fault, rule):
 
 for name, scenario in FAULTS.items():
     setattr(Faults, "test_" + name.replace("-", "_"), make_test(name, scenario[0]))
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

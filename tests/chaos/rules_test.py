@@ -247,7 +247,3 @@ class Plans(unittest.TestCase):
                 component = affected_component(fault.kind), fault.target
                 self.assertLessEqual(busy.get(component, 0.0), fault.at + 0.001, (mode, store, fault))
                 busy[component] = fault.at + fault.seconds
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -218,7 +218,7 @@ def main():
         print(summary(events))
         for reason in skipped:
             print(f"SKIPPED: {reason}")
-            status = 77  # ctest reports this status as a skip.
+            status = 77  # run_script() reports this status as a skip.
         if violations:
             print(f"{rules.report(violations)}\nhistory: {path}\n{logs}")
             return 1

@@ -168,7 +168,3 @@ class Responses(SystemCase):
                 self.assertNotEqual(response.status, 401, path)
             else:
                 self.call(401, method, path, "a", token="wrong")
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -7,8 +7,9 @@ import subprocess
 import tempfile
 import unittest
 
-from documents import read_text, repo_path
+import pytest
 
+from documents import read_text, repo_path
 from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
 from harness.http import response_bytes
@@ -17,6 +18,8 @@ from harness.processes import spawn
 from harness.programs import Nginx, find_program, run
 from harness.proxy import Oncegate, binary
 from harness.waiting import wait_until
+
+pytestmark = [pytest.mark.full, pytest.mark.packaging]
 
 USER = 12345  # The root has no /etc/passwd.
 INSTALLED = "/opt/with space:and colon"
@@ -189,7 +192,3 @@ class EmptyRoot(ArchiveCase):
         url = postgres.new_database("gate").replace("gate@127.0.0.1", f"gate:secret@{HOST}")
         self.write("/ca.pem", read_file(self.authority.certificate))
         self.assert_replays(self.start(store=f"{url}?sslmode=verify-full&sslrootcert=/ca.pem"))
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -202,7 +202,3 @@ class ExternalCommands(unittest.TestCase):
             self.assertEqual(deployment["metadata"]["name"], "oncegate")
             self.assertIn("oncegate",
                           [container["name"] for container in deployment["spec"]["template"]["spec"]["containers"]])
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

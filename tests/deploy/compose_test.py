@@ -102,7 +102,3 @@ class ComposeServices(SystemCase):
         environment = {name: value.replace(SECRETS[0], token) for name, value in environment.items()}
         listing = run_command("keys", "list", env={**environment, "ONCEGATE_ADMIN": f"127.0.0.1:{proxy_a.admin_port}"})
         self.assertIn("completed", listing.stdout, listing.stderr)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

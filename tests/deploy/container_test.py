@@ -12,12 +12,15 @@ import subprocess
 import tempfile
 import unittest
 
-from documents import ROOT, project_version, repo_path
-from snippets import read_commands
+import pytest
 
+from documents import ROOT, project_version, repo_path
 from harness.processes import spawn
 from harness.programs import find_program
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from snippets import read_commands
+
+pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.timeout(5400)]
 
 MANUAL = "deploy/docs/how-to/install.md"
 BASE = "docker.io/library/debian:bookworm-slim"
@@ -179,7 +182,3 @@ class Container(unittest.TestCase):
         proxy = self.start_proxy(with_file)
         self.assert_replay_of(first)
         self.stop_proxy(*proxy)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

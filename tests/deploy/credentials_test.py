@@ -1,7 +1,6 @@
 """A shipped policy must not replay one caller's response to another caller, or execute a refreshed JWT again."""
 
 import glob
-import unittest
 
 from documents import ROOT, read_text, yaml
 
@@ -60,7 +59,3 @@ class Credentials(SystemCase):
         for other in (signer.token(iss="i", sub="bob"), signer.token(iss="j", sub="alice"), "sk_1", "sk_2"):
             proxy.post('"k"', fields=bearer(other))
         self.assertEqual(upstream.hits('"k"'), 5)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -1,21 +1,11 @@
 """Checks that no deployment kills the proxy while it drains, because interrupted requests have unknown outcomes."""
 
-import glob
 import re
 import unittest
 
-from documents import ROOT, load_document, seconds, read_text
+from documents import load_document, read_text, seconds
+from drain import MARGIN_SECONDS, drain_timeouts
 from snippets import read_commands
-
-MARGIN_SECONDS = 5
-
-
-def drain_timeouts():
-    """Returns the drain timeout in seconds of each shipped host or container configuration."""
-    configured = {path: re.findall(r"\bdrain: (\w+)", read_text(path))
-               for path in [*glob.glob("config/*.yaml", root_dir=ROOT), "deploy/compose/oncegate.yaml"]}
-    default = configured["config/oncegate.yaml"]
-    return {path: seconds(*(drain or default)) for path, drain in configured.items()}
 
 
 def stop_timeouts():
@@ -40,7 +30,3 @@ class Drain(unittest.TestCase):
             for path, drain in drain_timeouts().items():
                 with self.subTest(deployment, configuration=path):
                     self.assertGreaterEqual(timeout, drain + MARGIN_SECONDS)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

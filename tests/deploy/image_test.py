@@ -68,7 +68,3 @@ class Dockerfile(unittest.TestCase):
         self.assertIn(f"VERSION={project_version()}", self.values("ARG"))
         for label in ("title", "description", "licenses", "version", "revision"):
             self.assertIn(f"org.opencontainers.image.{label}=", self.values("LABEL")[0])
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -8,11 +8,15 @@ import re
 import tempfile
 import unittest
 
-from cluster import Cluster, CommandError
+import pytest
+
 from documents import check_configuration, load_document, parse_documents, project_version, read_text, yaml
-from drain_test import MARGIN_SECONDS, drain_timeouts
+from drain import MARGIN_SECONDS, drain_timeouts
+from kubernetes_cluster import Cluster, CommandError
 from pod_rules import SECRETS, ManifestSet, rule_violations, store_schema
 from snippets import read_blocks
+
+pytestmark = pytest.mark.full
 
 CHART = "deploy/helm/oncegate"
 EDGE, SIDECAR = OVERLAYS = ("deploy/kubernetes/edge", "deploy/kubernetes/sidecar")
@@ -341,7 +345,3 @@ class CustomConfiguration(unittest.TestCase):
             self.valid["server"]["listeners"] = [{"bind": f"{address}:8080"}]
             self.valid["admin"]["bind"] = f"{address}:9901"
             self.render_with(self.valid)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -5,42 +5,19 @@ import os
 import re
 import subprocess
 import tempfile
-import textwrap
 import unittest
 
-from documents import ROOT, check_configuration, read_text, yaml
-
+from documents import ROOT, check_configuration, read_text
 from harness.cases import OnPostgres, SystemCase
 from harness.certificates import CertificateAuthority
 from harness.http import response_bytes
-
-ROUTE_KEYS = {"match", "idempotency", "headers", "cors", "authorize", "jwt", "signature"}
-DEFAULT_ROUTE = {"name": "example", "match": {"path": "/**"}, "upstream": "app"}
-DEFAULT_SECTIONS = {
-    "server": {"listeners": [{"bind": "127.0.0.1:8080"}]},
-    "upstreams": {"app": {"servers": ["http://127.0.0.1:9000"]}},
-    "routes": [DEFAULT_ROUTE],
-}
+from manual_examples import example_configurations
 
 
 def section_commands(title, path="deploy/docs/how-to/operations.md"):
     """Returns the `sh` blocks in the section with the given title."""
     section = re.search(rf"^#+ {re.escape(title)}\n(.*?)(?=^#+ )", read_text(path), re.M | re.S).group(1)
     return re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S)
-
-
-def example_configurations(path):
-    """Yields each YAML example on a page, extended to a complete configuration."""
-    for block in re.findall(r"^```yaml\n(.*?)^```", read_text(path), re.M | re.S):
-        keys = set(yaml.safe_load(block))
-        if keys & {"scrape_configs", "synchronous_mode"}:
-            continue  # This is a Prometheus or Patroni configuration.
-        if keys <= ROUTE_KEYS:
-            route = {name: value for name, value in DEFAULT_ROUTE.items() if name not in keys}
-            block = yaml.safe_dump({"routes": [route]}) + textwrap.indent(block, "  ")
-            keys = {"routes"}
-        missing = [yaml.safe_dump({name: section}) for name, section in DEFAULT_SECTIONS.items() if name not in keys]
-        yield "".join(missing) + block
 
 
 class Configurations(unittest.TestCase):
@@ -110,7 +87,3 @@ class Postgres(OnPostgres, BackupCase):
         proxy.restart()
         self.assert_replay_of(first, proxy.post('"k"'))
         self.assertFalse(proxy.post('"later"').replayed)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

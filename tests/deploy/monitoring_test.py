@@ -184,7 +184,3 @@ class Queries(OnPostgres, SystemCase):
                 labels = ",".join(f'{label}!=""' for label, _, _ in MATCHER.findall(matchers))
                 with self.subTest(rule["alert"]):
                     wait_until(lambda: prometheus.query(f"{metric}{{{labels}}}"), f"{metric}{{{labels}}}")
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

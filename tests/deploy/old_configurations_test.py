@@ -47,7 +47,3 @@ class ShippedConfigurations(unittest.TestCase):
         lines = text.splitlines()
         self.assertEqual(lines.pop(int(REMOVAL.search(errors[0]).group(1)) - 1).strip(), "balance: least_requests")
         self.assertEqual(errors_of("\n".join(lines)), [])
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -9,15 +9,17 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import unittest
 
-from documents import repo_path, project_version
+import pytest
 
+from documents import project_version, repo_path
 from harness.programs import run
 from harness.proxy import binary, run_command
 from harness.waiting import DEFAULT_TIMEOUT
+
+pytestmark = [pytest.mark.full, pytest.mark.packaging]
 
 BUILD = os.path.dirname(os.path.dirname(binary()))
 
@@ -178,7 +180,3 @@ class Sbom(unittest.TestCase):
         for component in components.values():
             self.assertTrue(component["version"] and component["licenses"], component)
             self.assertRegex(component["purl"], r"^pkg:deb/debian/[^@]+@[^?]+\?arch=")
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2, argv=sys.argv)

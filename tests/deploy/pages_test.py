@@ -186,7 +186,3 @@ class Quickstart(unittest.TestCase):
                                 stdin=subprocess.DEVNULL, timeout=5 * DEFAULT_TIMEOUT, check=False)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         self.assertIn("two requests, one payment", result.stdout)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -8,7 +8,7 @@ import tempfile
 import unittest
 
 from documents import ROOT, check_configuration, load_document, read_text, repo_path, yaml
-from manual_test import DEFAULT_ROUTE, DEFAULT_SECTIONS, example_configurations
+from manual_examples import DEFAULT_ROUTE, DEFAULT_SECTIONS, example_configurations
 from reference import PAGES, load_schema, missing_headings, update_page, walk_settings
 
 SCHEMA = load_schema()
@@ -181,7 +181,3 @@ class Reference(unittest.TestCase):
         self.assertEqual(update_page("### `a`\n\n## B\n", "", settings), current + "\n\n## B\n")
         linked = current.replace("record", "[record](#b)") + rest
         self.assertEqual(update_page(linked, "", settings), linked)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -29,7 +29,3 @@ class StandardYaml(unittest.TestCase):
         for path, example in examples:
             with self.subTest(path, example=example):
                 parse_documents(example)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -28,7 +28,3 @@ class Transport(unittest.TestCase):
         for name, config in configurations.items():
             with self.subTest(name):
                 self.assertEqual(transport_values(config), expected)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

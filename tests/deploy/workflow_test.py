@@ -5,7 +5,11 @@ import shutil
 import subprocess
 import unittest
 
+import pytest
+
 from documents import ROOT, read_text
+
+pytestmark = pytest.mark.full
 
 
 def actionlint(*files, stdin=""):
@@ -26,7 +30,3 @@ class Workflows(unittest.TestCase):
     def test_an_undefined_variable_is_reported(self):
         result = actionlint("-", stdin=read_text(".github/workflows/ci.yml").replace("matrix.debian", "matrix.missing"))
         self.assertIn('"missing" is not defined', result.stdout)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -9,18 +9,18 @@ import socketserver
 import subprocess
 import tempfile
 import threading
-import unittest
 import uuid
 from pathlib import Path
 
-import services
-from proxies import NginxProxy, oncegates
+import pytest
 
+import services
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.http import request_bytes
 from harness.processes import spawn
 from harness.waiting import wait_until
+from proxies import NginxProxy, oncegates
 
 PROTECTED = "/v1/payments"  # Every configuration has a policy for this path.
 
@@ -175,36 +175,44 @@ class Files(Scenarios, SystemCase):
     start_service = services.Files
 
 
+@pytest.mark.full
 class Git(Scenarios, SystemCase):
     start_service = services.Git
 
 
+@pytest.mark.full
 class WebDav(Scenarios, SystemCase):
     start_service = services.WebDav
 
 
+@pytest.mark.full
 class Registry(Scenarios, SystemCase):
     start_service = services.Registry
 
 
+@pytest.mark.full
 class Etcd(Scenarios, SystemCase):
     start_service = services.Etcd
     client_protocol = "http2"
     interruptions = (200, 400)
 
 
+@pytest.mark.full
 class SocketIo(Scenarios, SystemCase):
     start_service = node_service("socket_io")
 
 
+@pytest.mark.full
 class Tus(Scenarios, SystemCase):
     start_service = node_service("tus")
 
 
+@pytest.mark.full
 class S3(Scenarios, SystemCase):
     start_service = node_service("s3")
 
 
+@pytest.mark.full
 class GraphQl(Scenarios, SystemCase):
     start_service = node_service("yoga")
 
@@ -223,6 +231,7 @@ class GraphQl(Scenarios, SystemCase):
         self.compare(self.url, traffic)
 
 
+@pytest.mark.full
 class IdleWatch(Comparison, SystemCase):
     start_service = services.Etcd
     idle_seconds = 70  # longer than the default idle timeouts of nginx and Oncegate
@@ -250,7 +259,3 @@ class IdleWatch(Comparison, SystemCase):
                 wait_until(lambda: path.read_text() == "PUT\nready\nyes\nPUT\nready\nagain\n", "the second event")
         for proxy in self._proxies:
             proxy.kill()
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

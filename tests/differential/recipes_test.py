@@ -2,16 +2,17 @@
 
 import re
 import tempfile
-import unittest
 import uuid
 
+import pytest
 import yaml
-
-from proxies import ROOT
-from services import Apache, ClientError, NodeService, run
 
 from harness.http import response_bytes
 from harness.proxy_command import ProxyCommandCase
+from proxies import ROOT
+from services import Apache, ClientError, NodeService, run
+
+pytestmark = pytest.mark.full
 
 PAGE = (ROOT / "deploy/docs/concepts/compatibility.md").read_text()
 KEY = str(uuid.uuid4())
@@ -100,7 +101,3 @@ class Recipes(ProxyCommandCase):
         tus = self.managed(NodeService("tus", self.directory))
         self.assertRaisesRegex(ClientError, "code: 422", upload, self.with_defaults(tus))
         self.assertEqual(upload(self.with_recipe(tus, "Resumable uploads")), "uploaded")
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

@@ -20,11 +20,12 @@ import subprocess
 import unittest
 import uuid
 
-from stacks import AUTHORIZATION, STACKS, Service, temporary_directory
+import pytest
 
 from harness.http import request_bytes
 from harness.waiting import wait_until
 from relay import Relay
+from stacks import AUTHORIZATION, STACKS, Service, temporary_directory
 
 
 class CommitRelay(Relay):
@@ -252,16 +253,19 @@ class DjangoSqlite(WithDeferredConstraints, unittest.TestCase):
     pass
 
 
+@pytest.mark.full
 class DjangoPostgres(OnPostgres, unittest.TestCase):
     pass
 
 
+@pytest.mark.full
 class FastapiPostgres(OnPostgres, unittest.TestCase):
     def test_session_cannot_commit_after_its_rollback(self):
         self.assert_failed_commit(self.attempt(rollback_first=True))
         self.assert_retry_executes()
 
 
+@pytest.mark.full
 class ExpressMariadb(WithDatabaseServer, unittest.TestCase):
     def test_write_after_an_ignored_deadlock_is_not_committed(self):
         """InnoDB rolls back the transaction that has changed fewer rows."""
@@ -278,19 +282,18 @@ class ExpressMariadb(WithDatabaseServer, unittest.TestCase):
         self.assert_retry_executes()
 
 
+@pytest.mark.full
 class ExpressPostgres(OnPostgres, unittest.TestCase):
     def test_response_through_the_request_object_is_committed(self):
         self.assert_response(self.attempt(through_request=True), 201, "committed")
         self.assert_rows(1, 1)
 
 
+@pytest.mark.full
 class GoSqlite(WithDeferredConstraints, unittest.TestCase):
     pass
 
 
+@pytest.mark.full
 class GoPostgres(OnPostgres, unittest.TestCase):
     pass
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

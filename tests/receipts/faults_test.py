@@ -3,12 +3,15 @@
 import contextlib
 import unittest
 
-from stacks import HERE, RECOVERY_SECONDS, STACKS, TOKEN, Postgresql, Program, temporary_directory
-from workload import RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
+import pytest
 
 from harness.ports import free_port
 from harness.programs import find_program
 from harness.waiting import wait_until
+from stacks import HERE, RECOVERY_SECONDS, TOKEN, Postgresql, Program, temporary_directory
+from workload import RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
+
+pytestmark = pytest.mark.timeout(1800)
 
 OPERATIONS, FAULTS = 5000, 30
 COMPLETER = {"after": "1s", "attempts": 100, "backoff": "500ms..2s"}
@@ -74,9 +77,45 @@ class StackRuns:
         self.assertIn("missing receipt", deployment.proxies[0].stderr_text())
 
 
-globals().update({name: type(name, (StackRuns, FaultCase), {}) for name in STACKS})
+@pytest.mark.full
+class DjangoPostgres(StackRuns, FaultCase):
+    pass
 
 
+@pytest.mark.full
+class FastapiPostgres(StackRuns, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class ExpressMariadb(StackRuns, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class GoSqlite(StackRuns, FaultCase):
+    pass
+
+
+@pytest.mark.manual
+@pytest.mark.full
+class DjangoSqlite(StackRuns, FaultCase):
+    pass
+
+
+@pytest.mark.manual
+@pytest.mark.full
+class ExpressPostgres(StackRuns, FaultCase):
+    pass
+
+
+@pytest.mark.manual
+@pytest.mark.full
+class GoPostgres(StackRuns, FaultCase):
+    pass
+
+
+@pytest.mark.full
 class AsyncDelivery(FaultCase):
     def test_accepted_requests_execute_once(self):
         policy = {**RECEIPTS, "delivery": "async", "completer": COMPLETER}
@@ -86,6 +125,7 @@ class AsyncDelivery(FaultCase):
         self.assert_exactly_once(deployment, keys)
 
 
+@pytest.mark.full
 class Completer(FaultCase):
     def test_abandoned_requests_execute_once(self):
         """A client does not retry after a 500 from the service or a slow 503."""
@@ -98,6 +138,7 @@ class Completer(FaultCase):
         self.assert_exactly_once(deployment, keys, clients.finished)
 
 
+@pytest.mark.full
 class Outbox(FaultCase):
     def test_each_order_causes_one_payment(self):
         deployment = Deployment(self.resources, "DjangoPostgres")
@@ -133,7 +174,3 @@ class Outbox(FaultCase):
         self.assertGreater(deliveries, OPERATIONS)
         self.assertCountEqual([row[0] for row in source.rows("SELECT id FROM orders")], keys)
         self.assert_exactly_once(deployment, keys)
-
-
-if __name__ == "__main__":
-    unittest.main(verbosity=2)

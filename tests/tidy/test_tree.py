@@ -38,6 +38,11 @@ class Tree(unittest.TestCase):
     def test_ci_runs_the_same_command_as_a_developer(self):
         self.assertIn("tests/run.sh", read_text(".ci/run"))
 
+    def test_weekly_workflow_runs_every_step(self):
+        steps = re.search(r"^all_steps=\((.*?)\)", read_text("tests/run.sh"), re.M | re.S)[1]
+        matrix = re.search(r"matrix:\n +steps:\n((?: +- .*\n)+)", read_text(".github/workflows/full.yml"))[1]
+        self.assertCountEqual(matrix.replace(" - ", " ").split(), steps.split())
+
     def test_scripts_have_valid_syntax(self):
         for path in SCRIPTS:
             result = subprocess.run(["bash", "-n", str(ROOT / path)], capture_output=True, text=True, check=False)

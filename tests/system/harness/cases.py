@@ -1,5 +1,6 @@
 """Base class for system tests. It stops the proxies and upstreams after each test and prints their logs on failure."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -34,18 +35,18 @@ PROBLEM_STATUS = {
 class SystemCase(unittest.TestCase):
     maxDiff = 4000
     threads = 2
+    is_long = False  # See with_long_variant.
     client_protocol, upstream_protocol = PROTOCOLS.split("-")
 
     def run(self, result=None):
-        failures_before = len(result.failures) + len(result.errors) if result else 0
         self.directory = tempfile.mkdtemp(prefix="oncegate-test-")
         self._proxies, self._upstreams, self._stores = [], [], 0
         try:
             return super().run(result)
         finally:
-            if result and len(result.failures) + len(result.errors) > failures_before:
-                for proxy in self._proxies:
-                    print(f"--- {self.id()}: {proxy.name} stderr\n{proxy.stderr_text()[-6000:]}", file=sys.stderr)
+            for proxy in self._proxies:  # pytest shows this output only if the test fails.
+                with contextlib.suppress(OSError):
+                    print(f"--- {proxy.name} stderr\n{proxy.stderr_text()[-6000:]}", file=sys.stderr)
             shutil.rmtree(self.directory, ignore_errors=True)
 
     def setUp(self):

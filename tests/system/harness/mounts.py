@@ -1,4 +1,4 @@
-"""Gives a test file its own mounts. Enter the namespace before starting any thread."""
+"""Mount namespaces for the marker `isolated(mounts=True)`. A process must enter one before it starts a thread."""
 
 import ctypes
 import os

@@ -14,7 +14,7 @@ _reservations = None
 
 
 def free_port():
-    """Returns an unused port and reserves it until this process exits.
+    """Returns an unused port and reserves it until release_ports() is called or this process exits.
 
     The reservation is necessary because the proxy uses SO_REUSEPORT: two proxies could bind the same port and would
     receive each other's connections. The port is below the ephemeral range, so the kernel cannot assign it to another
@@ -37,6 +37,13 @@ def free_port():
 def listen(port=0, backlog=512, host="127.0.0.1"):
     """Returns a listening socket. The default port is reserved, so a test can close it and listen on it again."""
     return socket.create_server((host, port or free_port()), backlog=backlog)
+
+
+def release_ports():
+    """Ends all reservations of this process."""
+    _allocated.clear()
+    if _reservations is not None:
+        fcntl.lockf(_reservations, fcntl.LOCK_UN)
 
 
 def _allocate(port):

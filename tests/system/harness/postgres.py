@@ -254,9 +254,17 @@ _shared = None
 
 
 def shared_postgres():
-    """Returns the server that all tests in this process share, starting or resuming it if necessary."""
+    """Returns the server that the tests of a file share, starting or resuming it if necessary."""
     global _shared
     if _shared is None:
         _shared = Postgres()
-        atexit.register(_shared.remove)
     return _shared.ensure_running()
+
+
+@atexit.register
+def remove_shared_postgres():
+    """Stops the shared server, if there is one, and deletes its databases."""
+    global _shared
+    server, _shared = _shared, None
+    if server is not None:
+        server.remove()

@@ -3,6 +3,8 @@
 import signal
 import subprocess
 
+_children = []
+
 
 def spawn(command, stop_signal=signal.SIGKILL, user=None, group=None, **options):
     """Starts `command` and returns its Popen. The kernel sends it `stop_signal` when the calling thread ends.
@@ -13,4 +15,13 @@ def spawn(command, stop_signal=signal.SIGKILL, user=None, group=None, **options)
     can hang in the fork handlers of a library with threads, such as gRPC.
     """
     identity = [] if user is None else [f"--reuid={user}", f"--regid={group}", "--clear-groups"]
-    return subprocess.Popen(["setpriv", *identity, f"--pdeathsig={stop_signal.name}", "--", *command], **options)
+    process = subprocess.Popen(["setpriv", *identity, f"--pdeathsig={stop_signal.name}", "--", *command], **options)
+    _children.append((process, stop_signal))
+    return process
+
+
+def stop_children():
+    """Sends its stop signal to each process from spawn() that is still running."""
+    while _children:
+        process, stop_signal = _children.pop()
+        process.send_signal(stop_signal)

@@ -13,6 +13,7 @@ import collections
 import importlib
 import json
 import os
+import pathlib
 import shutil
 import sys
 import tempfile
@@ -22,12 +23,10 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from harness.ports import free_port
 from harness.proxy import Oncegate
 from harness.waiting import DEFAULT_TIMEOUT
-from wire.runner import Runner
 from wire.recorder import Recorder
+from wire.runner import Runner
 
-GROUPS = ("request_framing", "chunked_requests", "request_lines", "request_fields", "hosts_and_targets", "hop_by_hop",
-          "expectations", "trailers", "interim_responses", "response_heads", "response_framing", "connections",
-          "segments", "mutated_requests", "mutated_responses")
+GROUPS = sorted(path.stem.removeprefix("cases_") for path in pathlib.Path(__file__).parent.glob("cases_*.py"))
 SANITIZER_MARKERS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
 EXTERNAL_TIMEOUT = 1.0
 

@@ -1,0 +1,29 @@
+"""Checks that each benchmark still runs, and compares the instruction and system call counts with counts.json."""
+
+import pytest
+
+from harness.proxy import binary
+from harness.scripts import run_script
+
+pytestmark = pytest.mark.full
+
+
+@pytest.mark.every_build
+def test_throughput():
+    run_script("bench/run.py", "--binary", binary(), "--seconds", "1", "--rounds", "1", "--connections", "8")
+
+
+@pytest.mark.every_build
+@pytest.mark.parametrize("name", ["shared_database", "hostile", "overload"])
+def test_smoke_run(name):
+    run_script(f"bench/{name}.py", binary(), "--smoke")
+
+
+@pytest.mark.every_build
+def test_partly_failing_upstream():
+    run_script("bench/partial_failure.py", binary(), "--seconds", "2")
+
+
+@pytest.mark.serial
+def test_instruction_and_system_call_counts():
+    run_script("bench/instructions.py", binary(), "--check")

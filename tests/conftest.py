@@ -1,0 +1,112 @@
+"""Implements the markers in pytest.ini, distributes the tests to workers, and cleans up after each file."""
+
+import contextlib
+import functools
+import gc
+import os
+import signal
+import sys
+import tempfile
+import unittest
+from xml.etree import ElementTree
+
+import pytest
+from xdist.scheduler import LoadScopeScheduling
+
+from harness.cases import OnPostgres
+from harness.mounts import enter_mount_namespace
+from harness.paths import ROOT
+from harness.ports import release_ports
+from harness.postgres import remove_shared_postgres
+from harness.processes import spawn, stop_children
+
+IS_ISOLATED = "ONCEGATE_TEST_ISOLATED" in os.environ
+
+
+@contextlib.contextmanager
+def sub_test(self, msg=None, **parameters):
+    """Replaces TestCase.subTest. The first failure ends the test, and its traceback names the subtest.
+
+    pytest alone omits the name. pytest-subtests 0.9 reports the enclosing test as passed, and cannot send arbitrary
+    parameters from a worker."""
+    try:
+        yield
+    except Exception as error:
+        error.add_note(f"Subtest: {'' if msg is None else msg} {parameters or ''}"[:1000])
+        raise
+
+
+def pytest_configure():
+    os.environ.setdefault("ONCEGATE_BIN", str(ROOT / "build/release/src/oncegate"))
+    unittest.TestCase.subTest = sub_test
+
+
+def uses_postgres(item):
+    return item.cls is not None and issubclass(item.cls, OnPostgres)
+
+
+@pytest.hookimpl(tryfirst=True)  # The markers must exist before -m is evaluated.
+def pytest_collection_modifyitems(config, items):
+    postgres_files = {item.path for item in items if uses_postgres(item)}
+    for folder in {item.nodeid.split("/")[0] for item in items}:
+        config.addinivalue_line("markers", f"{folder}: is in this folder")
+    for item in items:
+        folder = item.nodeid.split("/")[0]
+        item.add_marker(folder)
+        if item.get_closest_marker("full_on_postgres") and uses_postgres(item):
+            item.add_marker("full")
+        if folder == "system" and not item.get_closest_marker("full"):
+            item.add_marker("every_build")
+            if item.path in postgres_files:
+                item.add_marker("postgres")
+        if item.get_closest_marker("isolated") and not IS_ISOLATED:
+            item.runtest = functools.partial(run_isolated, item)
+    items.sort(key=lambda item: not item.get_closest_marker("early"))
+    gc.freeze()  # Otherwise each garbage collection would traverse all test modules and pause the running test.
+
+
+def run_isolated(item):
+    """Runs the test in a new pytest process. A fork is unsafe, because a worker has threads."""
+    with tempfile.NamedTemporaryFile() as report:
+        command = [sys.executable, "-B", "-m", "pytest", "-q", "-m", "", "-p", "no:cacheprovider", "--assert=plain",
+                   f"--junitxml={report.name}", f"{item.config.rootpath}/{item.nodeid}"]
+        if spawn(command, env={**os.environ, "ONCEGATE_TEST_ISOLATED": "1"}).wait():
+            pytest.fail("the test failed in its own process; see the captured output", pytrace=False)
+        for skipped in ElementTree.parse(report.name).iter("skipped"):
+            pytest.skip(skipped.get("message"))
+
+
+def pytest_runtest_setup(item):
+    # Repeat the signal of pytest-timeout, because a test can block again while it handles the first one.
+    signal.setitimer(signal.ITIMER_REAL, signal.getitimer(signal.ITIMER_REAL)[0], 60)
+    if IS_ISOLATED and item.get_closest_marker("isolated").kwargs.get("mounts") and not enter_mount_namespace():
+        pytest.skip("mount namespaces are not permitted")
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _file_resources():
+    """Frees the servers, databases and ports of a file, because the worker continues with other files."""
+    with contextlib.ExitStack() as cleanups:
+        # These run in reverse order. pytest itself ignores unittest.addModuleCleanup.
+        for cleanup in (gc.collect, release_ports, stop_children, remove_shared_postgres, unittest.doModuleCleanups):
+            cleanups.callback(cleanup)
+        yield
+
+
+class Scheduler(LoadScopeScheduling):
+    """Sends the tests that share servers to the same worker, in the order of collection."""
+
+    def _split_scope(self, nodeid):
+        path, name, *method = nodeid.split("::")
+        # A plain function starts its own servers, and so does each class in these folders.
+        return f"{path}::{name}" if not method or path.startswith(("differential/", "receipts/")) else path
+
+    def _assign_work_unit(self, node):
+        # Since version 3.5, xdist sorts the queue by the number of tests, which would override the marker `early`.
+        first = next(scope for scope in map(self._split_scope, self.collection) if scope in self.workqueue)
+        self.workqueue.move_to_end(first, last=False)
+        super()._assign_work_unit(node)
+
+
+def pytest_xdist_make_scheduler(config, log):
+    return Scheduler(config, log)

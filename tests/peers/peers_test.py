@@ -1,0 +1,10 @@
+"""Runs the proxy comparison on Oncegate. To test other proxies, see run.py."""
+
+import pytest
+
+from harness.scripts import run_script
+
+
+@pytest.mark.every_build
+def test_oncegate_passes_every_case():
+    run_script("peers/run.py", "oncegate")

@@ -1,0 +1,10 @@
+"""Runs the comparison of policies with and without receipts."""
+
+import pytest
+
+from harness.scripts import run_script
+
+
+@pytest.mark.full
+def test_receipts_prevent_duplicates_and_blocked_keys():
+    run_script("receipts/compare.py")

@@ -1,0 +1,57 @@
+"""Runs the published SDKs that send a key in a header through `oncegate proxy`, and loses the first response."""
+
+import json
+import os
+import uuid
+
+import pytest
+
+from harness.certificates import CertificateAuthority
+from harness.http import response_bytes
+from harness.paths import ROOT
+from harness.programs import run
+from harness.proxy_command import ProxyCommandCase
+
+pytestmark = pytest.mark.full
+
+SDKS = os.path.join(ROOT, "tests/system/sdks")
+
+# These SDKs do not retry a POST request by default, so the application must supply the key and call again.
+WITHOUT_RETRIES = {"@a2seven/yoo-checkout", "@adyen/api-library", "@paypal/paypal-server-sdk", "checkout-sdk-node",
+                   "dwolla-v2", "fintoc", "gocardless-nodejs", "resend", "xero-node"}
+WITHOUT_APPLICATION_KEYS = {"@azure/communication-call-automation", "@trigger.dev/sdk"}
+# A new signature is another credential, so a retry can be rejected instead of replayed.
+SIGNING = {"@aws-sdk/client-mediapackagev2", "@azure/communication-call-automation"}
+
+# One body satisfies the token endpoints and the response validation of all SDKs.
+BODY = {"id": "a", "resource": "payment", "callConnectionId": "a",
+        "targets": [], "access_token": "a", "token_type": "Bearer", "expires_in": 3600}
+
+
+class Sdks(ProxyCommandCase):
+    def test_no_sdk_executes_twice(self):
+        fields = [("Content-Type", "application/json"), ("Request-Id", "req_1")]
+        self.service = self.upstream(response_bytes(201, json.dumps(BODY).encode(), fields))
+        self.instance = self.start("--to", f"http://127.0.0.1:{self.service.port}")
+        self.certificate = CertificateAuthority(self.directory).issue("gateway")
+        with open(f"{SDKS}/package.json", encoding="utf-8") as file:
+            names = json.load(file)["dependencies"]
+        for number, name in enumerate(names):
+            keys = [] if name in WITHOUT_APPLICATION_KEYS else [[str(uuid.uuid4())], [f"order-{number}"]]
+            for key in keys + ([] if name in WITHOUT_RETRIES else [[]]):
+                with self.subTest(name, key=key):
+                    self.check(name, key)
+
+    def executions(self):
+        return sum(not request.target.endswith("/token") for request in self.service.requests)
+
+    def check(self, name, key):
+        before = self.executions()
+        output = run("node", f"{SDKS}/client.mjs", str(self.instance.port), *self.certificate, name, *key)
+        result = json.loads(output.splitlines()[-1])
+        outcomes = ["replay" if attempt["replayed"] else attempt["status"] for attempt in result["attempts"]]
+        print(name, *key, outcomes, flush=True)
+        self.assertEqual(self.executions() - before, 1)
+        self.assertGreater(len(outcomes), 1)
+        if name not in SIGNING:
+            self.assertEqual((set(outcomes[1:]), result["error"]), ({"replay"}, None))

@@ -1,0 +1,5 @@
+"""Locations in the source tree."""
+
+import pathlib
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]

@@ -1,0 +1,375 @@
+"""Tests which configuration changes are refused because they separate retries from their records."""
+
+import collections
+import concurrent.futures
+import contextlib
+import re
+import threading
+
+import pytest
+
+from harness.cases import OnPostgres, SystemCase, merge_config, on_both_stores
+from harness.client import keyed
+from harness.http import response_bytes
+from harness.load import PAUSE_SECONDS, unique_response
+from harness.waiting import wait_until
+
+pytestmark = pytest.mark.early
+
+NEW_SCOPE = {"idempotency": {"scope": ["route", "method"]}}
+WITH_PUT = {"match": {"methods": ["POST", "PATCH", "PUT"]}}
+EXTRA_HEADER = {"idempotency": {"key": {"syntax": "any", "from": {"any": ["header:Idempotency-Key", "header:X-Key"]}}}}
+ORDERS = {"name": "orders", "match": {"path": "/orders"}}
+ALL = {"name": "all", "match": {"path": "/**"}}
+ASYNC = {"delivery": "async", "unknown_outcome": "retry",
+         "completer": {"after": "1s", "attempts": 1000, "backoff": "1ms..20ms"}}
+WARNING = "route 'pay' has changed"
+
+
+def with_routes(config, *changes, abandon=()):
+    """Replaces the keyed route of `config` with one modified copy for each of `changes`."""
+    pay, rest = config["routes"]
+    return {**config, "store": {**config["store"], "abandon_keys": abandon},
+            "routes": [*(merge_config(pay, change) for change in changes), rest]}
+
+
+def readiness(proxy):
+    return " ".join(proxy.admin("/readyz").json()["reasons"])
+
+
+def wait_until_ready(proxy):
+    wait_until(lambda: proxy.admin("/readyz").status == 200, f"{proxy.name} is ready")
+
+
+class IdentityCase(SystemCase):
+    def start(self, policy=None):
+        self.app, proxy = self.setup_pair(unique_response(), policy=policy)
+        return proxy, self.config(self.app, policy)
+
+    def start_refused(self, config, reason):
+        proxy = self.proxy(config, until="alive")
+        self.assert_refused(proxy, reason)
+        return proxy
+
+    def assert_refused(self, proxy, reason):
+        self.assert_metric(proxy, 1, "oncegate_route_conflicts")
+        wait_until(lambda: "store.abandon_keys" in proxy.stderr_text(), f"{proxy.name} reports the refusal")
+        wait_until_ready(proxy)
+        self.assertIn(reason, proxy.stderr_text())
+
+    def assert_refuses_only_keys(self, proxy):
+        """The route's key must be optional."""
+        before = self.app.hits()
+        self.assert_problem(proxy.post("k"), "store-unavailable")
+        self.assertEqual(self.app.hits(), before)
+        for method, target in (("POST", "/pay"), ("GET", "/pay"), ("POST", "/other")):
+            self.assertEqual(proxy.request(method, target, body=b"{}").status, 201, (method, target))
+
+
+@on_both_stores
+class Changes(IdentityCase):
+    def test_change_of_id_scope_or_key_normalization_is_refused(self):
+        proxy, config = self.start()
+        first = proxy.post("k")
+        for count, changes in enumerate(([{"name": "new"}], [{"id": "new"}], [NEW_SCOPE],
+                                         [{"name": "part", "match": {"path": "/pay/{id}/refunds"}}, {}],
+                                         [{"match": {"path": "/v2/pay"}}, {"name": "pay-v1"}],
+                                         [{"idempotency": {"key": {"ignore_uuid_case": True}}}]), 1):
+            proxy.reload(with_routes(config, *changes), expect="failure")
+            self.assertEqual(proxy.stderr_text().count("route 'pay' has unexpired keys"), count, changes)
+            self.assert_replay_of(first, proxy.post("k"))
+            self.assertEqual(readiness(proxy), "")
+
+    def test_narrowed_match_or_removed_key_source_only_warns(self):
+        proxy, config = self.start()
+        first = proxy.post("k")
+        for change in ({"match": {"methods": ["PATCH"]}}, {"match": {"path": "/pay"}}, {"idempotency": None},
+                       {"idempotency": {"key": {"from": "header:X-Key"}}}):
+            before = proxy.stderr_text().count(WARNING)
+            proxy.reload(with_routes(config, change))
+            self.assertEqual(proxy.stderr_text().count(WARNING), before + 1, change)
+            proxy.reload(config)
+            self.assert_replay_of(first, proxy.post("k"))
+
+    def test_removed_access_rule_is_reported_once_at_reload_and_at_startup(self):
+        proxy, config = self.start({"credentials": {"include": ["header:X-Shop"]}})
+        relaxed = self.config(self.app)
+        warning = "route 'pay' has removed or changed credentials.include: header:x-shop"
+        proxy.post("k")
+        for _ in range(2):
+            proxy.reload(relaxed)
+        proxy.reload(config)
+        self.assertEqual(proxy.stderr_text().count(warning), 1)
+        proxy.stop()
+        self.assertIn(warning, self.proxy(relaxed).stderr_text())
+
+    def test_compatible_changes_keep_the_keys(self):
+        proxy, config = self.start()
+        first = proxy.post("k")
+        for changes in ([{"name": "part", "id": "pay", "match": {"path": "/pay"}}, {}], [ORDERS, {}],
+                        [{"name": "new", "id": "pay", "match": {"path": "/**"}, **EXTRA_HEADER}]):
+            proxy.reload(with_routes(config, *changes))
+            self.assert_replay_of(first, proxy.post("k"))
+        self.assertNotIn(WARNING, proxy.stderr_text())
+        self.assertEqual(proxy.admin_request("POST", "/v1/records/lookup", {"route": "new", "key": "k"}).status, 200)
+
+    def test_intermediate_configuration_does_not_hide_a_change(self):
+        proxy, config = self.start()
+        proxy.post("k")
+        for step in ([{"idempotency": {"mode": "off"}}], [{"idempotency": {"mode": "observe"}}], []):
+            proxy.reload(with_routes(config, *step))
+            proxy.reload(with_routes(config, NEW_SCOPE), expect="failure")
+
+    def test_observed_route_cannot_start_to_enforce_the_keys_of_another_route(self):
+        proxy, config = self.start()
+        proxy.post("k")
+        part = {"name": "part", "match": {"path": "/pay"}}
+        proxy.reload(with_routes(config, {**part, "idempotency": {"mode": "observe"}}, {}))
+        proxy.reload(with_routes(config, part, {}), expect="failure")
+
+    def test_acknowledgment_covers_only_its_change(self):
+        proxy, config = self.start()
+        proxy.post("k")
+        proxy.reload(with_routes(config, NEW_SCOPE, abandon=["pay@0"]), expect="failure")
+        entries = proxy.requested_acknowledgment()
+        proxy.reload(with_routes(config, {"name": "new"}, abandon=entries), expect="failure")
+        proxy.reload(with_routes(config, NEW_SCOPE, abandon=entries))
+        first = proxy.post("k")
+        self.assertFalse(first.replayed)
+        proxy.stop()
+        self.assert_replay_of(first, self.proxy(with_routes(config, NEW_SCOPE)).post("k"))
+
+    def test_refused_instance_serves_other_routes_and_requests_without_a_key(self):
+        proxy, config = self.start({"store_down": "pass", "key": {"required": False}})
+        first = proxy.post("k")
+        for change, reason in ((NEW_SCOPE, "scope"), ({"name": "new"}, "set id: pay")):
+            proxy.kill()
+            proxy = self.start_refused(with_routes(config, ORDERS, change), reason)
+            self.assert_refuses_only_keys(proxy)
+            self.assertEqual(proxy.post("k", target="/orders").status, 201)
+        proxy.reload(config)
+        wait_until_ready(proxy)
+        self.assert_replay_of(first, proxy.post("k"))
+
+    def test_refused_instance_still_deduplicates_by_content(self):
+        proxy, config = self.start({"key": {"from": "content", "content_paths": ["/pay"]}})
+        proxy.post("k")
+        proxy.stop()
+        refused = self.start_refused(with_routes(config, NEW_SCOPE), "scope")
+        self.assert_problem(refused.post("k"), "store-unavailable")
+        first, copy = (refused.request("POST", "/pay", [("Authorization", "Bearer a")], b"{}") for _ in range(2))
+        self.assert_replay_of(first, copy)
+
+    def test_removed_route_refuses_only_its_requests(self):
+        proxy, config = self.start()
+        original = with_routes(config, {"match": {"path": "/pay", "headers": {"X-Api": "2"}}}, ALL)
+        removed, version = with_routes(config, ALL), [("X-Api", "2")]
+        proxy.reload(original)
+        first = proxy.post("k", fields=version)
+        self.assert_replay_of(first, proxy.post("k", fields=version))
+        self.assertEqual(proxy.post("slash", target="/pay/", fields=version).status, 201)
+        proxy.reload(removed, expect="failure")
+        for number in range(2):
+            proxy.kill()
+            proxy = self.start_refused(removed, "route 'pay' has unexpired keys")
+            proxy.reload(with_routes(config, {"name": "read", "match": {"methods": ["GET"]}, "idempotency": None}, ALL))
+            for key, target in ("k", "/pay"), ("k", "/%70ay?a"), ("slash", "/pay/"):
+                self.assert_problem(proxy.post(key, target=target, fields=version), "store-unavailable")
+            for key, target, fields in ("a", "/orders", version), ("b", "/pay/1", version), ("c", "/pay", []):
+                response = proxy.post(key, target=target, fields=fields)
+                self.assertEqual((response.status, response.replayed), (201, number > 0))
+        proxy.reload(original)
+        wait_until(lambda: proxy.metric("oncegate_route_conflicts") == 0, "the refusal ends")
+        self.assert_replay_of(first, proxy.post("k", fields=version))
+
+    def test_added_route_refuses_only_its_requests_and_can_be_rolled_back(self):
+        proxy, config = self.start()
+        proxy.reload(with_routes(config, ALL))
+        first = proxy.post("k")
+        proxy.stop()
+        proxy = self.start_refused(with_routes(config, {}, ALL), "set id: all")
+        self.assert_problem(proxy.post("k"), "store-unavailable")
+        self.assertEqual(proxy.post("other", target="/orders").status, 201)
+        proxy.stop()
+        self.assert_replay_of(first, self.proxy(with_routes(config, ALL)).post("k"))
+
+    def test_keys_that_were_recorded_during_a_refusal_are_protected(self):
+        proxy, config = self.start()
+        proxy.post("k")
+        proxy.stop()
+        proxy = self.start_refused(with_routes(config, ALL), "set id: pay")
+        self.assertEqual(proxy.post("k", target="/orders").status, 201)
+        proxy.reload(with_routes(config, {}, {**ALL, **NEW_SCOPE}), expect="failure")
+        self.assertIn("route 'all' has unexpired keys", proxy.stderr_text())
+
+    def test_only_records_with_the_same_scope_prevent_a_change(self):
+        proxy, config = self.start()
+        shared = {"idempotency": {"scope": ["method"]}}
+        proxy.reload(with_routes(config, shared, ALL))
+        proxy.post("k", target="/orders")
+        proxy.reload(with_routes(config, ALL))
+        proxy.stop()
+        self.use_new_store()
+        proxy, config = self.start(shared["idempotency"])
+        proxy.post("k")
+        proxy.reload(with_routes(config, {"name": "new", "match": {"path": "/**"}}))
+        proxy.reload(with_routes(config, {**ORDERS, **NEW_SCOPE}, ALL), expect="failure")
+
+    def test_refusal_does_not_pause_background_delivery(self):
+        proxy, config = self.start()
+        events = {**ORDERS, "idempotency": ASYNC}
+        proxy.post("k")
+        proxy.stop()
+        refused = self.start_refused(with_routes(config, events, NEW_SCOPE), "scope")
+        self.app.respond_once(response_bytes(503, b"", [("Retry-After", "0")]))
+        self.assertEqual(refused.post("event", target="/orders").status, 202)
+        self.assert_metric(refused, 1, "oncegate_deliveries_total", route="orders", result="delivered")
+
+    def test_queued_request_of_a_renamed_route_is_kept_and_reported(self):
+        proxy, config = self.start(ASYNC)
+        self.app.respond_with(response_bytes(503, b"", [("Retry-After", "0")]))
+        self.assertEqual(proxy.post("k").status, 202)
+        self.app.wait_for(1)
+        proxy.stop()
+        refused = self.start_refused(with_routes(config, {"name": "new"}), "set id: pay")
+        self.assert_metric(refused, 1, "oncegate_deliveries_total", route="pay", result="rescheduled")
+        self.assertIn("cannot deliver a stored request", refused.stderr_text())
+        self.app.respond_with(response_bytes(200))
+        refused.reload(with_routes(config, {"name": "new", "id": "pay"}))
+        record = refused.admin_request("POST", "/v1/records/lookup", {"route": "new", "key": "k"}).json()
+        redelivery = refused.admin_request("POST", f"/v1/records/{record['id']}/redeliver", {"reason": "restored"})
+        self.assertEqual(redelivery.status, 200)
+        self.assert_metric(refused, 1, "oncegate_deliveries_total", route="new", result="delivered")
+
+
+class SharedStore(OnPostgres, IdentityCase):
+    def test_route_can_change_after_its_records_expire(self):
+        proxy, config = self.start()
+        proxy.post("k")
+        refused = self.start_refused(with_routes(config, NEW_SCOPE), "has unexpired keys")
+        self.sql_in_partitions("UPDATE records SET expires_ms = 0")
+        wait_until(lambda: refused.metric("oncegate_route_conflicts") == 0, "the refusal ends")
+        self.assert_replay_of(refused.post("k"), refused.post("k"))
+
+    def test_refused_instance_and_other_service_do_not_block_a_restart(self):
+        proxy, config = self.start()
+        first = proxy.post("k")
+        self.start_refused(with_routes(config, NEW_SCOPE), "scope")
+        self.proxy(with_routes(config, ORDERS)).post("k", target="/orders")
+        self.assert_replay_of(first, self.proxy(config).post("k"))
+
+    @contextlib.contextmanager
+    def outage(self):
+        database = re.search(r"/(\w+)(\?|$)", self.store_url())[1]
+        self.postgres.sql("postgres", f"ALTER DATABASE {database} ALLOW_CONNECTIONS false")
+        self.postgres.sql("postgres",
+                          f"SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE datname = '{database}'")
+        yield
+        self.postgres.sql("postgres", f"ALTER DATABASE {database} ALLOW_CONNECTIONS true")
+
+    def test_refusal_survives_a_reload_during_an_outage(self):
+        proxy, config = self.start({"store_down": "pass", "key": {"required": False}})
+        proxy.post("k")
+        refused = self.start_refused(with_routes(config, ORDERS, NEW_SCOPE), "scope")
+        with self.outage():
+            refused.reload(with_routes(config, NEW_SCOPE))
+            self.assert_refuses_only_keys(refused)
+
+    def test_changes_wait_until_the_store_is_available(self):
+        proxy, config = self.start({"store_down": "pass", "key": {"required": False}})
+        first = proxy.post("k")
+        with self.outage():
+            for changes in ([NEW_SCOPE], [WITH_PUT], [ORDERS, {}]):
+                proxy.reload(with_routes(config, *changes), expect="failure")
+            proxy.reload(with_routes(config, {"name": "new", "id": "pay"}))
+            proxy.reload(with_routes(config, {"idempotency": {"credentials": {"include": ["header:X-Shop"]}}}))
+            proxy.reload(with_routes(config, {"idempotency": {"mode": "off"}}))
+            same, changed = (self.proxy(with_routes(config, change), until="alive") for change in ({}, NEW_SCOPE))
+            same.reload()
+            for started in (same, changed):
+                self.assert_refuses_only_keys(started)
+        self.assert_refused(changed, "scope")
+        wait_until_ready(same)
+        self.assert_replay_of(first, same.post("k"))
+
+
+class Rollouts(OnPostgres, IdentityCase):
+    """A client sends requests to each instance in `self.in_service`, from which an instance is removed to restart."""
+
+    def setUp(self):
+        super().setUp()
+        first, self.original = self.start()
+        self.in_service = [first, self.proxy(self.original)]
+        self.lock, self.stopping, self.rounds = threading.Lock(), threading.Event(), 0
+
+    def send_requests(self, extra_request):
+        """Each round sends a new key and an earlier one to every instance, and then calls `extra_request`."""
+        bodies = {}
+        while not self.stopping.wait(PAUSE_SECONDS):
+            with self.lock:
+                for proxy in self.in_service:
+                    for key in (f"key-{self.rounds}", f"key-{self.rounds // 2}"):
+                        response = proxy.post(key)
+                        self.assertEqual((response.status, response.body), (201, bodies.setdefault(key, response.body)))
+                    self.assertEqual(extra_request(proxy, f"{proxy.name}-{self.rounds}").status, 201)
+                self.rounds += 1
+
+    @contextlib.contextmanager
+    def traffic(self, extra_request):
+        """Asserts that every request during the `with` block succeeds, and that no key is executed twice."""
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            self.client = pool.submit(self.send_requests, extra_request)
+            try:
+                self.wait_for_traffic()
+                yield
+            finally:
+                self.stopping.set()
+            self.client.result()
+        executions = collections.Counter(request.key for request in self.app.requests if request.key)
+        self.assertEqual(set(executions.values()), {1})
+
+    def wait_for_traffic(self):
+        target = self.rounds + 3
+        wait_until(lambda: self.rounds >= target or self.client.done(), "the client has sent more requests")
+
+    def add(self, config):
+        proxy = self.proxy(config)
+        with self.lock:
+            self.in_service.append(proxy)
+        self.wait_for_traffic()
+        return proxy
+
+    def replace(self, proxy, config):
+        with self.lock:
+            self.in_service.remove(proxy)
+        self.assertIsNone(proxy.stop())
+        return self.add(config)
+
+    def test_put_is_added_and_rolled_back(self):
+        def put(proxy, key):
+            return proxy.request("PUT", "/pay", keyed(key), b"{}")
+
+        with self.traffic(put):
+            for change, protects_put in ((WITH_PUT, True), ({}, False)):
+                for proxy in list(self.in_service):
+                    self.replace(proxy, with_routes(self.original, change))
+                for proxy in self.in_service:
+                    lookup = {"route": "pay", "key": f"{proxy.name}-{self.rounds - 1}"}
+                    found = proxy.admin_request("POST", "/v1/records/lookup", lookup).status == 200
+                    self.assertEqual(found, protects_put)
+            self.assertIn(WARNING, self.in_service[0].stderr_text())
+            for change in (WITH_PUT, {}):
+                for proxy in self.in_service:
+                    proxy.reload(with_routes(self.original, change))
+                    self.wait_for_traffic()
+
+    def test_unchanged_instances_restart_beside_a_canary_with_an_extra_key_header(self):
+        unchanged = list(self.in_service)
+        with self.traffic(lambda proxy, key: proxy.post(key)):
+            canary = self.add(with_routes(self.original, EXTRA_HEADER))
+            first = canary.request("POST", "/pay", [("X-Key", "extra")], b"{}")
+            for proxy in unchanged:
+                self.replace(proxy, self.original)
+                canary = self.replace(canary, with_routes(self.original, EXTRA_HEADER))
+            self.assert_replay_of(first, canary.request("POST", "/pay", [("X-Key", "extra")], b"{}"))
+            self.replace(canary, self.original)

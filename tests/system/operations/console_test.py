@@ -1,0 +1,370 @@
+"""Tests the figures of the admin console, and handles an incident through the console in a real browser."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+
+import h2.config
+import h2.connection
+import pytest
+
+from harness.browser import Browser
+from harness.cases import SystemCase
+from harness.client import Connection, keyed
+from harness.http import request_bytes, response_bytes
+from harness.programs import NODE
+from harness.upstream import CLOSE, Gate
+from harness.waiting import wait_until
+
+pytestmark = pytest.mark.early
+
+TOKEN = "console test admin token"
+AUTHORIZATION = [("Authorization", f"Bearer {TOKEN}")]
+TRUNCATED = (b"HTTP/1.1 201 Cre", CLOSE)
+HOSTILE_ORDER = "<img src=x onerror=alert(1)>\u202e"
+
+
+class RefusedRequests(SystemCase):
+    def setUp(self):
+        super().setUp()
+        self.app = self.upstream()
+        config = self.config(self.app, server={"limits": {"request_body": "1KiB", "request_head": "8KiB"}})
+        config["routes"][1]["match"]["path"] = "/files/**"
+        config["routes"].append({"name": "private", "match": {"path": "/private"}, "upstream": "app",
+                                 "authorize": {"url": f"http://127.0.0.1:{self.app.port}/check"}})
+        self.instance = self.proxy(config)
+
+    def listed(self, query=""):
+        return self.instance.admin_request("GET", f"/v1/requests?{query}").json()["requests"]
+
+    def assert_listed(self, path, status, reason):
+        event, = wait_until(lambda: [item for item in self.listed() if item["path"] == path], f"{path} is listed")
+        self.assertEqual(event["status"], status)
+        self.assertIn(reason, event["detail"])
+        self.assertNotIn("secret", json.dumps(event))
+
+    def test_each_error_has_its_reason(self):
+        self.app.respond_once(response_bytes(401, b"secret"))
+        self.app.respond_once(*TRUNCATED)
+        self.app.respond_once(*TRUNCATED)
+        for path, fields, body, status, reason in (
+                ("/private", [], b"", 401, "credentials"),
+                ("/files/broken", [], b"1", 502, "upstream"),
+                ("/pay/broken", keyed("secret"), b"1", 502, "upstream"),
+                ("/files/large", [], b"secret" * 200, 413, "server.limits.request_body"),
+                ("/pay/large", keyed("secret"), b"secret" * 200, 413, "server.limits.request_body"),
+                ("/pay/key", keyed("secret" * 200), b"", 400, "too long"),
+                ("/nowhere", [], b"", 404, "No route"),
+                ("/files/expect", [("Expect", "secret")], b"", 417, "Expect"),
+                ("/files/field", [("a b", "secret")], b"", 400, "invalid name"),
+                ("/files/head", [("Cookie", "secret" * 1500)], b"", 431, "size limit")):
+            with self.subTest(path):
+                self.assertEqual(self.instance.request("POST", f"{path}?secret", fields, body).status, status)
+                self.assert_listed(path, status, reason)
+
+    def test_input_that_is_no_request_is_not_shown(self):
+        with self.instance.connect() as client:
+            client.send(b"secret secret\xff\r\n\r\n")
+            self.assert_listed("", 400, "request line")
+
+    def test_a_response_that_breaks_after_its_head(self):
+        gate = Gate()
+        self.app.respond_once(response_bytes(200, b"12")[:-1], gate, CLOSE)
+        with self.instance.connect() as client:
+            client.send(request_bytes("GET", "/files/cut"))
+            client.receive_head()
+            gate.set()
+            self.assert_listed("/files/cut", 200, "complete")
+
+    def test_http2_errors(self):
+        session = h2.connection.H2Connection(
+            h2.config.H2Configuration(validate_outbound_headers=False, normalize_outbound_headers=False))
+        session.initiate_connection()
+        with Connection(self.instance.port) as client:
+            for path, field, status, reason in (("/files/head", ("a", "a" * 9000), 431, "size limit"),
+                                                ("/files/field", ("connection", "secret"), 0, "PROTOCOL_ERROR"),
+                                                ("/files/huge", ("a", "a" * 60000), 0, "oversized")):
+                head = [(":method", "GET"), (":scheme", "http"), (":authority", "a"), (":path", f"{path}?secret")]
+                session.send_headers(session.get_next_available_stream_id(), [*head, field], end_stream=True)
+                client.send(session.data_to_send())
+                self.assert_listed(path, status, reason)
+            client.send(bytes(9))  # DATA on stream 0 is a connection error (RFC 9113, section 6.1).
+            self.assert_listed("", 0, "connection was closed with PROTOCOL_ERROR")
+
+    def test_a_flood_displaces_only_its_own_kind(self):
+        self.instance.request("GET", "/files/passed")
+        self.instance.request("PUT", "/files/large", body=b"x" * 2000)
+        with self.instance.connect() as client:
+            client.request("POST", "/pay", keyed("k"), b"1")
+            for number in range(1030):
+                client.request("GET", f"/nowhere/{number}/")
+                client.request("POST", "/pay", keyed("k"), b"2")
+        self.assertEqual(len(self.listed()), 100)
+        self.assertEqual(self.listed("path=/nowhere/0/"), [])
+        self.assertEqual([event["path"] for event in self.listed("status=2xx")], ["/pay"])
+        self.assertEqual([event["status"] for event in self.listed("path=files&outcome=rejected")], [413])
+
+    def test_invalid_filters_are_rejected(self):
+        for query in ("status=abc", "status=1000", "status=xxx", "outcome=lost", "route=pay"):
+            self.assertEqual(self.instance.admin_request("GET", f"/v1/requests?{query}").status, 400, query)
+
+
+class Console(SystemCase):
+    def setUp(self):
+        super().setUp()
+        token_file = os.path.join(self.directory, "token")
+        with open(token_file, "w", encoding="ascii", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
+            file.write(TOKEN)
+        self.app = self.upstream()
+        labels = {"order": "json:/order", "account": "header:X-Account"}
+        config = self.config(self.app, {"lease": "2s", "record": {"labels": labels}}, admin={"token_file": token_file})
+        policy = {"key": {"syntax": "any"}, "scope": ["route"]}
+        config["routes"][0]["name"] = "pay <b>all</b>"
+        config["routes"][1:1] = [
+            {"name": name, "match": {"methods": ["POST"], "path": f"/{name}"}, "upstream": "app",
+             "idempotency": {**policy, **settings}}
+            for name, settings in (("hooks", {"delivery": "async", "unknown_outcome": "hold"}),
+                                   ("trial", {"mode": "observe"}))]
+        self.settings = config
+        self.instance = self.proxy(config)
+
+    def overview(self):
+        return self.instance.admin_request("GET", "/v1/overview", fields=AUTHORIZATION).json()
+
+    def wait_for_requests(self, count):
+        wait_until(lambda: sum(self.overview()["window"]["outcomes"].values()) == count, f"{count} counted requests")
+
+    def payment(self, key):
+        """Returns the target, headers and body of the payment with this key."""
+        body = json.dumps({"order": HOSTILE_ORDER if key == "a" else f"order-{key}"}).encode()
+        return f"/pay/{key}", keyed(key, [("X-Account", "other" if key == "d" else "acme")]), body
+
+    def pay(self, key):
+        return self.instance.request("POST", *self.payment(key))
+
+    def test_the_overview_counts_requests_and_records(self):
+        self.assertEqual(self.instance.admin_request("GET", "/v1/overview").status, 401)
+        self.assertEqual(self.instance.admin_request("GET", "/v1/requests").status, 401)
+        self.assertEqual(self.instance.admin_request("GET", "/v1/overview?window=2m", fields=AUTHORIZATION).status, 400)
+        for target in ("/pay", "/pay", "/trial", "/trial", "/elsewhere"):
+            self.assertEqual(self.instance.post("k", target=target).status, 201)
+        self.create_dead_letter()
+        self.wait_for_requests(6)
+        overview = self.overview()
+        routes = {route["name"]: route for route in overview["routes"]}
+        self.assertEqual(routes["pay <b>all</b>"]["outcomes"], {"forwarded": 1, "replayed": 1})
+        self.assertEqual((routes["trial"]["mode"], routes["trial"]["would_be"]), ("observe", {"replayed": 1}))
+        self.assertEqual(routes["rest"]["unprotected"], 1)
+        self.assertEqual(overview["store"], {"type": "sqlite", "up": True,
+                                             "records": {"unknown": 0, "undelivered": 1, "awaiting_retry": 0,
+                                                         "running": 0, "queued": 0}})
+        upstream, = overview["upstreams"]
+        self.assertEqual(upstream["servers"], [{"address": f"127.0.0.1:{self.app.port}", "up": True}])
+        self.assertEqual(upstream["failures"], 1)
+
+    def test_recent_requests_contain_no_secret(self):
+        fields = keyed("secret-key", [("Authorization", "Bearer secret-token"), ("Cookie", "id=secret-cookie")])
+        for target in ("/pay/1?token=secret-query", "/pay/1;JSESSIONID=secret-session", "/pay/" + "x" * 2000):
+            self.instance.request("POST", target, fields, b"secret-body")
+        self.instance.request("GET", "/elsewhere")
+        self.wait_for_requests(4)
+        overview = wait_until(lambda: len((found := self.overview())["requests"]) == 3 and found, "3 listed requests")
+        self.assertCountEqual([(event["method"], event["path"]) for event in overview["requests"]],
+                              [("POST", "/pay/1"), ("POST", "/pay/1"), ("POST", "/pay/" + "x" * 251)])
+        self.assertEqual(len(overview["rejections"]), 1)
+        self.assertNotIn("secret", json.dumps(overview))
+
+    def open_console(self):
+        self.browser = Browser()
+        self.addCleanup(self.browser.stop)
+        self.browser.reset()
+        self.browser.visit(f"http://127.0.0.1:{self.instance.admin_port}/console")
+        self.wait_for_texts("#login h1", 1)
+        self.browser.evaluate(f"document.querySelector('#login input').value = {json.dumps(TOKEN)}")
+        self.click("#login button")
+
+    def wait_for_texts(self, selector, count):
+        """Waits until `count` visible elements match `selector`, and returns their texts with single spaces."""
+        script = f"""[...document.querySelectorAll({json.dumps(selector)})]
+            .filter((element) => element.offsetParent).map((element) => element.innerText)"""
+        texts = wait_until(lambda: len(found := self.browser.evaluate(script)) == count and found,
+                           f"{count} of {selector}")
+        return [" ".join(text.split()) for text in texts]
+
+    def click(self, selector):
+        self.wait_for_texts(selector, 1)
+        self.browser.evaluate(f"document.querySelector({json.dumps(selector)}).click()")
+
+    def test_records_opens_on_the_latest_records(self):
+        self.assertEqual(self.pay("old").status, 201)
+        self.assertEqual(self.pay("new").status, 201)
+        self.open_console()
+        self.click("[data-page=records]")
+        self.assertCountEqual(self.wait_for_texts("#results td.request", 2), ["POST /pay/old", "POST /pay/new"])
+
+    def enable_receipts(self):
+        self.settings["routes"][0]["idempotency"]["receipts"] = True
+        self.use_new_store()
+        self.instance = self.proxy({**self.settings, "store": self.store_config()})
+
+    def test_the_overview_reports_a_missing_receipt(self):
+        self.enable_receipts()
+        self.open_console()
+        self.assertEqual(self.pay("k").status, 201)
+        self.assertIn("1 on route pay <b>all</b>.", self.wait_for_texts("#missing-receipts", 1)[0])
+
+    def test_a_record_that_awaits_a_retry_needs_no_attention(self):
+        self.enable_receipts()
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual(self.pay("k").status, 502)
+        wait_until(lambda: self.overview()["store"]["records"]["awaiting_retry"] == 1, "the record is counted")
+        self.open_console()
+        self.assertEqual(self.wait_for_texts("#attention .empty", 1), ["No key is waiting for an operator."])
+        self.assertTrue(self.browser.evaluate("document.querySelector('#badge').hidden"))
+        self.browser.evaluate("location.hash = '#/records?state=awaiting_retry'")
+        self.click("#results td.request a")
+        self.assertIn("a retry resolves it", self.wait_for_texts("#advice:not(:empty)", 1)[0])
+        self.click("#record [data-action=release]")
+        self.assertIn("does not delete a receipt", self.wait_for_texts("#change .warning", 1)[0])
+
+    def test_the_first_record_appears_on_an_open_page(self):
+        self.open_console()
+        self.click("[data-page=records]")
+        self.assertEqual(self.wait_for_texts("#results .empty", 1), ["The store has no records."])
+        self.assertEqual(self.pay("first").status, 201)
+        self.assertEqual(self.wait_for_texts("#results td.request", 1), ["POST /pay/first"])
+
+    def test_recent_requests_link_to_their_records(self):
+        path = "/pay/<img/src=x/onerror=alert(1)>"
+        for count, (target, body) in enumerate([(path, b"1"), (path, b"1"), (path, b"2"), ("/trial", b"1")], 1):
+            self.instance.request("POST", target, keyed("k"), body)
+            wait_until(lambda: len(self.overview()["requests"]) == count, f"{count} listed requests")
+        self.open_console()
+        rows = self.wait_for_texts("#recent tbody tr", 4)
+        expected = ["/trial 201 pass-through", f"{path} 422 key reused", f"{path} 201 replayed",
+                    f"{path} 201 forwarded"]
+        for row, start in zip(rows, expected):
+            self.assertRegex(row, rf"^POST {re.escape(start)} (?!0 )[\d.]+ m?s ")
+        self.assertEqual(self.wait_for_texts("#rejections a, #rejections p", 2),
+                         [f"POST {path}", "422: The key was used for a different request."])
+
+        self.click("[data-page=requests]")
+        rows[1] += " " + self.overview()["rejections"][0]["detail"]
+        self.assertEqual(self.wait_for_texts("#request-list tbody tr", 4), rows)
+        self.assertEqual(self.wait_for_texts("#request-list a", 3), [f"POST {path}"] * 3)
+        self.assertEqual(self.browser.evaluate("document.querySelectorAll('main img').length"), 0)
+        self.click("#request-list tr:last-child a")
+        self.assertEqual(self.wait_for_texts("#record h1", 1), [f"POST {path}"])
+
+    def test_the_filters_find_a_failed_upload(self):
+        path = "/files/<img/src=x>"
+        self.assertEqual(self.pay("k").status, 201)
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual(self.instance.request("PUT", path, body=b"1").status, 502)
+        self.open_console()
+        self.assertIn(f"127.0.0.1:{self.app.port}", self.wait_for_texts("#health li", 3)[1])
+        for name, value in (("path", "files/<"), ("status", "5xx"), ("outcome", "bad_gateway")):
+            self.click("[data-page=requests]")
+            self.wait_for_texts("#request-list tbody tr", 2)
+            self.browser.evaluate(f"document.querySelector('#request-filter').{name}.value = '{value}'")
+            self.click("#request-filter button")
+            self.assertRegex(self.wait_for_texts("#request-list tbody tr", 1)[0],
+                             f"^PUT {path} 502 bad gateway .* did not return a complete")
+        self.assertEqual(self.browser.evaluate("document.querySelectorAll('#request-list :is(a, img)').length"), 0)
+
+    def crash(self):
+        """Kills the proxy while three payments are running."""
+        for key in "bcd":
+            self.app.respond_once(Gate())
+            connection = self.enterContext(Connection(self.instance.port))
+            connection.send(request_bytes("POST", *self.payment(key)))
+        self.app.wait_for(5)
+        self.instance.kill()
+
+    def restart(self):
+        self.instance.restart()
+
+    def change_after_the_preview(self):
+        """Resolves a previewed record as another operator, and adds a record that matches the filter."""
+        change = {"status": 201, "body_text": "paid", "reason": "found later", "actor": "colleague"}
+        path = f"/v1/records/{self.pay('c').json()['reference']}/resolve"
+        self.assertEqual(self.instance.admin_request("POST", path, change, AUTHORIZATION).status, 200)
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual(self.pay("e").status, 502)
+
+    def create_dead_letter(self):
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual(self.instance.post("event", target="/hooks").status, 202)
+        wait_until(lambda: self.overview()["store"]["records"]["undelivered"] == 1, "the request is a dead letter")
+
+    def run_browser(self, steps):
+        """Runs console.mjs, calls the functions in `steps` when it asks for them, and returns its observations."""
+        chromium = shutil.which("chromium")
+        self.assertIsNotNone(chromium, "chromium is not installed: tests/run.sh installs it")
+        command = ["node", "console.mjs", chromium, f"http://127.0.0.1:{self.instance.admin_port}", TOKEN]
+        with subprocess.Popen(command, cwd=NODE, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as browser:
+            while "step" in (message := json.loads(browser.stdout.readline())):
+                print(json.dumps(steps[message["step"]]()), file=browser.stdin, flush=True)
+        self.assertFalse(message["errors"], "\n".join(message["errors"]))
+        return message["observed"]
+
+    def test_an_operator_handles_an_incident(self):
+        self.app.respond_once(*TRUNCATED)
+        self.assertEqual([self.pay("a").status for _ in range(3)], [502, 409, 409])
+        self.assertEqual([self.pay("paid").replayed for _ in range(2)], [False, True])
+        self.wait_for_requests(5)
+        observed = self.run_browser({
+            "crash": self.crash, "restart": self.restart, "retry": lambda: self.pay("a").body.decode(),
+            "change after the preview": self.change_after_the_preview, "dead letter": self.create_dead_letter})
+
+        self.assertEqual(observed["wrong_token"], "The token is invalid.")
+        self.assertEqual({name: count for name, count in observed["charted"].items() if count},
+                         {"Forwarded": 1, "Replayed": 1, "Failed": 1, "Conflict": 2})
+        self.assertIn("did not respond", observed["outage"])
+        self.assertIn("restarted", observed["restart"])
+        self.assertEqual((observed["duplicates"], observed["duplicates_after_restart"]), ("1", "0"))
+        self.assertCountEqual([row.split()[1] for row in observed["attention"]], [f"/pay/{key}" for key in "abcd"])
+        self.assertEqual(observed["phone_overflow"], [0] * 5)
+        crashed, truncated = observed["groups"]
+        self.assertIn("instance stopped", crashed)
+        self.assertRegex(truncated, r"^1 key: connection failure after .* from app")
+        self.assertCountEqual([row.split()[1] for row in observed["group_preview"]], [f"/pay/{key}" for key in "bcd"])
+        self.assertIn("may have executed", observed["group_warning"])
+
+        rejection, = observed["rejections"]
+        self.assertRegex(rejection, r"^POST /pay/a\n.* GMT\+9\n+409: The outcome of the first request is unknown\.$")
+        self.assertEqual(observed["found"], [1, 1])
+        self.assertIn("No record", observed["not_found"])
+        for text in ("POST /pay/a", "pay <b>all</b>", r"order=<img src=x onerror=alert(1)>\u{202e}", "account=acme",
+                     "The record was created.", "status 409 (outcome unknown)"):
+            self.assertIn(text, observed["record"])
+        self.assertEqual(observed["injected_elements"], 0)
+        self.assertTrue(observed["reason_required"])
+        self.assertIn("not valid JSON", observed["malformed"])
+
+        self.assertEqual(observed["filter"], "#/records?state=unknown,undelivered&since=1h&label=account%3Dacme")
+        self.assertCountEqual([row.split()[1] for row in observed["filtered"]], ["/pay/b", "/pay/c"])
+        self.assertFalse(observed["wrong_count_accepted"])
+        self.assertEqual(observed["release"], "Finished: 1 released, 1 skipped.")
+        results = {row.split()[1]: row for row in observed["release_results"]}
+        self.assertIn("released", results["/pay/b"])
+        self.assertIn("Its state is now completed", results["/pay/c"])
+        self.assertEqual(observed["redeliver"],
+                         ["Finished: 0 queued for delivery, 1 skipped.", "Finished: 1 queued for delivery."])
+
+        wait_until(lambda: len(self.overview()["history"]) > 1, "the history has a second interval")
+        wait_until(lambda: self.app.hits("event") == 2, "the dead letter is redelivered")
+        retries = {key: self.pay(key) for key in "abcde"}
+        self.assertEqual([response.status for response in retries.values()], [201, 201, 201, 409, 409])
+        self.assertEqual((retries["a"].body, retries["c"].body), (b'{"id":"pay_1"}', b"paid"))
+        self.assertEqual(retries["a"].all("Location") + retries["a"].all("X-Tag"), ["https://shop.test/1", "a", "b"])
+        self.assertEqual([self.app.hits(key) for key in "abcde"], [1, 2, 1, 1, 1])
+        audit = [json.loads(line)["audit"] for line in self.instance.stderr_text().splitlines() if '"audit"' in line]
+        self.assertCountEqual([(entry["outcome"], entry["reason"]) for entry in audit if entry["actor"] == "console"], [
+            ("completed", "found in the ledger"),
+            ("released", "not in the ledger"),
+            ("rejected: precondition failed", "not in the ledger"),
+            ("rejected: may have been executed", "the receiver is repaired"),
+            ("due", "the receiver is repaired")])

@@ -1,0 +1,227 @@
+"""Tests outcome probes that look up a label in an API that does not know idempotency keys."""
+
+import base64
+import gzip
+import json
+import pathlib
+
+from harness.cases import SystemCase, on_both_stores
+from harness.client import keyed
+from harness.http import response_bytes
+from harness.programs import NodeServer
+from harness.proxy import run_command
+from harness.upstream import CLOSE
+from harness.waiting import wait_until
+
+ASK = {"get": "/pay?order_id={order}", "result": "/results/*/order_id", "not_done_after": "0s"}
+RELEASING = {**ASK, "release_if_empty": True}
+ORDER = {"id": 1, "order_id": "7"}
+
+
+def policy(ask=ASK, **settings):
+    return {"unknown_outcome": "ask", "ask": ask, "record": {"labels": {"order": "json:/order_id"}}, **settings}
+
+
+def listing(*results, fields=(), status=200, **members):
+    return response_bytes(status, json.dumps({"results": results, **members}).encode(), fields)
+
+
+class LabelCase(SystemCase):
+    def start(self, settings, **sections):
+        self.app, self.instance = self.setup_pair(policy=settings, **sections)
+
+    def order(self, key="k", value="7", target="/pay", method="POST", fields=()):
+        return self.instance.request(method, target, keyed(key, fields), json.dumps({"order_id": value}).encode())
+
+    def lose_response(self, *order):
+        self.app.respond_once(b"HTTP/1.1 201 Cre", CLOSE)
+        self.assertEqual(self.order(*order).status, 502)
+
+    def assert_not_probed(self, *order):
+        before = self.app.hits()
+        self.assert_problem(self.order(*order), "outcome-unknown")
+        self.assertEqual(self.app.hits(), before, order)
+
+
+class Results(LabelCase):
+    def test_element_is_replayed_without_the_headers_of_the_list(self):
+        self.start(policy())
+        order = ("k", 9007199254740993)
+        self.lose_response(*order)
+        self.app.respond_once(listing({"order_id": 9007199254740992}))
+        self.assert_problem(self.order(*order), "outcome-unknown")
+        element = b'{"total":12,"price":1.10,"order_id":9007199254740993}'
+        fields = [("Content-Encoding", "gzip"), ("ETag", '"list"'), ("X-Total-Count", "1")]
+        content = gzip.compress(b'{"count":1,"next":null,"results":[%s]}' % element)
+        self.app.respond_once(response_bytes(200, content, fields))
+        response = self.order(*order)
+        self.assertEqual((response.status, response.body, response.get("Content-Type")),
+                         (200, element, "application/json"))
+        self.assertEqual([name for name, _ in fields if response.all(name)], [])
+        self.assert_replay_of(response, self.order(*order))
+        self.assertEqual([request.method for request in self.app.requests], ["POST", "GET", "GET"])
+
+    def test_only_an_empty_list_releases_the_key(self):
+        self.start(policy(RELEASING))
+        self.lose_response()
+        malformed = (b"", b"<html>", b"[]", b"{}", b'{"results":null}', b'{"results":{}}', b'{"results":[]',
+                     b'{"results":[1],"results":[]}')
+        for response in (
+            listing(status=404), listing(ORDER, status=500), listing(ORDER, ORDER), listing(None), listing({"id": 7}),
+            listing({"id": 7, "order_id": "77"}),
+            listing(fields=[("Content-Encoding", "gzip")]), *(response_bytes(200, body) for body in malformed),
+        ):
+            with self.subTest(response):
+                self.app.respond_once(response)
+                self.assert_problem(self.order(), "outcome-unknown")
+        self.app.respond_once(listing())
+        self.assertEqual(self.order().status, 201)
+
+    def test_lookup_by_label_only_confirms_by_default(self):
+        for ask, response in (ASK, listing()), ({"get": "/pay/{order}", "not_done_after": "0s"}, response_bytes(404)):
+            with self.subTest(ask["get"]):
+                self.start(policy(ask))
+                self.lose_response()
+                self.app.respond_once(response)
+                self.assert_problem(self.order(), "outcome-unknown")
+                self.assertEqual([request.method for request in self.app.requests], ["POST", "GET"])
+
+    def test_declared_absence_releases_the_key(self):
+        url = "http://shop.example/pay?page=1"
+        laravel = {"current_page": 1, "data": [], "first_page_url": url, "from": None, "last_page": 1,
+                   "last_page_url": url, "links": [{"url": url, "label": "1", "active": True}], "per_page": 15,
+                   "total": 0}
+        order = {"empty": True, "sorted": False, "unsorted": True}
+        spring = {"content": [], "pageable": {"pageNumber": 0, "pageSize": 20, "sort": order, "paged": True},
+                  "totalElements": 0, "last": True, "size": 20, "sort": order, "empty": True}
+        for ask, status, page in (({**RELEASING, "result": "/data/*/order_id"}, 200, laravel),
+                                  ({**RELEASING, "result": "/content/*/order_id"}, 200, spring),
+                                  ({"get": "/pay/{order}", "not_done": 404, "not_done_after": "0s"}, 404, {})):
+            with self.subTest(ask):
+                self.start(policy(ask))
+                self.lose_response()
+                self.app.respond_once(response_bytes(status, json.dumps(page).encode()))
+                self.assertEqual(self.order().status, 201)
+                self.assertEqual([request.method for request in self.app.requests], ["POST", "GET", "POST"])
+
+    def test_lookup_without_a_route_is_not_sent(self):
+        self.app = self.upstream(listing(ORDER))
+        config = self.config(self.app, policy())
+        del config["routes"][1]
+        self.instance = self.proxy(config)
+        self.lose_response()
+        self.assert_not_probed()
+        self.assertIn("no route accepts GET /pay", run_command("check", "-c", self.instance.config_path).stderr)
+
+    def test_lookup_does_not_get_a_credential_that_its_route_lacks(self):
+        self.app = self.upstream(listing(ORDER))
+        config = self.config(self.app, policy())
+        config["routes"][0]["headers"] = {"request": {"set": {"X-Service-Token": "secret"}}}
+        self.instance = self.proxy(config)
+        self.lose_response()
+        self.assert_not_probed()
+        self.assertIn("no route accepts GET /pay", run_command("check", "-c", self.instance.config_path).stderr)
+
+    def test_empty_list_does_not_count_before_not_done_after(self):
+        self.start(policy({**RELEASING, "not_done_after": "1h", "post": "/pay/checkout"}))
+        order = ("k", "a&b=/+# é{key}", "/pay/checkout")
+        self.lose_response(*order)
+        self.app.respond_once(listing())
+        self.assert_problem(self.order(*order), "outcome-unknown")
+        self.assertEqual(self.app.requests[-1].target, "/pay?order_id=a%26b%3D%2F%2B%23%20%C3%A9%7Bkey%7D")
+
+    def test_altered_label_or_other_operation_is_not_probed(self):
+        self.start(policy())
+        values = (None, "", "x" * 129, "x" * 125 + "\U0001F600", "a\nb", "7 ", 7.0, 1e22)
+        others = ("7", "/pay/refunds"), ("7", "/pay", "PATCH"), ("7", "/pay?tenant=7")
+        for field in ("Content-Profile", "shop"), ("X-HTTP-Method-Override", "PATCH"):
+            others += (("7", "/pay", "POST", [field]),)
+        for key, order in enumerate([*zip(values), *others]):
+            self.lose_response(f"k{key}", *order)
+            self.assert_not_probed(f"k{key}", *order)
+
+    def test_label_in_the_path_is_one_segment(self):
+        self.start(policy({"get": "/pay/{order}"}))
+        for key, value in enumerate(("..", "../admin", "a\\b")):
+            self.lose_response(f"k{key}", value)
+            self.assert_not_probed(f"k{key}", value)
+        self.lose_response("k", "a?b")
+        self.app.respond_once(response_bytes(200, b"found"))
+        self.assertEqual((self.order("k", "a?b").body, self.app.requests[-1].target), (b"found", "/pay/a%3Fb"))
+
+    def test_lookup_of_a_refund_does_not_apply_to_its_order(self):
+        self.start(policy({"get": "/pay/{order}/refund"}))
+        self.lose_response()
+        self.assert_not_probed()
+
+    def test_check_reports_unsafe_settings(self):
+        path = pathlib.Path(self.directory, "check.yaml")
+        for settings, code, message in (
+            (policy({**ASK, "get": "/pay?id={ordre}"}), 1, "{ordre} in ask.get names no label"),
+            (policy({**ASK, "get": "/pay?id={order"}), 1, "must be a path that contains"),
+            (policy({**ASK, "get": "/pay?id={order}&k={key}"}), 1, "only one placeholder"),
+            (policy({"get": ASK["get"]}), 1, "requires ask.result"),
+            (policy({**ASK, "result": "/results"}), 1, "must have one *"),
+            (policy({**ASK, "not_done": 404}), 1, "cannot be combined with ask.result"),
+            (policy({"get": "/pay/{order}", "release_if_empty": True}), 1, "release_if_empty requires ask.result"),
+            (policy({**ASK, "post": "/**"}), 1, "must name one operation"),
+            (policy(record={"labels": {"order": "key"}}), 1, "use {key}"),
+            (policy(store_down="pass"), 0, "store_down: pass forwards"),
+            (policy({**ASK, "get": "/orders?id={order}"}), 0, "ask.post (/orders) is outside the route"),
+        ):
+            server = {"listeners": [{"bind": "127.0.0.1:1"}]}
+            path.write_text(json.dumps(self.config(self.upstream(), settings, server=server)))
+            result = run_command("check", "-c", path)
+            self.assertIn(message, result.stderr)
+            self.assertEqual(result.returncode, code, message)
+
+
+class Express(SystemCase):
+    """Runs node/express_tracker.mjs. The export of its orders requires authorization, which is always denied."""
+
+    def start(self, **sections):
+        app, auth = NodeServer("express_tracker.mjs"), self.upstream(response_bytes(403))
+        self.addCleanup(app.stop)
+        config = self.config(app, policy({"get": "/orders/{order}"}), **sections)
+        config["routes"][0]["match"]["path"] = "/orders"
+        config["routes"].insert(1, {"name": "export", "match": {"methods": ["GET"], "path": "/orders/export"},
+                                    "upstream": "app", "authorize": {"url": f"http://127.0.0.1:{auth.port}"}})
+        self.instance = self.proxy(config)
+
+    def order(self, order_id, **members):
+        return self.instance.post(order_id, json.dumps({"order_id": order_id, **members}).encode(), "/orders")
+
+    def test_label_cannot_select_a_protected_url(self):
+        """Express ignores the case of a path. The note makes the response head too large for the proxy."""
+        self.start()
+        for label, status in ("7", 200), ("export", 409), ("EXPORT", 409):
+            with self.subTest(label):
+                self.assertEqual([self.order(label, note="a" * 300_000).status for _ in range(2)], [502, status])
+
+    def test_pending_order_does_not_replace_the_late_response(self):
+        self.start(upstreams={"app": {"timeouts": {"response": "500ms"}}})
+        self.assert_problem(self.order("7", hold=True), "upstream-timeout")
+        wait_until(lambda: self.instance.request("GET", "/orders/7").status == 200, "the order is pending")
+        self.assert_problem(self.order("7", hold=True), "outcome-unknown")
+        self.instance.request("GET", "/release")
+        retry = wait_until(lambda: (response := self.order("7", hold=True)).status != 409 and response, "the outcome")
+        self.assertEqual((retry.status, retry.replayed), (402, True))
+
+
+@on_both_stores
+class StoredLabels(LabelCase):
+    def encrypt_with(self, name):
+        path = pathlib.Path(self.directory, "keys")
+        path.write_bytes(name + b":" + base64.b64encode(name * 32))
+        return {"encryption_key_file": str(path)}
+
+    def test_probe_needs_the_label_of_the_first_attempt(self):
+        self.start(policy(fingerprint={"body": "json", "ignore": ["/order_id"]}), store=self.encrypt_with(b"a"))
+        self.lose_response("readable")
+        self.lose_response("unreadable")
+        self.app.respond_with(listing(ORDER))
+        self.assertEqual(self.order("readable", "8").json(), ORDER)
+        self.assertEqual(self.app.requests[-1].target, "/pay?order_id=7")
+        self.encrypt_with(b"b")
+        self.instance.reload()
+        self.assert_not_probed("unreadable")
