@@ -2,14 +2,14 @@
 
 They run beside the fault schedule, because a shard move has no fixed duration and can wait for a paused proxy."""
 
-import threading
 
 import plan as plans
+from harness.waiting import let_time_pass
 
 
 def _interrupt(begin, seconds, end):
     begin()
-    threading.Event().wait(seconds)
+    let_time_pass(seconds, "the fault lasts")
     end()
 
 

@@ -17,8 +17,8 @@ from harness.offset_clock import OffsetClock
 from harness.ports import free_port
 from harness.postgres import NO_FSYNC, Postgres, shared_postgres
 from harness.proxy import Oncegate
+from harness.relay import Relay
 from harness.waiting import wait_until
-from relay import Relay
 from upstream import PlannedUpstream
 
 DISK_SIZE = "400M"

@@ -8,6 +8,7 @@ import threading
 
 import plan as plans
 from harness.http import ProtocolError
+from harness.waiting import let_time_pass
 
 POLL_SECONDS = 1.0
 # An interrupted change leaves its record in flight for this long; see change_lease in src/admin/records/update.cpp.
@@ -69,4 +70,4 @@ class Operator:
             listing = self._call("GET", "/v1/records?state=in_flight")
             if listing is not None and listing.status == 200 and listing.json() == {"records": [], "next": None}:
                 return
-            threading.Event().wait(POLL_SECONDS)
+            let_time_pass(POLL_SECONDS, "requests in flight finish")

@@ -30,11 +30,12 @@ import history as histories
 import plan as plans
 import rules
 from clients import Clients
+from cluster import Cluster
 from harness.cases import PROTOCOL_PAIRS, PROTOCOLS
 from harness.citus import CITUS_BINDIR
 from harness.external_postgres import EXTERNAL_URL
 from harness.proxy import is_sanitized_build
-from cluster import Cluster
+from harness.waiting import let_time_pass
 from operators import Operator
 from other_sessions import OtherSessions
 
@@ -83,19 +84,19 @@ def run_store_faults(plan, actions, history):
     add up to plan.seconds. Raises the error of an action that fails."""
     pause_seconds = plan.seconds / (len(actions) + 1)
     for kind, action in actions:
-        threading.Event().wait(pause_seconds)
+        let_time_pass(pause_seconds, "the clients run before the action")
         started = history.now()
         action()
         history.record("fault", **{"from": started}, to=history.now(), kind=kind, target=0)
     if actions:
-        threading.Event().wait(pause_seconds)
+        let_time_pass(pause_seconds, "the clients run after the last action")
 
 
 def wait_for_deliveries(clients, cluster):
     """Waits for acknowledged messages to be delivered. After a timeout, the rules report the missing messages."""
     deadline = time.monotonic() + DELIVERY_SECONDS
     while clients.acknowledged - cluster.upstream.done and time.monotonic() < deadline:
-        threading.Event().wait(0.1)
+        let_time_pass(0.1, "messages are delivered")
 
 
 def sample(cluster, history):
@@ -140,7 +141,7 @@ def run_plan(plan, path, environment=None, until=None, store_faults=(), old_prog
         deadline = history.now() + MAX_EXTENSION_SECONDS
         while has_untested_conditions(cluster, history) and history.now() < deadline:
             with OtherSessions(plan._replace(seed=next(seeds)), history, cluster):
-                threading.Event().wait(EXTENSION_SECONDS)
+                let_time_pass(EXTENSION_SECONDS, "the run is extended")
         clients.stop()
         if operator:
             operator.stop()

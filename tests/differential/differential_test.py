@@ -19,7 +19,7 @@ from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.http import request_bytes
 from harness.processes import spawn
-from harness.waiting import wait_until
+from harness.waiting import let_time_pass, wait_until
 from proxies import NginxProxy, oncegates
 
 PROTECTED = "/v1/payments"  # Every configuration has a policy for this path.
@@ -252,7 +252,7 @@ class IdleWatch(Comparison, SystemCase):
             with self.subTest(proxy.name):
                 self._proxies.append(proxy.start())
                 outputs[proxy.name] = self.watch(proxy)
-        threading.Event().wait(self.idle_seconds)
+        let_time_pass(self.idle_seconds, "the watch is idle")
         services.run("etcdctl", f"--endpoints=127.0.0.1:{self.service.port}", "put", "ready", "again")
         for name, path in outputs.items():
             with self.subTest(name):

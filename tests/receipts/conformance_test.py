@@ -23,8 +23,8 @@ import uuid
 import pytest
 
 from harness.http import request_bytes
+from harness.relay import Relay
 from harness.waiting import wait_until
-from relay import Relay
 from stacks import AUTHORIZATION, STACKS, Service, temporary_directory
 
 

@@ -17,7 +17,7 @@ import sys
 import tempfile
 
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path += [str(HERE.parent / "system"), str(HERE.parent / "chaos")]
+sys.path.append(str(HERE.parent / "system"))
 
 from harness.client import HttpEndpoint
 from harness.ports import free_port

@@ -39,12 +39,12 @@ BANNED = [
 ]
 # Matches only unindented directives, because a directive inside a function does not affect other files.
 USING_NAMESPACE = re.compile(r"^using namespace\b")
-PYTHON_SLEEP = re.compile(r"\btime\.sleep\(")
+PYTHON_SLEEP = re.compile(r"\btime\.sleep\(|\bEvent\(\)\.wait\([^)]|wait_until\(lambda: time\.monotonic\(\)")
 # Only the polling helpers may sleep, the applications whose handlers simulate work, a benchmark of an idle proxy, and
-# load generators and relays that keep a rate.
+# load generators that keep a rate.
 PYTHON_SLEEP_ALLOWED = re.compile(
     r"tests/(system|store|support)/(.*/)?wait\w*\.py$|tests/system/apps/ledger\.py$"
-    r"|tests/bench/(instructions|attackers|hostile|blocking_app|shared_database)\.py$|tests/system/harness/slow_link\.py$")
+    r"|tests/bench/(instructions|attackers|hostile|blocking_app|shared_database)\.py$")
 
 
 def cpp_findings(path: str, source: str) -> list[Finding]:
@@ -69,7 +69,7 @@ def python_findings(path: str, source: str) -> list[Finding]:
     if PYTHON_SLEEP_ALLOWED.match(path):
         return []
     return [
-        Finding(path, number, "do not sleep; wait for an event instead")
+        Finding(path, number, "do not sleep; wait for an event, or use let_time_pass")
         for number, line in enumerate(source.splitlines(), 1)
         if PYTHON_SLEEP.search(line)
     ]

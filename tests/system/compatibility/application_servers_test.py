@@ -2,7 +2,6 @@
 
 import collections
 import concurrent.futures
-import threading
 
 import pytest
 
@@ -10,6 +9,7 @@ from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import request_bytes
 from harness.programs import APPS, GoServer, PortPrintingServer
+from harness.waiting import let_time_pass
 
 pytestmark = pytest.mark.full
 
@@ -50,7 +50,7 @@ class Go(SystemCase):
             responses = []
             for number in range(rounds):
                 responses.append(proxy.post(f"k{number}", target=f"/{name}"))
-                threading.Event().wait(0.98 + number / 1000)
+                let_time_pass(0.98 + number / 1000, "the server's idle timeout is about to expire")
             return responses
 
         with concurrent.futures.ThreadPoolExecutor(clients) as pool:

@@ -67,17 +67,15 @@ class RealClients(SystemCase):
         self.assertIn("syntax", rejected.json()["detail"])
 
     def test_curl_upload_gets_immediate_100_continue(self):
-        """Without the interim response, curl would wait for 20 seconds."""
+        """Without the interim response, curl would wait for an hour."""
         upstream, proxy = self.setup_pair(lambda request: response_bytes(201, b"%d" % len(request.body)))
         path = os.path.join(self.directory, "large")
         with open(path, "wb") as file:
             file.write(bytes(range(256)) * 12_000)
-        output = run("curl", "-sS", "-o", os.devnull, "-w", "%{time_total} %{http_code}",
-                     "-H", "Idempotency-Key: large", "-H", "Expect: 100-continue", "--expect100-timeout", "20",
+        output = run("curl", "-sS", "-o", os.devnull, "-w", "%{http_code}",
+                     "-H", "Idempotency-Key: large", "-H", "Expect: 100-continue", "--expect100-timeout", "3600",
                      "--data-binary", f"@{path}", f"http://127.0.0.1:{proxy.port}/pay")
-        seconds, status = output.split()
-        self.assertEqual(status, b"201")
-        self.assertLess(float(seconds), 10)
+        self.assertEqual(output, b"201")
         self.assertEqual(upstream.requests[0].body, bytes(range(256)) * 12_000)
 
     def test_node_fetch_gets_replay_and_mismatch_error(self):
@@ -191,10 +189,9 @@ class PassThroughClients(SystemCase):
         """`-T -` uses chunked encoding because the length is unknown. It must work with and without Expect."""
         upstream, proxy = self.echo_pair()
         body = bytes(range(256)) * 8192
-        for options in ((), ("--expect100-timeout", "20"), ("-H", "Expect:")):
-            output = self.curl(proxy, "-T", "-", *options, "-w", "%{time_total}", stdin=body, path="/up/")
-            self.assertTrue(output.startswith(body))
-            self.assertLess(float(output[len(body):]), 10)  # curl did not wait for the 20-second Expect timeout.
+        for options in ((), ("--expect100-timeout", "3600"), ("-H", "Expect:")):
+            output = self.curl(proxy, "-T", "-", *options, stdin=body, path="/up/")
+            self.assertEqual(output, body)
         for number in (1, 2, 3):
             request = upstream.wait_for(number)
             self.assertEqual((request.method, request.get("Transfer-Encoding")), ("PUT", "chunked"))

@@ -9,7 +9,7 @@ import pytest
 
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.http import response_bytes
-from harness.slow_link import SlowLink
+from harness.relay import Relay
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
@@ -327,7 +327,7 @@ class QueueWithoutRoute(OnPostgres, DeliveryCase):
 class SlowDatabaseLink(OnPostgres, DeliveryCase):
     def test_large_message_is_delivered_from_the_queue(self):
         """The first attempt fails, so the second must read the message from the database."""
-        link = SlowLink(self.postgres.port, 0.8 * (1 << 20))
+        link = Relay(self.postgres.port, bytes_per_second=0.8 * (1 << 20))
         self.addCleanup(link.stop)
         store = {"url": self.store_url().replace(f":{self.postgres.port}/", f":{link.port}/"), "timeout": "2s"}
         upstream = self.upstream()

@@ -1,12 +1,13 @@
 """Tests that the proxy rejects malformed or ambiguous HTTP, does not forward it, and keeps serving other clients."""
 
+import contextlib
 import random
-import time
 
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.http import ProtocolError, request_bytes
 from harness.malformed import INVALID_BODIES, INVALID_FRAMING, INVALID_HEADS, post
+from harness.waiting import wait_until
 
 REJECTION_STATUSES = {400, 405, 408, 413, 414, 431, 501, 505}
 
@@ -73,10 +74,20 @@ class InvalidInput(SystemCase):
 
     def test_connection_closes_immediately_after_rejection(self):
         """The proxy shuts down its sending side after the response and lingers only to read."""
+        def reads_after_shutdown(data):
+            with self.oncegate.connect() as connection, contextlib.suppress(ConnectionError):
+                connection.send_ignoring_errors(data)
+                self.assertIsNotNone(connection.receive())
+                self.assertTrue(connection.closed_by_peer())
+                connection.sock.sendall(b"x")  # A closed socket would reply with a reset, and the next send would fail.
+                self.oncegate.admin("/healthz")
+                connection.sock.sendall(b"x")
+                return True
+            return False
+
         for data in (INVALID_FRAMING["both framings"], INVALID_HEADS["no Host"], INVALID_BODIES["bad chunk size"]):
-            start = time.monotonic()
             self.assert_rejected(data)
-            self.assertLess(time.monotonic() - start, 1.5)
+            wait_until(lambda: reads_after_shutdown(data), "the stream ends while the proxy still reads")
 
     def test_malformed_request_returns_400(self):
         """The problem type is bad-request."""

@@ -3,20 +3,18 @@ upstreams are HAProxy, nginx, Node.js and grpcio."""
 
 import concurrent.futures
 import contextlib
-import socket
-import threading
 
 from grpc import StatusCode
 
 from harness.frames import (MAX_CONCURRENT_STREAMS, FrameClient, FrameUpstream, data, headers, request_fields,
                             rst_stream, settings)
 from harness.grpc_case import GrpcCase, Service, outcome, paying
-from harness.http import close_quietly, response_bytes
+from harness.http import response_bytes
 from harness.http2_case import Http2Case
-from harness.ports import listen
 from harness.programs import Haproxy, Nginx, NodeServer
+from harness.relay import Relay
 from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
 
 GRPC = ("content-type", "application/grpc")
 GRPC_MESSAGE = b"\0\0\0\0\x011"
@@ -25,7 +23,7 @@ PING_WARNING = "no response to an HTTP/2 PING"
 
 def stay_idle(seconds=0.3):
     """Lets a connection become silent. The default exceeds the 250 ms after which a keyed request needs a PING."""
-    threading.Event().wait(seconds)
+    let_time_pass(seconds, "the connection is idle")
 
 
 class UpstreamCase(Http2Case):
@@ -224,57 +222,18 @@ class OffendingRequests(UpstreamCase):
         self.assertEqual([len(connection.streams) for connection in app.connections], [4, 4, 4])
 
 
-class Link:
-    """Relays TCP connections to `port`. pause() stops the existing ones without closing them, until resume()."""
-
-    def __init__(self, port):
-        self._target, self._listener = port, listen()
-        self.port = self._listener.getsockname()[1]
-        self.connections = []  # For each connection, an event that is set while it transfers data.
-        threading.Thread(target=self._accept, daemon=True).start()
-
-    def pause(self):
-        for is_running in self.connections:
-            is_running.clear()
-
-    def resume(self):
-        for is_running in self.connections:
-            is_running.set()
-
-    def stop(self):
-        close_quietly(self._listener)
-        self.resume()
-
-    def _accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                ends = self._listener.accept()[0], socket.create_connection(("127.0.0.1", self._target))
-                self.connections.append(threading.Event())
-                self.connections[-1].set()
-                for pair in (ends, ends[::-1]):
-                    threading.Thread(target=self._copy, args=(*pair, self.connections[-1]), daemon=True).start()
-
-    @staticmethod
-    def _copy(source, destination, is_running):
-        with contextlib.suppress(OSError):
-            destination.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while (received := source.recv(1 << 16)) and is_running.wait():
-                destination.sendall(received)
-        close_quietly(destination)
-
-
 class SilentConnections(GrpcCase):
     def start_behind_link(self, handler):
         self.upstream_service = Service(handler)
         self.addCleanup(self.upstream_service.stop)
-        self.link = Link(self.upstream_service.port)
+        self.link = Relay(self.upstream_service.port)
         self.addCleanup(self.link.stop)
         self.start(None, upstream={"servers": [f"http://127.0.0.1:{self.link.port}"]}, server={"threads": 1})
 
     def test_calls_with_short_deadlines_recover_from_a_dead_connection(self):
         self.start_behind_link(paying())
         self.assert_paid(self.call(None, method="/test.Service/Get"))
-        self.link.pause()
+        self.link.hold_existing()
         wait_until(lambda: self.call(None, method="/test.Service/Get", timeout=0.3).code == StatusCode.OK, "a success")
         wait_until(lambda: PING_WARNING in self.oncegate.stderr_text(), "a warning")
 
@@ -283,11 +242,11 @@ class SilentConnections(GrpcCase):
         self.start_behind_link(paying(before=gate))
         in_flight = self.begin("in-flight")
         wait_until(lambda: self.upstream_service.calls, "the call arrives")
-        self.link.pause()
+        self.link.hold_existing()
         gate.set()
         stay_idle(0.5)
         self.assert_paid(self.call("k"))
-        self.link.resume()
+        self.link.release()
         self.assert_paid(outcome(in_flight))
 
     def test_request_waits_for_a_busy_server_beyond_the_connect_timeout(self):
@@ -305,7 +264,7 @@ class SilentConnections(GrpcCase):
         for number in range(4):
             stay_idle()
             self.assert_paid(self.call(f"k{number}"))
-        self.assertEqual(len(self.link.connections), 1)
+        self.assertEqual(self.link.connections, 1)
 
     def test_long_calls_survive_the_ping_limit_of_grpc(self):
         """By default, grpcio closes the connection at the fourth PING without a response in between."""

@@ -6,6 +6,7 @@ import os
 import shutil
 import sys
 import tempfile
+import time
 import unittest
 
 from .client import REPLAY_HEADER
@@ -151,6 +152,17 @@ class SystemCase(unittest.TestCase):
         markers = [line for line in replay.lines if line.partition(b":")[0].lower() == REPLAY_HEADER]
         name = REPLAY_HEADER if replay.version == "HTTP/2" else b"Idempotent-Replayed"
         self.assertEqual(markers, [name + b": true"])
+
+    def assert_replays_end(self, send_request, deadline):
+        """Calls `send_request()` until the response is not a replay. No request that is sent after the monotonic time
+        `deadline` may get a replay. A slow response therefore cannot fail the test."""
+        def is_executed():
+            is_late = time.monotonic() > deadline
+            replayed = send_request().replayed
+            self.assertFalse(replayed and is_late, "a request after the deadline got a replay")
+            return not replayed
+
+        wait_until(is_executed, "a response that is not a replay")
 
     def retry_while_in_flight(self, send_request, seconds=None):
         """Calls `send_request()` until it returns a response other than 409 in-flight, and returns that response."""

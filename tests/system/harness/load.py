@@ -105,6 +105,15 @@ class Load:
 
         return wait_until(earliest, f"a response matching {summary}", 3 * DEFAULT_TIMEOUT) - since
 
+    def wait_for_recovery(self, since, pause_budget=5):
+        """Like seconds_until_first(), but raises AssertionError if the clients needed so many requests that the pauses
+        of each add up to `pause_budget` seconds. Unlike the elapsed time, that sum excludes waiting for a processor."""
+        seconds = self.seconds_until_first(since)
+        requests = sum(since < result.finished_at < since + seconds for result in self.all_results())
+        if requests * PAUSE_SECONDS >= pause_budget * self._workers:
+            raise AssertionError(f"the proxy recovered only after {requests} requests and {seconds:.1f} s")
+        return seconds
+
     def wait_for(self, count, summary=(201, None)):
         """Waits for `count` more responses that match `summary`."""
         def matches():

@@ -13,6 +13,7 @@ import subprocess
 
 from .client import Connection, HttpEndpoint
 from .http import request_bytes
+from .paths import ROOT
 from .ports import free_port
 from .processes import spawn
 from .waiting import DEFAULT_TIMEOUT, wait_until
@@ -254,12 +255,18 @@ class Oncegate(HttpEndpoint):
         return [json.loads(line) for line in lines[:count]]
 
     def metric(self, name, **labels):
-        """Returns the value of the first sample with this name and these labels, or 0 if none matches."""
+        """Returns the value of the first sample with this name and these labels, or 0 if none matches.
+
+        Raises AssertionError if no sample matches and the manual does not list the metric."""
         for line in self.admin("/metrics").body.decode().splitlines():
             series, _, value = line.rpartition(" ")
             family, _, rest = series.partition("{")
             if family == name and all(f'{key}="{expected}"' in rest for key, expected in labels.items()):
                 return float(value)
+        reference = (ROOT / "deploy/docs/reference/metrics.md").read_text(encoding="utf-8")
+        documented = re.findall(r"`(\w+)[{`]", reference)
+        if name not in documented and re.sub(r"_(count|sum|bucket)$", "", name) not in documented:
+            raise AssertionError(f"unknown metric {name}")
         return 0.0
 
     def descriptors(self):

@@ -3,7 +3,6 @@
 import contextlib
 import fcntl
 import sqlite3
-import time
 import unittest
 
 import pytest
@@ -12,7 +11,7 @@ from harness.browser import Browser
 from harness.programs import Gunicorn, Nginx, NodeServer
 from harness.proxy_command import ProxyCommandCase
 from harness.variants import with_long_variant
-from harness.waiting import wait_until
+from harness.waiting import let_time_pass, wait_until
 
 pytestmark = pytest.mark.early
 
@@ -152,8 +151,7 @@ class Dedupe(OrdersCase):
         self.open_shop("--dedupe", "/orders", "--window", "1s")
         self.click()
         wait_until(lambda: self.browser.evaluate("frames[0].document.body?.innerText === 'Order 1'"), "the response")
-        deadline = time.monotonic() + 1.2
-        wait_until(lambda: time.monotonic() > deadline, "the window ends")
+        let_time_pass(1.2, "the window ends")
         self.click()
         self.assertEqual((self.total(2)["repeats"], self.customers()), (0, ["alice"] * 2))
 

@@ -21,7 +21,7 @@ from harness.http import request_bytes, response_bytes
 from harness.proxy import binary, run_command
 from harness.records_case import RecordsCase, audit_events
 from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from harness.waiting import DEFAULT_TIMEOUT, let_time_pass
 
 LABELS = {"record": {"labels": {"order": "json:/order", "account": "header:X-Account"}}}
 RETRY = {**LABELS, "unknown_outcome": "retry"}
@@ -256,8 +256,7 @@ class Groups(GroupCase):
     def test_one_command_releases_one_group(self):
         """Issue 48: a 503 that takes more than 250 ms blocks its key. Another cause occurs in the same period."""
         def shed(_):
-            deadline = time.monotonic() + 0.3
-            wait_until(lambda: time.monotonic() > deadline, "the response is no longer prompt")
+            let_time_pass(0.3, "the response is no longer prompt")
             return response_bytes(503)
 
         upstream, proxy = self.setup_pair(shed, policy=LABELS)

@@ -5,7 +5,6 @@ import itertools
 import json
 import os
 import re
-import time
 
 import pytest
 import yaml
@@ -14,7 +13,7 @@ from harness.http import request_bytes, response_bytes
 from harness.programs import Nginx
 from harness.proxy_command import ProxyCommandCase
 from harness.upstream import Gate
-from harness.waiting import wait_until
+from harness.waiting import let_time_pass, wait_until
 
 ALICE = [("Authorization", "Bearer secret-of-alice")]
 BOB = [("Authorization", "Bearer secret-of-bob")]
@@ -190,8 +189,7 @@ class Report(ReportCase):
                    for window in ("1s", "10m")]
         for self.oncegate in proxies:
             self.write()
-        deadline = time.monotonic() + 1.3
-        wait_until(lambda: time.monotonic() > deadline, "the shorter window ends")
+        let_time_pass(1.3, "the shorter window ends")
         for repeats, self.oncegate in enumerate(proxies):
             self.write()
             self.assert_total(writes=2, repeats=repeats)

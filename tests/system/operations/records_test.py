@@ -259,8 +259,7 @@ class Replicas(OnPostgres, RecordsCase):
         self.assertEqual(self.change(local, record, "release", state="completed").status, 200)
         released = time.monotonic()
         self.assertFalse(local.post('"other"', BODY).replayed)
-        wait_until(lambda: not remote.post('"k"', BODY).replayed, "the remote cache entry has expired")
-        self.assertLess(time.monotonic() - released, max_age + 2, "exceeded max_age plus a 2 s margin")
+        self.assert_replays_end(lambda: remote.post('"k"', BODY), released + max_age + 1)
         self.assertEqual(upstream.hits('"k"'), 2)
 
 

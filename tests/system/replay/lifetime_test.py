@@ -8,7 +8,7 @@ from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.upstream import Gate
-from harness.waiting import wait_until
+from harness.waiting import let_time_pass, wait_until
 
 pytestmark = [pytest.mark.postgres18, pytest.mark.early]
 
@@ -26,9 +26,8 @@ class Lifetime(SystemCase):
         start = time.monotonic()
         proxy.post('"k"', BODY)
         # Retry continuously to check that replays do not extend the TTL.
-        wait_until(lambda: not proxy.post('"k"', BODY).replayed, "the key expires despite replays")
+        self.assert_replays_end(lambda: proxy.post('"k"', BODY), time.monotonic() + 3)
         self.assertGreaterEqual(time.monotonic() - start, 1.9)
-        self.assertLess(time.monotonic() - start, 10)
         self.assertEqual(upstream.hits(), 2)
         self.assertEqual(upstream.requests[1].all("Idempotency-Attempt"), [])
         self.assertEqual(proxy.metric("oncegate_expired_key_retries_total", route="pay"), 1)
@@ -38,8 +37,7 @@ class Lifetime(SystemCase):
         """The expired record is kept for a grace period, so the reuse of its key is detected by default."""
         upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s"})
         proxy.post('"k"', BODY)
-        expired_at = time.monotonic() + 1
-        wait_until(lambda: time.monotonic() > expired_at, "the key expires")
+        let_time_pass(1, "the key expires")
 
         def cleanups():
             return proxy.metric("oncegate_store_duration_seconds_count", operation="reap")

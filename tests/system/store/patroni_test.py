@@ -11,8 +11,6 @@ from harness.patroni import Patroni
 
 pytestmark = pytest.mark.full
 
-MAX_RECOVERY_SECONDS = 10  # Measured from the time at which Patroni reports the new leader.
-
 
 class LeaderChanges(SystemCase):
     def setUp(self):
@@ -25,8 +23,7 @@ class LeaderChanges(SystemCase):
     def wait_for_recovery(self, load, old_leader):
         """Waits for new requests to succeed on a new leader, and returns the seconds that the proxies needed."""
         self.assertIsNot(self.cluster.wait_for("primary"), old_leader)
-        seconds = load.seconds_until_first(time.monotonic())
-        self.assertLess(seconds, MAX_RECOVERY_SECONDS)
+        seconds = load.wait_for_recovery(time.monotonic(), pause_budget=10)
         load.wait_for(100)
         return round(seconds, 3)
 

@@ -82,9 +82,8 @@ class Password(AuthCase):
             wait_until(lambda: (response := proxy.admin("/readyz")).status == 503
                        and b"password authentication failed" in response.body, "/readyz reports the password")
             self.write_passfile(NEW_PASSWORD)
-            seconds = load.seconds_until_first(time.monotonic())
+            seconds = load.wait_for_recovery(time.monotonic())
             load.wait_for(30)
-        self.assertLess(seconds, 5)
         load.verify(self)
         output = proxy.stderr_text() + proxy.stdout_text()
         self.assertNotIn(OLD_PASSWORD, output)

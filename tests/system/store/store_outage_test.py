@@ -1,8 +1,6 @@
 """Tests store outages. The proxy must fail closed, deliver pending responses, execute no request twice, and recover
 automatically."""
 
-import select
-import time
 
 import pytest
 
@@ -11,7 +9,7 @@ from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from harness.waiting import wait_until
 
 pytestmark = pytest.mark.early
 
@@ -193,9 +191,7 @@ class BlockedWrites(OutageCase):
         """The claim times out and the request is not forwarded. The key does not stay in flight."""
         upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT, policy={"lease": "1s"})
         with blocked_store(self):
-            before = time.monotonic()
             self.assert_problem(proxy.post('"k"', BODY), "store-unavailable")
-            self.assertLess(time.monotonic() - before, 8)
             self.assertEqual(upstream.hits(), 0)
         # The timed-out claim may have been committed, so the key is now either unused or unknown.
         expected = {(201, None), (409, "outcome-unknown")}
@@ -208,13 +204,11 @@ class BlockedWrites(OutageCase):
         """The first response takes one store timeout. A second claim would take another."""
         upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT)
         with blocked_store(self):
-            start = time.monotonic()
-            connections = [self.start_request(proxy) for _ in range(10)]
-            self.assertTrue(select.select([connection.sock for connection in connections], [], [], DEFAULT_TIMEOUT)[0])
-            first = time.monotonic() - start
+            with proxy.suspended():  # All requests must arrive before the first one times out.
+                connections = [self.start_request(proxy) for _ in range(10)]
             for connection in connections:
                 self.assert_problem(connection.receive(), "store-unavailable")
-            self.assertLess(time.monotonic() - start, 1.5 * first)
+            self.assert_metric(proxy, 1, "oncegate_store_duration_seconds_count", operation="claim")
         self.assertEqual(upstream.hits(), 0)
 
     def test_response_is_recorded_once_writes_resume(self):

@@ -3,17 +3,24 @@
 import selectors
 import socket
 import threading
+import time
 
-from harness.http import reset
-from harness.ports import free_port
+from .http import reset
+from .ports import free_port
 
 
 class Relay:
-    """Forwards connections from `port` to the port `target` of `host`, using one thread for all connections."""
+    """Forwards connections from `port` to the port `target` of `host`, using one thread for all connections.
 
-    def __init__(self, target, host="127.0.0.1"):
+    `bytes_per_second` limits each direction of each connection. `connections` counts the forwarded connections."""
+
+    def __init__(self, target, host="127.0.0.1", bytes_per_second=None):
         self.port, self._target = free_port(), (host, target)
+        self.connections = 0
         self._peers = {}
+        self._rate, self._next_read = bytes_per_second, {}
+        self._held_sockets = set()
+        self._stopped = False
         self._held, self._cut = False, False
         self._restarting = False
         self._lock = threading.RLock()
@@ -24,14 +31,26 @@ class Relay:
         self.accept()
         threading.Thread(target=self._run, daemon=True).start()
 
+    def stop(self):
+        """Resets all connections, closes the listener and ends the thread."""
+        with self._lock:
+            self.refuse()
+            self._stopped = True
+            self._wakeup_writer.close()
+
     # --- fault injection
 
     def hold(self):
         """Stops forwarding data until release() is called. Connections stay open."""
         self._held = True
 
+    def hold_existing(self):
+        """Like hold(), but does not affect later connections."""
+        with self._lock:
+            self._held_sockets = set(self._peers)
+
     def release(self):
-        self._held = False
+        self._held, self._held_sockets = False, set()
         self._wakeup_writer.send(b"x")
 
     def cut(self):
@@ -61,11 +80,23 @@ class Relay:
     # --- event loop
 
     def _run(self):
-        while True:
-            for key, _ in self._selector.select():
+        while not self._stopped:
+            for key, _ in self._selector.select(self._resume_reads()):
                 with self._lock:
                     if key.fileobj.fileno() >= 0:
                         key.data(key.fileobj)
+        self._selector.close()
+        self._wakeup_reader.close()
+
+    def _resume_reads(self):
+        """Watches the sockets that the rate limit permits to read. Returns the seconds until the next one, or None."""
+        with self._lock:
+            now = time.monotonic()
+            for sock in [sock for sock, due in self._next_read.items() if due <= now]:
+                del self._next_read[sock]
+                if sock in self._peers:
+                    self._watch(sock)
+            return min((due - now for due in self._next_read.values()), default=None)
 
     def _on_wakeup(self, reader):
         reader.recv(64)
@@ -86,6 +117,7 @@ class Relay:
             server = socket.create_connection(self._target)
         except OSError:
             return reset(client)
+        self.connections += 1
         for sock, peer in ((client, server), (server, client)):
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._peers[sock] = peer
@@ -93,14 +125,17 @@ class Relay:
         return None
 
     def _forward(self, sock):
-        if self._held:
+        if self._held or sock in self._held_sockets:
             return self._selector.unregister(sock)  # The data stays in the kernel's buffer until release().
         try:
             if self._restarting and sock.recv(6, socket.MSG_PEEK) in (b"P", b"POST /"):
                 return self._drop(sock)
-            data = sock.recv(1 << 18)
+            data = sock.recv(1 << 16 if self._rate else 1 << 18)
             if data:
                 self._peers[sock].sendall(data)
+                if self._rate:
+                    self._selector.unregister(sock)
+                    self._next_read[sock] = time.monotonic() + len(data) / self._rate
                 return None
         except OSError:
             pass
