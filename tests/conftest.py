@@ -67,12 +67,13 @@ def pytest_collection_modifyitems(config, items):
 
 def run_isolated(item):
     """Runs the test in a new pytest process. A fork is unsafe, because a worker has threads."""
-    with tempfile.NamedTemporaryFile() as report:
-        command = [sys.executable, "-B", "-m", "pytest", "-q", "-m", "", "-p", "no:cacheprovider",
-                   f"--junitxml={report.name}", f"{item.config.rootpath}/{item.nodeid}"]
+    with tempfile.TemporaryDirectory() as directory:
+        report = f"{directory}/report.xml"
+        command = [sys.executable, "-B", "-m", "pytest", "-q", "-m", "", "-o", f"cache_dir={directory}",
+                   f"--junitxml={report}", f"{item.config.rootpath}/{item.nodeid}"]
         if spawn(command, env={**os.environ, "ONCEGATE_TEST_ISOLATED": "1"}).wait():
             pytest.fail("the test failed in its own process; see the captured output", pytrace=False)
-        for skipped in ElementTree.parse(report.name).iter("skipped"):
+        for skipped in ElementTree.parse(report).iter("skipped"):
             pytest.skip(skipped.get("message"))
 
 

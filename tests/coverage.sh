@@ -27,7 +27,8 @@ cmake --preset coverage >/dev/null
 cmake --build build/coverage -j "$(build_jobs)" --target "${targets[@]}" </dev/null
 find build/coverage -name '*.gcda' -delete
 status=0
-ctest --test-dir build/coverage --output-on-failure --no-tests=error -j "$(nproc)" "${tests[@]}" </dev/null | tail -n 20 || status=1
+ctest --test-dir build/coverage --output-on-failure --no-tests=error -j "$(nproc)" "${tests[@]}" </dev/null |
+    tail -n 20 || status=1
 if [ "$1" = all ]; then
     ONCEGATE_BIN=$PWD/build/coverage/src/oncegate "${ONCEGATE_TEST_PYTHON:-/usr/bin/python3}" -B -m pytest tests -q \
         -n "$(nproc)" --max-worker-restart=0 -m "not full and not tidy" </dev/null || status=1

@@ -197,6 +197,7 @@ protocol_tests() {
 
 # Runs the C++ tests beside the Python tests, so that the long simulation does not leave the other cores idle.
 default_tests() {
+    touch "$reports/background.log"  # tail may start before the background job.
     {
         jobs=$((jobs > 1 ? jobs / 2 : 1)) cpp_tests default-c++ release -LE full
         jobs=0 ONCEGATE_TEST_PROTOCOLS=http2-http2 python_tests default-http2 release protocols \

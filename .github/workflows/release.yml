@@ -57,7 +57,8 @@ jobs:
         if: matrix.debian == 12
         run: |
           deploy/package/archive.sh build/optimized/src/oncegate build/dist
-          apt-get install -y -q --no-install-recommends dnsmasq-base python3-yaml python3-h2 python3-pytest{,-xdist,-timeout}
+          apt-get install -y -q --no-install-recommends dnsmasq-base python3-yaml python3-h2 \
+            python3-pytest{,-xdist,-timeout}
           ONCEGATE_BIN=build/optimized/src/oncegate python3 -B -m pytest -m full tests/deploy/archive_test.py \
             --junitxml=build/archive.xml
           grep -q 'skipped="0"' build/archive.xml

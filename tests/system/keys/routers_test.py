@@ -176,7 +176,8 @@ class Routers(SystemCase):
             response = self.send(proxy, request)
             self.assertEqual((response.get("X-Route"), response.get("X-Handler")), (name, handler), (router, response))
 
-        requests = [request for request in spellings(10_000 if self.is_long else 200) if not (request.origin and request.protocol == "http2")]
+        requests = [request for request in spellings(10_000 if self.is_long else 200)
+                    if not (request.origin and request.protocol == "http2")]
         bypasses = {}
         for request in requests:
             for router, proxy in proxies.items():
