@@ -1,4 +1,5 @@
-// Tests webhook signatures against published vectors. tests/system/delivery/signature_test.py uses the vendors' libraries.
+// Tests webhook signatures against published vectors.
+// tests/system/delivery/signature_test.py uses the vendors' libraries.
 
 #include "core/signature/signature.hpp"
 

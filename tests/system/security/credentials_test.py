@@ -148,6 +148,7 @@ class KeyClasses(SystemCase):
     def test_operator_sees_the_name_but_not_the_value(self):
         _, proxy = self.setup_pair()
         proxy.post("k", fields=[("Cookie", "theme=first-value")])
+        proxy.access_log(1)  # Otherwise another thread could log the second request first.
         rejected = proxy.post("k", fields=[("Cookie", "theme=second-value")])
         self.assertNotIn(b"theme", rejected.body)
         self.assertEqual([entry.get("credential") for entry in proxy.access_log(2)], [None, "cookie:theme"])
