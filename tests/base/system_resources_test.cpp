@@ -8,6 +8,7 @@
 #include <map>
 
 #include "support/catch.hpp"
+#include "support/temporary_directory.hpp"
 
 namespace system_resources_test {
 
@@ -17,17 +18,15 @@ using Files = std::map<std::string, std::string>;
 
 /// Returns the result of `read` for a file system with the given contents, or 0 if there is none.
 std::uint64_t read_limit(const auto& read, const std::string& mounts, const std::string& cgroups, Files files) {
-    auto root = (std::filesystem::temp_directory_path() / "oncegate-cgroup-XXXXXX").string();
-    REQUIRE(mkdtemp(root.data()) != nullptr);
+    const oncegate::test::TemporaryDirectory directory;
+    const auto root = directory.path().string();
     files["/proc/self/mountinfo"] = mounts;
     files["/proc/self/cgroup"] = cgroups;
     for (const auto& [path, content] : files) {
         std::filesystem::create_directories(std::filesystem::path(root + path).parent_path());
         std::ofstream(root + path) << content << '\n';
     }
-    const auto result = read(root);
-    std::filesystem::remove_all(root);
-    return result.value_or(0);
+    return read(root).value_or(0);
 }
 
 std::uint64_t quota(const std::string& mounts, const std::string& cgroups, const Files& files) {

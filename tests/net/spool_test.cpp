@@ -9,6 +9,7 @@
 #include <string>
 
 #include "support/catch.hpp"
+#include "support/temporary_directory.hpp"
 
 namespace spool_test {
 
@@ -20,11 +21,10 @@ namespace {
 /// Points $TMPDIR to a new directory for the lifetime of the object.
 class ScopedTmpdir {
  public:
-    ScopedTmpdir() : path_("/tmp/oncegate-test-XXXXXX") {
-        if (::mkdtemp(path_.data()) == nullptr) throw std::runtime_error("mkdtemp");
+    ScopedTmpdir() {
         const char* original = std::getenv("TMPDIR");
         if (original != nullptr) original_ = original;
-        ::setenv("TMPDIR", path_.c_str(), 1);
+        ::setenv("TMPDIR", directory_.path().c_str(), 1);
     }
     ~ScopedTmpdir() {
         if (original_.empty()) {
@@ -32,18 +32,17 @@ class ScopedTmpdir {
         } else {
             ::setenv("TMPDIR", original_.c_str(), 1);
         }
-        ::rmdir(path_.c_str());
     }
     std::size_t file_count() const {
         std::size_t count = 0;
-        DIR* directory = ::opendir(path_.c_str());
+        DIR* directory = ::opendir(directory_.path().c_str());
         while (const dirent* entry = ::readdir(directory)) count += entry->d_name[0] != '.' ? 1U : 0U;
         ::closedir(directory);
         return count;
     }
 
  private:
-    std::string path_;
+    test::TemporaryDirectory directory_;
     std::string original_;
 };
 

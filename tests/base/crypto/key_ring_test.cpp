@@ -4,10 +4,10 @@
 #include <stdlib.h>
 
 #include <cstdio>
-#include <filesystem>
 #include <fstream>
 
 #include "support/catch.hpp"
+#include "support/temporary_directory.hpp"
 
 namespace oncegate::store::crypto_key_ring_test {
 namespace {
@@ -77,9 +77,8 @@ TEST_CASE("the error for an unreadable key file includes the path") {
 }
 
 TEST_CASE("a key file is read completely unless it exceeds the size limit") {
-    std::string folder = (std::filesystem::temp_directory_path() / "oncegate-keys-XXXXXX").string();
-    REQUIRE(::mkdtemp(folder.data()) != nullptr);
-    const auto path = folder + "/keys";
+    const oncegate::test::TemporaryDirectory directory;
+    const auto path = (directory.path() / "keys").string();
     const auto write_and_load = [&](const std::string& text) {
         std::ofstream(path, std::ios::binary) << text;
         return base::KeyRing::load(path);
@@ -87,7 +86,6 @@ TEST_CASE("a key file is read completely unless it exceeds the size limit") {
     const auto valid = write_and_load(std::string(60'000, '\n') + line("k1", key_a));
     const auto invalid = write_and_load("# keys\nk1:QUFB\n");
     const auto large = write_and_load(std::string(70'000, '\n') + line("k1", key_a));
-    std::filesystem::remove_all(folder);
     REQUIRE(valid.has_value());
     CHECK((*valid)->keys()[0].id == "k1");
     REQUIRE(invalid.has_error());

@@ -4,8 +4,7 @@
 
 #include <unistd.h>
 
-#include <filesystem>
-#include <fstream>
+#include "support/temporary_directory.hpp"
 
 namespace load_load_test {
 
@@ -13,6 +12,7 @@ using namespace config_test;
 using namespace std::chrono_literals;
 namespace base = oncegate::base;
 namespace config = oncegate::config;
+using oncegate::test::TemporaryDirectory;
 
 namespace {
 
@@ -20,28 +20,6 @@ const std::string upstream_and_route =
     "upstreams: { payments: { servers: [http://127.0.0.1:9000] } }\n"
     "routes: [{ name: one, match: { path: /** }, upstream: payments }]\n";
 const std::string listener = "server: { listeners: [{ bind: 127.0.0.1:8080 }] }\n";
-
-/// Creates a unique directory and removes it recursively on destruction.
-class TemporaryDirectory {
- public:
-    TemporaryDirectory() {
-        std::string pattern = (std::filesystem::temp_directory_path() / "oncegate-config-XXXXXX").string();
-        REQUIRE(mkdtemp(pattern.data()) != nullptr);
-        path_ = pattern;
-    }
-    ~TemporaryDirectory() { std::filesystem::remove_all(path_); }
-    TemporaryDirectory(const TemporaryDirectory&) = delete;
-    TemporaryDirectory& operator=(const TemporaryDirectory&) = delete;
-
-    std::string write(const std::string& name, const std::string& content) const {
-        std::ofstream(path_ / name, std::ios::binary) << content;
-        return (path_ / name).string();
-    }
-    std::string path() const { return path_.string(); }
-
- private:
-    std::filesystem::path path_;
-};
 
 }  // namespace
 
@@ -255,15 +233,15 @@ TEST_CASE("a secret file must not be empty or a directory") {
     const auto empty = directory.write("token", "\n");
     CHECK(load_errors(listener + "admin: { token_file: '" + empty + "' }\n" + upstream_and_route) ==
           "config.yaml:2:22: admin.token_file: file '" + empty + "' is empty\n");
-    CHECK(load_errors(listener + "admin: { token_file: '" + directory.path() + "' }\n" + upstream_and_route) ==
-          "config.yaml:2:22: admin.token_file: cannot read file '" + directory.path() + "': Is a directory\n");
+    CHECK(load_errors(listener + "admin: { token_file: '" + directory.path().string() + "' }\n" + upstream_and_route) ==
+          "config.yaml:2:22: admin.token_file: cannot read file '" + directory.path().string() + "': Is a directory\n");
 }
 
 TEST_CASE("an unreadable configuration file produces one error at line 0") {
     const TemporaryDirectory directory;
     const std::vector<std::pair<std::string, std::string>> cases{
-        {directory.path() + "/none.yaml", "No such file or directory"},
-        {directory.path(), "Is a directory"},
+        {directory.path().string() + "/none.yaml", "No such file or directory"},
+        {directory.path().string(), "Is a directory"},
         {"/proc/self/mem", "Input/output error"}};  // opens, but address 0 cannot be read
     for (const auto& [path, reason] : cases) {
         const auto result = config::load_file(path, no_variables);

@@ -14,6 +14,7 @@
 #include "async/task.hpp"
 #include "support/catch.hpp"
 #include "support/store/stores.hpp"
+#include "support/temporary_directory.hpp"
 
 extern char** environ;
 
@@ -250,13 +251,12 @@ class Child {
 
 TEST_CASE("exactly one of two processes wins each concurrently claimed key") {
     const auto sut = make_store(Kind::postgres);
-    std::string folder = (std::filesystem::temp_directory_path() / "oncegate-children-XXXXXX").string();
-    REQUIRE(::mkdtemp(folder.data()) != nullptr);
+    const TemporaryDirectory directory;
     constexpr std::uint32_t ids = 1009;
     std::map<std::uint32_t, int> winners;
     {
-        Child first(*sut, folder + "/one", ids);
-        Child second(*sut, folder + "/two", ids);
+        Child first(*sut, directory.path() / "one", ids);
+        Child second(*sut, directory.path() / "two", ids);
         first.await_ready();
         second.await_ready();
         first.start();
@@ -264,7 +264,6 @@ TEST_CASE("exactly one of two processes wins each concurrently claimed key") {
         for (const auto number : first.won()) ++winners[number];
         for (const auto number : second.won()) ++winners[number];
     }
-    std::filesystem::remove_all(folder);
     CHECK(winners.size() == ids);
     for (const auto& [number, count] : winners) CHECK(count == 1);
 }

@@ -10,6 +10,7 @@
 #include "store/sqlite/file_lock.hpp"
 #include "support/catch.hpp"
 #include "support/store/stores.hpp"
+#include "support/temporary_directory.hpp"
 
 namespace oncegate::test::sqlite_backend_test {
 namespace {
@@ -17,17 +18,6 @@ namespace {
 namespace fs = std::filesystem;
 using store::StoreError;
 using namespace std::chrono_literals;
-
-class TempDirectory {
- public:
-    TempDirectory() {
-        std::string pattern = (fs::temp_directory_path() / "oncegate-sqlite-XXXXXX").string();
-        REQUIRE(::mkdtemp(pattern.data()) != nullptr);
-        path = pattern;
-    }
-    ~TempDirectory() { fs::remove_all(path); }
-    fs::path path;
-};
 
 std::unique_ptr<store::Database> open(const fs::path& file, std::chrono::milliseconds timeout = 2s) {
     store::DatabaseOptions options;
@@ -43,21 +33,21 @@ mode_t file_mode(const fs::path& path) {
 }
 
 TEST_CASE("the database, WAL and shared memory files have mode 0600") {
-    const TempDirectory directory;
+    const TemporaryDirectory directory;
     const auto old_mask = ::umask(0);
-    const auto database = open(directory.path / "a.db");
+    const auto database = open(directory.path() / "a.db");
     CHECK(database->migrate().has_value());
     Client client(*database);
     require_claimed(client.claim(make_claim(make_id(1))));
     ::umask(old_mask);
-    CHECK(file_mode(directory.path / "a.db") == 0600U);
-    CHECK(file_mode(directory.path / "a.db-wal") == 0600U);
-    CHECK(file_mode(directory.path / "a.db-shm") == 0600U);
+    CHECK(file_mode(directory.path() / "a.db") == 0600U);
+    CHECK(file_mode(directory.path() / "a.db-wal") == 0600U);
+    CHECK(file_mode(directory.path() / "a.db-shm") == 0600U);
 }
 
 TEST_CASE("the measured size includes every committed write") {
-    const TempDirectory directory;
-    const auto database = open(directory.path / "a.db");
+    const TemporaryDirectory directory;
+    const auto database = open(directory.path() / "a.db");
     REQUIRE(database->migrate().has_value());
     Client client(*database);
     for (std::uint32_t count = 1; count <= 10; ++count) {
@@ -69,10 +59,10 @@ TEST_CASE("the measured size includes every committed write") {
 }
 
 TEST_CASE("the error for a missing directory includes its path") {
-    const TempDirectory directory;
-    const auto database = open(directory.path / "none" / "a.db");
+    const TemporaryDirectory directory;
+    const auto database = open(directory.path() / "none" / "a.db");
     const auto error = test::error_message(database->migrate());
-    CHECK(error.find((directory.path / "none").string() + " does not exist") != std::string::npos);
+    CHECK(error.find((directory.path() / "none").string() + " does not exist") != std::string::npos);
     CHECK(test::error_message(database->check()) == error);
     Client client(*database);
     const auto outcome = client.claim(make_claim(make_id(1)));
@@ -82,8 +72,8 @@ TEST_CASE("the error for a missing directory includes its path") {
 }
 
 TEST_CASE("a new SQLite database requires a migration, which is safe to repeat") {
-    const TempDirectory directory;
-    const auto database = open(directory.path / "a.db");
+    const TemporaryDirectory directory;
+    const auto database = open(directory.path() / "a.db");
     CHECK(test::error_message(database->check()) == "the store has no schema yet: run `oncegate migrate`");
     Client client(*database);
     CHECK(client.claim(make_claim(make_id(1))).has_error());
@@ -95,43 +85,43 @@ TEST_CASE("a new SQLite database requires a migration, which is safe to repeat")
 }
 
 TEST_CASE("concurrent SQLite migrations all succeed") {
-    const TempDirectory directory;
+    const TemporaryDirectory directory;
     std::vector<std::string> errors(4);
     {
         std::vector<std::jthread> threads;
         for (auto& error : errors) {
-            threads.emplace_back([&] { error = test::error_message(open(directory.path / "a.db", 20s)->migrate()); });
+            threads.emplace_back([&] { error = test::error_message(open(directory.path() / "a.db", 20s)->migrate()); });
         }
     }
     for (const auto& error : errors) CHECK(error.empty());
-    CHECK(open(directory.path / "a.db")->check().has_value());
+    CHECK(open(directory.path() / "a.db")->check().has_value());
 }
 
 TEST_CASE("the printed migration SQL creates a valid SQLite schema") {
-    const TempDirectory directory;
-    const auto database = open(directory.path / "a.db");
-    REQUIRE(store::prepare_file(directory.path / "a.db").has_value());
-    auto connection = store::SqliteConnection::open(directory.path / "a.db", 2s);
+    const TemporaryDirectory directory;
+    const auto database = open(directory.path() / "a.db");
+    REQUIRE(store::prepare_file(directory.path() / "a.db").has_value());
+    auto connection = store::SqliteConnection::open(directory.path() / "a.db", 2s);
     REQUIRE(connection.has_value());
     CHECK(connection->run(database->migration_sql().c_str()) == SQLITE_OK);
     CHECK(database->check().has_value());
 }
 
 TEST_CASE("an SQLite schema from a much newer release is rejected") {
-    const TempDirectory directory;
-    const auto database = open(directory.path / "a.db");
+    const TemporaryDirectory directory;
+    const auto database = open(directory.path() / "a.db");
     REQUIRE(database->migrate().has_value());
-    auto connection = store::SqliteConnection::open(directory.path / "a.db", 2s);
+    auto connection = store::SqliteConnection::open(directory.path() / "a.db", 2s);
     REQUIRE(connection->run("INSERT INTO schema_migrations VALUES (999, 'future', 0)") == SQLITE_OK);
     CHECK(test::error_message(database->check()).find("newer oncegate") != std::string::npos);
     CHECK(test::error_message(database->migrate()).find("newer oncegate") != std::string::npos);
 }
 
 TEST_CASE("an SQLite file with the earlier layout of version 9 is refused") {
-    const TempDirectory directory;
-    const auto database = open(directory.path / "a.db");
+    const TemporaryDirectory directory;
+    const auto database = open(directory.path() / "a.db");
     REQUIRE(database->migrate().has_value());
-    auto connection = store::SqliteConnection::open(directory.path / "a.db", 2s);
+    auto connection = store::SqliteConnection::open(directory.path() / "a.db", 2s);
     REQUIRE(
         connection->run("DELETE FROM schema_migrations WHERE version > 10; UPDATE schema_migrations SET version = 9") ==
         SQLITE_OK);
@@ -139,13 +129,13 @@ TEST_CASE("an SQLite file with the earlier layout of version 9 is refused") {
 }
 
 TEST_CASE("a claim times out while another connection holds the write lock") {
-    const TempDirectory directory;
+    const TemporaryDirectory directory;
     const auto database =
-        open(directory.path / "a.db", 1s);  // The timeout also applies to the claims that must succeed.
+        open(directory.path() / "a.db", 1s);  // The timeout also applies to the claims that must succeed.
     REQUIRE(database->migrate().has_value());
     Client client(*database);
     require_claimed(client.claim(make_claim(make_id(1))));
-    auto other = store::SqliteConnection::open(directory.path / "a.db", 2s);
+    auto other = store::SqliteConnection::open(directory.path() / "a.db", 2s);
     REQUIRE(other->run("BEGIN IMMEDIATE") == SQLITE_OK);
 
     const auto outcome = client.claim(make_claim(make_id(2)));
@@ -179,9 +169,9 @@ class BlockingClock {
 };
 
 TEST_CASE("an operation that times out while waiting for the writer is never applied") {
-    const TempDirectory directory;
+    const TemporaryDirectory directory;
     BlockingClock clock;
-    const auto path = (directory.path / "a.db").string();
+    const auto path = (directory.path() / "a.db").string();
     const auto database = store::open_sqlite_database(path, 1s, [&] { return clock.now_ms(); });
     REQUIRE(database->migrate().has_value());
     Client slow(*database);
@@ -210,21 +200,21 @@ TEST_CASE("an operation that times out while waiting for the writer is never app
 }
 
 TEST_CASE("a claim survives reopening the database") {
-    const TempDirectory directory;
+    const TemporaryDirectory directory;
     {
-        const auto database = open(directory.path / "a.db");
+        const auto database = open(directory.path() / "a.db");
         REQUIRE(database->migrate().has_value());
         Client client(*database);
         require_claimed(client.claim(make_claim(make_id(1))));
     }
-    const auto next = open(directory.path / "a.db");
+    const auto next = open(directory.path() / "a.db");
     Client client(*next);
     CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == core::State::in_flight);
 }
 
 TEST_CASE("a corrupt record does not affect lookups of other records") {
-    const TempDirectory directory;
-    const auto database = open(directory.path / "a.db");
+    const TemporaryDirectory directory;
+    const auto database = open(directory.path() / "a.db");
     REQUIRE(database->migrate().has_value());
     Client client(*database);
     for (std::uint32_t number = 0; number < 2; ++number) {
@@ -233,7 +223,7 @@ TEST_CASE("a corrupt record does not affect lookups of other records") {
         REQUIRE(write_status(client.complete(make_completion(make_token(claim), "body"))) ==
                 store::WriteResult::applied);
     }
-    auto other = store::SqliteConnection::open(directory.path / "a.db", 2s);
+    auto other = store::SqliteConnection::open(directory.path() / "a.db", 2s);
     REQUIRE(other->run("UPDATE responses SET head = x'00' WHERE number = 1") == SQLITE_OK);
 
     const auto corrupt = client.lookup(make_id(0));

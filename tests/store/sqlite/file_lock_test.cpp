@@ -12,6 +12,7 @@
 #include "support/catch.hpp"
 #include "support/skip.hpp"
 #include "support/store/stores.hpp"
+#include "support/temporary_directory.hpp"
 
 namespace oncegate::test::sqlite_file_lock_test {
 namespace {
@@ -19,17 +20,6 @@ namespace {
 namespace fs = std::filesystem;
 using store::StoreError;
 using namespace std::chrono_literals;
-
-class TempDirectory {
- public:
-    TempDirectory() {
-        std::string pattern = (fs::temp_directory_path() / "oncegate-file-XXXXXX").string();
-        REQUIRE(::mkdtemp(pattern.data()) != nullptr);
-        path = pattern;
-    }
-    ~TempDirectory() { fs::remove_all(path); }
-    fs::path path;
-};
 
 std::unique_ptr<store::Database> open(const fs::path& file, std::chrono::milliseconds timeout = 2s) {
     store::DatabaseOptions options;
@@ -45,22 +35,22 @@ bool check_contains(const std::string& error, const std::string& expected) {
 }
 
 TEST_CASE("created_path returns the absolute path only for a new database") {
-    const TempDirectory directory;
+    const TemporaryDirectory directory;
     const auto original_path = fs::current_path();
-    fs::current_path(directory.path);
+    fs::current_path(directory.path());
     auto database = open("a.db");
     fs::current_path(original_path);
     REQUIRE(database->migrate().has_value());
-    CHECK(database->created_path() == (fs::canonical(directory.path) / "a.db").string());
+    CHECK(database->created_path() == (fs::canonical(directory.path()) / "a.db").string());
     database.reset();
-    database = open(directory.path / "a.db");
+    database = open(directory.path() / "a.db");
     REQUIRE(database->migrate().has_value());
     CHECK(database->created_path().empty());
 }
 
 TEST_CASE("opening a locked database fails with an error that identifies the lock holder") {
-    const TempDirectory directory;
-    const auto file = directory.path / "a.db";
+    const TemporaryDirectory directory;
+    const auto file = directory.path() / "a.db";
     auto first = open(file);
     REQUIRE(first->migrate().has_value());
     const auto second = open(file, 50ms);
@@ -80,9 +70,9 @@ TEST_CASE("opening a locked database fails with an error that identifies the loc
 }
 
 TEST_CASE("connections use WAL mode with synchronous commits") {
-    const TempDirectory directory;
-    REQUIRE(store::prepare_file(directory.path / "a.db").has_value());
-    auto connection = store::SqliteConnection::open(directory.path / "a.db", 2s);
+    const TemporaryDirectory directory;
+    REQUIRE(store::prepare_file(directory.path() / "a.db").has_value());
+    auto connection = store::SqliteConnection::open(directory.path() / "a.db", 2s);
     REQUIRE(connection.has_value());
     auto level = connection->prepare("PRAGMA synchronous");
     REQUIRE(level->step() == SQLITE_ROW);
@@ -93,16 +83,16 @@ TEST_CASE("connections use WAL mode with synchronous commits") {
 }
 
 TEST_CASE("the file lock also applies through a symbolic link") {
-    const TempDirectory directory;
-    const auto first = open(directory.path / "a.db");
+    const TemporaryDirectory directory;
+    const auto first = open(directory.path() / "a.db");
     REQUIRE(first->migrate().has_value());
-    fs::create_symlink(directory.path / "a.db", directory.path / "b.db");
-    check_contains(test::error_message(open(directory.path / "b.db", 50ms)->check()), "is in use by");
+    fs::create_symlink(directory.path() / "a.db", directory.path() / "b.db");
+    check_contains(test::error_message(open(directory.path() / "b.db", 50ms)->check()), "is in use by");
 }
 
 TEST_CASE("the file lock is released when its holder is killed") {
-    const TempDirectory directory;
-    const auto file = (directory.path / "a.db").string();
+    const TemporaryDirectory directory;
+    const auto file = (directory.path() / "a.db").string();
     int ready[2];
     REQUIRE(::pipe(ready) == 0);
     const auto child = ::fork();
@@ -125,8 +115,8 @@ TEST_CASE("the file lock is released when its holder is killed") {
 }
 
 TEST_CASE("a world-readable database is rejected with a hint to run chmod") {
-    const TempDirectory directory;
-    const auto file = directory.path / "a.db";
+    const TemporaryDirectory directory;
+    const auto file = directory.path() / "a.db";
     REQUIRE(open(file)->migrate().has_value());
     ::chmod(file.c_str(), 0644);
     const auto error = test::error_message(open(file)->check());
@@ -137,11 +127,11 @@ TEST_CASE("a world-readable database is rejected with a hint to run chmod") {
 }
 
 TEST_CASE("a directory or a file that is not a database is rejected with its path") {
-    const TempDirectory directory;
-    fs::create_directory(directory.path / "folder.db");
-    check_contains(test::error_message(open(directory.path / "folder.db")->check()),
-                   (directory.path / "folder.db").string() + " is a directory; set store.url");
-    const auto garbage = directory.path / "garbage.db";
+    const TemporaryDirectory directory;
+    fs::create_directory(directory.path() / "folder.db");
+    check_contains(test::error_message(open(directory.path() / "folder.db")->check()),
+                   (directory.path() / "folder.db").string() + " is a directory; set store.url");
+    const auto garbage = directory.path() / "garbage.db";
     REQUIRE(store::prepare_file(garbage).has_value());
     std::ofstream(garbage) << std::string(8192, 'x');
     check_contains(test::error_message(open(garbage)->check()), garbage.string() + ": file is not a database");
@@ -149,8 +139,8 @@ TEST_CASE("a directory or a file that is not a database is rejected with its pat
 }
 
 TEST_CASE("a claim on a corrupt database fails with an error that includes the path") {
-    const TempDirectory directory;
-    const auto file = directory.path / "a.db";
+    const TemporaryDirectory directory;
+    const auto file = directory.path() / "a.db";
     REQUIRE(open(file)->migrate().has_value());
     fs::resize_file(file, 4096);
     const auto database = open(file);
@@ -162,10 +152,10 @@ TEST_CASE("a claim on a corrupt database fails with an error that includes the p
 
 TEST_CASE("a database without write permission is rejected with its path") {
     if (::geteuid() != 0) return test::skip("switching to another user requires root");
-    const TempDirectory directory;
-    const auto file = directory.path / "a.db";
+    const TemporaryDirectory directory;
+    const auto file = directory.path() / "a.db";
     REQUIRE(open(file)->migrate().has_value());
-    ::chmod(directory.path.c_str(), 0777);
+    ::chmod(directory.path().c_str(), 0777);
     ::chmod(file.c_str(), 0640);
     fs::remove(file.string() + "-lock");
     REQUIRE(::chown(file.c_str(), 0, 65534) == 0);
@@ -181,14 +171,14 @@ TEST_CASE("a database without write permission is rejected with its path") {
 }
 
 TEST_CASE("claims fail after the database file is removed or replaced") {
-    const TempDirectory directory;
-    const auto file = directory.path / "a.db";
+    const TemporaryDirectory directory;
+    const auto file = directory.path() / "a.db";
     const auto database = open(file);
     REQUIRE(database->migrate().has_value());
     Client client(*database);
     require_claimed(client.claim(make_claim(make_id(1))));
     const bool replaced = GENERATE(false, true);
-    fs::rename(file, directory.path / "moved.db");
+    fs::rename(file, directory.path() / "moved.db");
     if (replaced) REQUIRE(store::prepare_file(file).has_value());
     for (std::uint32_t number = 2; number < 4; ++number) {
         const auto outcome = client.claim(make_claim(make_id(number)));
@@ -198,14 +188,14 @@ TEST_CASE("claims fail after the database file is removed or replaced") {
     }
     check_contains(test::error_message(database->migrate()), "was removed or replaced");
     CHECK(fs::exists(file) == replaced);
-    fs::rename(directory.path / "moved.db", file);
+    fs::rename(directory.path() / "moved.db", file);
     if (replaced) CHECK(database->check().has_value());  // The server repeats this check while it refuses a database.
     CHECK(require_existing(client.claim(make_claim(make_id(1)))).state == core::State::in_flight);
 }
 
 TEST_CASE("committed claims survive the removal of the WAL file") {
-    const TempDirectory directory;
-    const auto file = directory.path / "a.db";
+    const TemporaryDirectory directory;
+    const auto file = directory.path() / "a.db";
     const auto database = open(file);
     REQUIRE(database->migrate().has_value());
     Client client(*database);
@@ -219,8 +209,8 @@ TEST_CASE("committed claims survive the removal of the WAL file") {
 }
 
 TEST_CASE("replays continue while another connection holds the write lock") {
-    const TempDirectory directory;
-    const auto file = directory.path / "a.db";
+    const TemporaryDirectory directory;
+    const auto file = directory.path() / "a.db";
     const auto database = open(file, 10s);
     REQUIRE(database->migrate().has_value());
     Client client(*database);

@@ -45,10 +45,9 @@ ListeningSocket ListeningSocket::tcp(const char* address, std::uint16_t port) {
 
 ListeningSocket ListeningSocket::unix_domain(int backlog) {
     ListeningSocket listener;
-    std::string pattern = "/tmp/oncegate-socket-XXXXXX";
-    if (::mkdtemp(pattern.data()) == nullptr) throw PeerFailure("mkdtemp");
-    listener.directory_ = pattern;
-    listener.path_ = listener.directory_ + "/app.sock";
+    // $TMPDIR may be too long for the path of a socket.
+    listener.directory_ = std::make_unique<TemporaryDirectory>("/tmp");
+    listener.path_ = listener.directory_->path() / "app.sock";
     listener.descriptor_ = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     const sockaddr_un address = unix_address(listener.path_);
     if (::bind(listener.descriptor_, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 ||
@@ -67,9 +66,6 @@ ListeningSocket::ListeningSocket(ListeningSocket&& other) noexcept
 ListeningSocket::~ListeningSocket() {
     for (const int descriptor : queued_) ::close(descriptor);
     if (descriptor_ >= 0) ::close(descriptor_);
-    if (directory_.empty()) return;
-    ::unlink(path_.c_str());
-    ::rmdir(directory_.c_str());
 }
 
 RawSocket ListeningSocket::accept() {

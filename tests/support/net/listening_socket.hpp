@@ -3,10 +3,12 @@
 // incoming connections as long as the listen backlog is not full.
 
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <vector>
 
 #include "support/net/raw_socket.hpp"
+#include "support/temporary_directory.hpp"
 
 namespace oncegate::test {
 
@@ -33,7 +35,7 @@ class ListeningSocket {
     ListeningSocket() = default;
     int descriptor_ = -1;
     std::uint16_t port_ = 0;
-    std::string directory_;
+    std::unique_ptr<TemporaryDirectory> directory_;
     std::string path_;
     std::vector<int> queued_;  ///< Client sockets that fill the backlog.
 };

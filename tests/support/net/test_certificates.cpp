@@ -96,9 +96,6 @@ struct TestAuthority::Signer {
 };
 
 TestAuthority::TestAuthority(const std::string& common_name) {
-    std::string name = (std::filesystem::temp_directory_path() / "oncegate-certificates-XXXXXX").string();
-    require_success(::mkdtemp(name.data()) != nullptr, "directory");
-    directory_ = name;
     CertificateSpec spec;
     spec.common_name = common_name;
     root_ = std::make_unique<Signer>(spec, nullptr, Signer::Use::authority);
@@ -106,13 +103,10 @@ TestAuthority::TestAuthority(const std::string& common_name) {
     PEM_write_X509(create(certificate_).get(), root_->certificate.get());
 }
 
-TestAuthority::~TestAuthority() {
-    std::error_code ignored;
-    std::filesystem::remove_all(directory_, ignored);
-}
+TestAuthority::~TestAuthority() = default;
 
 std::string TestAuthority::next_path(const std::string& extension) const {
-    return (directory_ / std::to_string(files_++).append(extension)).string();
+    return (directory_.path() / std::to_string(files_++).append(extension)).string();
 }
 
 CertificateFiles TestAuthority::write(const Signer& leaf, const Signer* intermediate) const {

@@ -3,10 +3,11 @@
 // persists. It calls OpenSSL directly and is independent of the code under test.
 
 #include <chrono>
-#include <filesystem>
 #include <memory>
 #include <string>
 #include <vector>
+
+#include "support/temporary_directory.hpp"
 
 namespace oncegate::test {
 
@@ -52,7 +53,7 @@ class TestAuthority {
     std::string next_path(const std::string& extension) const;
     CertificateFiles write(const Signer& leaf, const Signer* intermediate) const;
 
-    std::filesystem::path directory_;
+    TemporaryDirectory directory_;
     mutable int files_ = 0;
     std::unique_ptr<Signer> root_;
     std::string certificate_;

@@ -158,14 +158,11 @@ std::string read_all(const fs::path& path) {
 }  // namespace
 
 PostgresServer::PostgresServer(const std::vector<std::string>& settings) : port_(free_port()) {
-    std::string pattern = (fs::temp_directory_path() / "oncegate-postgres-XXXXXX").string();
-    if (::mkdtemp(pattern.data()) == nullptr) throw std::runtime_error("mkdtemp");
-    folder_ = pattern;
     if (const auto* user = server_user()) {
-        if (::chown(folder_.c_str(), user->pw_uid, user->pw_gid) != 0) throw std::runtime_error("chown");
+        if (::chown(folder_.path().c_str(), user->pw_uid, user->pw_gid) != 0) throw std::runtime_error("chown");
     }
     make_cluster();
-    std::ofstream configuration(folder_ / "data" / "postgresql.conf", std::ios::app);
+    std::ofstream configuration(folder_.path() / "data" / "postgresql.conf", std::ios::app);
     configuration
         << "listen_addresses = '127.0.0.1'\nport = " << port_ << "\nunix_socket_directories = ''\n"
         << "max_connections = 200\nshared_buffers = 64MB\nlogging_collector = off\nautovacuum_naptime = 10s\n";
@@ -176,15 +173,15 @@ PostgresServer::PostgresServer(const std::vector<std::string>& settings) : port_
 
 void PostgresServer::make_cluster() const {
     const auto run = [&](const std::vector<std::string>& command) {
-        if (wait_for(spawn(command, folder_ / "log")) != 0)
-            throw std::runtime_error(command.front() + ": " + read_all(folder_ / "log"));
+        if (wait_for(spawn(command, folder_.path() / "log")) != 0)
+            throw std::runtime_error(command.front() + ": " + read_all(folder_.path() / "log"));
     };
     const char* template_dir = std::getenv("ONCEGATE_EMPTY_CLUSTER");
     // The template belongs to the default version of PostgreSQL.
     if (template_dir != nullptr && fs::exists(template_dir) && selected_bin_dir().empty())
-        return run({"/bin/cp", "-a", template_dir, folder_ / "data"});
+        return run({"/bin/cp", "-a", template_dir, folder_.path() / "data"});
     run({postgres_bin_dir() / "initdb", "-N", "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "-D",
-         folder_ / "data"});
+         folder_.path() / "data"});
 }
 
 PostgresServer::~PostgresServer() {
@@ -194,8 +191,6 @@ PostgresServer::~PostgresServer() {
         ::kill(server_, SIGCONT);  // an exception in kill() or pause() can leave the server stopped
         wait_for(server_);
     }
-    std::error_code ignored;
-    fs::remove_all(folder_, ignored);
 }
 
 PostgresServer& PostgresServer::shared() {
@@ -211,13 +206,14 @@ void PostgresServer::start() {
     // Retry, because startup fails while processes of a killed server are still attached to its shared memory.
     const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(30);
     while (std::chrono::steady_clock::now() < deadline) {
-        if (server_ < 0) server_ = spawn({postgres_bin_dir() / "postgres", "-D", folder_ / "data"}, folder_ / "log");
+        if (server_ < 0)
+            server_ = spawn({postgres_bin_dir() / "postgres", "-D", folder_.path() / "data"}, folder_.path() / "log");
         int status = 0;
         if (::waitpid(server_, &status, WNOHANG) == server_) server_ = -1;
         if (server_ > 0 && PQping(url().c_str()) == PQPING_OK) return;
         std::this_thread::sleep_for(std::chrono::milliseconds(20));
     }
-    throw std::runtime_error("PostgreSQL did not start: " + read_all(folder_ / "log"));
+    throw std::runtime_error("PostgreSQL did not start: " + read_all(folder_.path() / "log"));
 }
 
 pid_t PostgresServer::running_server() {

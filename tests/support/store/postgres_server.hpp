@@ -4,9 +4,10 @@
 
 #include <sys/types.h>
 
-#include <filesystem>
 #include <string>
 #include <vector>
+
+#include "support/temporary_directory.hpp"
 
 namespace oncegate::test {
 
@@ -48,7 +49,7 @@ class PostgresServer {
     /// Resumes the server if it is paused, and returns its PID. Throws if the server has been stopped or killed.
     pid_t running_server();
 
-    std::filesystem::path folder_;
+    TemporaryDirectory folder_;
     int port_ = 0;
     pid_t server_ = -1;
     std::vector<pid_t> paused_;

@@ -2,7 +2,6 @@
 
 #include <atomic>
 #include <cstdlib>
-#include <filesystem>
 #include <random>
 #include <stdexcept>
 
@@ -12,6 +11,7 @@
 #include "store/sqlite/database.hpp"
 #include "support/catch.hpp"
 #include "support/store/postgres_store.hpp"
+#include "support/temporary_directory.hpp"
 
 namespace oncegate::test {
 namespace {
@@ -19,17 +19,9 @@ namespace {
 class SqliteStoreUnderTest final : public StoreUnderTest {
  public:
     SqliteStoreUnderTest() {
-        std::string pattern = (std::filesystem::temp_directory_path() / "oncegate-store-XXXXXX").string();
-        if (::mkdtemp(pattern.data()) == nullptr) throw std::runtime_error("mkdtemp");
-        folder_ = pattern;
         database_ = open();
         if (const auto error = test::error_message(database_->migrate()); !error.empty())
             throw std::runtime_error(error);
-    }
-    ~SqliteStoreUnderTest() override {
-        database_.reset();
-        std::error_code ignored;
-        std::filesystem::remove_all(folder_, ignored);
     }
 
     store::Database& database() override { return *database_; }
@@ -41,9 +33,9 @@ class SqliteStoreUnderTest final : public StoreUnderTest {
     std::size_t chunks() override;
 
  private:
-    std::string path() const { return folder_ / "store.db"; }
+    std::string path() const { return folder_.path() / "store.db"; }
 
-    std::filesystem::path folder_;
+    TemporaryDirectory folder_;
     /// Only advance() changes the time, so that no test can depend on how long an operation takes.
     std::atomic<std::int64_t> now_ms_ = base::unix_time_ms();
     std::unique_ptr<store::Database> database_;
