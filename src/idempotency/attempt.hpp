@@ -95,6 +95,9 @@ class Attempt {
     /// Classifies `result`, writes it to the store, and finds the response that wins. With
     /// `unknown_outcome: fail`, the recorded error becomes the response of `result`. After an unknown outcome, the
     /// caller may call this function again with a late response.
+    ///
+    /// After cancellation, a write that has started may still take effect, but it is not retried. Otherwise, the record
+    /// is unchanged: if it is in flight, its outcome becomes unknown when the lease expires.
     Task<Finished> finish(const proxy::RouteContext& request, UpstreamResult& result);
     /// Ends the attempt with `ending`, and wakes the requests in this process that wait for the key. If the store
     /// fails, the finalizer retries the write. `pending` holds any chunks that must be stored first.

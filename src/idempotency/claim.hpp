@@ -28,7 +28,6 @@ struct UnknownOutcome {
 struct GiveBack {
     std::string reason = {};
 };
-/// end_claim() relies on the order.
 using Ending = std::variant<Completion, Release, UnknownOutcome, GiveBack>;
 
 class Claim;
@@ -89,6 +88,9 @@ store::Claim claim_for(const config::Route& route, const core::RecordId& id, cor
 ///
 /// A claim that fails but may have taken effect is undone: by `cleanup` in the background, or with a single try if
 /// `cleanup` is null. The arguments must stay valid until the task ends.
+///
+/// Cancellation does not undo the claim. If the store applies it, the record stays in flight until its lease expires,
+/// and its outcome is then unknown.
 Task<ClaimResult> claim_key(store::Store& store, ClaimCleanup* cleanup, store::Claim operation, RecordPtr previous);
 
 /// Like claim_key(), for a caller that has no request of its own. It takes over `previous` and keeps its route and

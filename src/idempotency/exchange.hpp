@@ -36,6 +36,9 @@ class Exchange {
     /// Prevents send() from sending the request, and logs `cause`.
     void withhold(std::string_view cause);
     /// Sends the request and reads the response. If the request cannot be sent, the result says so.
+    ///
+    /// Cancellation leaves the record in flight, with any chunks that were stored, and the upstream may still execute
+    /// the request. Unless the upstream commits a response, the outcome becomes unknown when the lease expires.
     Task<UpstreamResult> send();
 
     /// Returns the relay if the response is being streamed to the client, or null. The caller must finish or abort it.

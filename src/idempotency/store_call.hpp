@@ -29,9 +29,13 @@ auto call_store(const proxy::RouteContext& request, store::Store& store, Call&& 
 
 /// Runs Claim::end() under timed().
 inline auto end_claim(const proxy::RouteContext& request, const Claim& claim, const Ending& ending) {
-    constexpr std::array names{store::Complete::name, store::Release::name, store::MarkUnknown::name,
-                               store::MarkUnknown::name};
-    return timed(request, names[ending.index()], claim.end(ending));
+    struct OperationName {
+        std::string_view operator()(const Completion&) const { return store::Complete::name; }
+        std::string_view operator()(const Release&) const { return store::Release::name; }
+        std::string_view operator()(const UnknownOutcome&) const { return store::MarkUnknown::name; }
+        std::string_view operator()(const GiveBack&) const { return store::MarkUnknown::name; }
+    };
+    return timed(request, std::visit(OperationName(), ending), claim.end(ending));
 }
 
 inline auto lookup(const proxy::RouteContext& request, store::Store& store, const core::RecordId& id) {

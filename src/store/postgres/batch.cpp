@@ -142,14 +142,25 @@ PgBatch::Stage PgBatch::stage(std::size_t index) const {
 /// inserts first and locks existing rows afterwards, both in ID order, so that instances do not deadlock. On Citus, it
 /// does so for one partition after another.
 std::vector<PgTransaction> PgBatch::next_round() {
-    const auto transaction_of = [](Stage value) { return static_cast<int>(value) / 2; };
+    enum class Transaction { plain_writes, reads, other_writes };
+    const auto transaction_of = [](Stage value) {
+        switch (value) {
+            case Stage::claims:
+            case Stage::completions: return Transaction::plain_writes;
+            case Stage::lookups:
+            case Stage::other_reads: return Transaction::reads;
+            case Stage::other_claims:
+            case Stage::other_writes: break;
+        }
+        return Transaction::other_writes;
+    };
     const auto is_alone = [this](std::size_t index) { return progress_[index].isolated || progress_[index].is_trial; };
     std::vector<std::pair<Stage, std::size_t>> steps;
     steps.reserve(pending_.size());
     for (const auto index : std::exchange(pending_, {})) steps.emplace_back(stage(index), index);
     std::ranges::sort(steps, {}, [&](const auto& step) {
         const auto& [step_stage, index] = step;
-        return std::tuple<bool, int, std::size_t, Stage, const RecordId&>(
+        return std::tuple<bool, Transaction, std::size_t, Stage, const RecordId&>(
             is_alone(index), transaction_of(step_stage), progress_[index].partition, step_stage, id(index));
     });
 
