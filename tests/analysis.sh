@@ -7,12 +7,14 @@ source deploy/debian.sh
 
 usage() {
     cat <<'TEXT'
-usage: tests/analysis.sh [--changed [COMMIT]] [FILE...]
+usage: tests/analysis.sh [--all | --changed [COMMIT] | FILE...]
 
+  --all                Check all files in src and tests.
   --changed [COMMIT]   Check the files that differ from COMMIT (default: HEAD).
   FILE                 Check the given files.
 
-Without arguments, the script checks all files. clang-tidy checks the whole folder of each selected source file.
+Without arguments, the script runs clang-tidy and cppcheck on src, and omits the slow step of compiling each header
+individually. Both tools check the whole folder of each selected source file, and the headers that it includes.
 TEXT
 }
 
@@ -21,9 +23,10 @@ changed_since() { git diff --name-only --diff-filter=d "$1" && git ls-files --ot
 selected=()
 case ${1-} in
     -h | --help) usage; exit 0 ;;
+    --all) mapfile -t selected < <(git ls-files --cached --others --exclude-standard src tests) ;;
     --changed) mapfile -t selected < <(changed_since "${2-HEAD}") ;;
     -*) usage >&2; exit 1 ;;
-    "") mapfile -t selected < <(git ls-files src tests && git ls-files --others --exclude-standard src tests) ;;
+    "") mapfile -t selected < <(find src -name '*.cpp') ;;
     *) selected=("$@") ;;
 esac
 
@@ -40,7 +43,20 @@ for file in "${selected[@]}"; do
     esac
 done
 
-install_build_packages catch2 python3 clang-tidy-19 cppcheck libhttp-parser-dev
+install_build_packages catch2 python3 clang-tidy-19 libhttp-parser-dev
+
+# The version is fixed because each one reports different findings, and that of Debian 12 cannot parse all of C++20.
+cppcheck_version=2.20.1
+export cppcheck_prefix=$PWD/build/tools/cppcheck-$cppcheck_version
+if may_install && [ ! -e "$cppcheck_prefix/installed" ]; then
+    command -v micromamba >/dev/null || fail "this script needs micromamba to download cppcheck from conda-forge."
+    say "Installing cppcheck $cppcheck_version into build/tools"
+    rm -rf "$cppcheck_prefix"
+    micromamba create -y -q -p "$cppcheck_prefix" --override-channels -c conda-forge "cppcheck=$cppcheck_version" \
+        </dev/null || fail "micromamba could not install cppcheck=$cppcheck_version."
+    touch "$cppcheck_prefix/installed"
+fi
+
 cmake --preset debug -B build/analysis -DCMAKE_UNITY_BUILD=ON -DCMAKE_DISABLE_PRECOMPILE_HEADERS=ON \
     -DONCEGATE_WERROR=OFF >/dev/null
 failed=()
@@ -52,26 +68,38 @@ for_each() {
 }
 
 # In a normal build, earlier includes and the precompiled header can hide a missing include.
-say "Compiling ${#headers[@]} headers individually"
 compile_header() {
     printf '#include "%s"\n#include "%s"\n' "${1#src/}" "${1#src/}" |
         c++ -std=c++20 -fsyntax-only -Wall -Wextra -Isrc "-I$(pkg-config --variable=includedir libpq)" \
             -DBOOST_ASIO_SEPARATE_COMPILATION -DBOOST_ASIO_NO_DEPRECATED -x c++ -
 }
-printf '%s\n' "${headers[@]}" | for_each compile_header || failed+=(headers)
+if [ ${#headers[@]} -gt 0 ]; then
+    say "Compiling ${#headers[@]} headers individually"
+    printf '%s\n' "${headers[@]}" | for_each compile_header || failed+=(headers)
+fi
+
+# Most of the time goes to headers, so each folder is checked as the one translation unit of a unity build.
+translation_unit() { grep -rlF --include='unity_*.cxx' "\"$PWD/$1\"" build/analysis || echo "$1"; }
+units=$(for source in "${sources[@]}"; do translation_unit "$source"; done | sort -u)
+
+is_test() { [[ ${1#"$PWD"/} =~ ^(build/analysis/)?tests/ ]]; }
+export -f is_test
+
+run_cppcheck() {
+    if is_test "$1"; then return 0; fi
+    "$cppcheck_prefix/bin/cppcheck" --quiet --std=c++20 --language=c++ -I src -Dco_return=return \
+        --enable=warning,style,performance,portability --relative-paths="$PWD" --inline-suppr \
+        --suppressions-list=tests/suppressions/cppcheck.txt --error-exitcode=1 \
+        --template='{file}:{line}: {message} [{id}]' "$1"
+}
 
 say "Running cppcheck"
-cppcheck --quiet --std=c++20 --language=c++ --enable=warning,style,performance,portability --inline-suppr -I src -Dco_return=return \
-    --suppressions-list=tests/suppressions/cppcheck.txt --error-exitcode=1 --template='{file}:{line}: {message} [{id}]' src ||
-    failed+=(cppcheck)
-
-# Most of the time goes to library headers, so each folder is checked as the one translation unit of a unity build.
-translation_unit() { grep -rlF --include='unity_*.cxx' "\"$PWD/$1\"" build/analysis || echo "$1"; }
+for_each run_cppcheck <<<"$units" || failed+=(cppcheck)
 
 tidy() {
     local options=()
     # In tests, other threads modify fixtures, a closure outlives its coroutine, and a peer's failure may be expected.
-    if [[ ${1#"$PWD"/} =~ ^(build/analysis/)?tests/ ]]; then
+    if is_test "$1"; then
         local skipped=-misc-const-correctness,-cppcoreguidelines-avoid-capturing-lambda-coroutines,-bugprone-empty-catch
         skipped+=,-performance-inefficient-string-concatenation,-performance-no-automatic-move  # speed is irrelevant
         skipped+=,-readability-function-size,-cert-env33-c,-cert-err34-c  # these rules apply only to the program
@@ -82,7 +110,7 @@ tidy() {
 }
 
 say "Running clang-tidy"
-for source in "${sources[@]}"; do translation_unit "$source"; done | sort -u | for_each tidy || failed+=(clang-tidy)
+for_each tidy <<<"$units" || failed+=(clang-tidy)
 
 if [ ${#failed[@]} -gt 0 ]; then fail "these checks failed: ${failed[*]}"; fi
 say "All checks passed"

@@ -175,8 +175,10 @@ class Acquisition {
     Task<Step> lookup_or_refuse(Leader& leader, const RecordPtr& previous, Obstacle obstacle) {
         if (previous) co_return refuse(request_, obstacle);
         auto found = co_await lookup(request_, engine_.store, id_);
-        if (!found) leader.leave(SingleFlight::StoreFailed());
-        if (!found) co_return reject(ProblemKind::store_unavailable);
+        if (!found) {
+            leader.leave(SingleFlight::StoreFailed());
+            co_return reject(ProblemKind::store_unavailable);
+        }
         if (!*found || ((*found)->state == core::State::tombstone && policy_.after_ttl == core::AfterTtl::execute))
             co_return refuse(request_, obstacle);
         co_return DecideAgain{std::make_shared<const core::Record>(std::move(**found))};

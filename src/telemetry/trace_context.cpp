@@ -16,12 +16,13 @@ namespace {
 constexpr std::string_view field_name = "traceparent";
 constexpr std::size_t version_00_length = 55;
 
-/// The two hexadecimal digits of each byte.
-constexpr auto hex_pairs = [] {
+/// Returns the two hexadecimal digits of each byte.
+constexpr auto make_hex_pairs() {
     std::array<std::array<char, 2>, 256> pairs{};
     for (std::size_t i = 0; i < pairs.size(); ++i) pairs[i] = {base::hex_digit(i >> 4), base::hex_digit(i)};
     return pairs;
-}();
+}
+constexpr auto hex_pairs = make_hex_pairs();
 
 bool all_zero(std::string_view text) { return text.find_first_not_of('0') == std::string_view::npos; }
 
