@@ -546,8 +546,7 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
         ->allow_extra_args(false);
     add(dedupe_flag, options->dedupe, "PATH",
         "Experimental: path on which equal POST requests without a key execute once (repeatable or comma-separated); "
-        "list a path "
-        "only if the request alone describes the operation")
+        "list a path only if the request alone describes the operation")
         ->delimiter(',')
         ->allow_extra_args(false);
     add(receipts_flag, options->receipts, "PATH",
