@@ -1,9 +1,14 @@
 #!/usr/bin/env bash
-# Generates the man page from the program's --help output. Usage: deploy/package/manual.sh PROGRAM >oncegate.1
+# Generates the man page from the program's --help output.
+# Usage: deploy/package/manual.sh [EMULATOR] PROGRAM >oncegate.1
 set -euo pipefail
-program=$1
+program=("$@")
 
-print_help() { "$program" "$@" --help; }
+# Prints the help of a command in the format of CLI11 2.1. Newer versions capitalize the headings and align the options.
+print_help() {
+    "${program[@]}" "$@" --help | sed -E -e 's/^(POSITIONALS|OPTIONS|SUBCOMMANDS):$/\L\u&/' \
+        -e 's/^  (-[[:alnum:]],) +--/  \1--/' -e 's/^ {10}--/  --/'
+}
 
 # Reads help text from standard input and prints the section $1 as roff tagged paragraphs.
 section() {
@@ -15,6 +20,9 @@ section() {
         $0 == title { inside = 1; next }
         /^$/ { inside = 0 }
         inside && /^  [^ ]/ {
+            # A description starts in column 31, and may follow the option after only one space.
+            if (substr($0, 30, 2) ~ /^ [A-Z]/ && substr($0, 31) !~ /^([A-Z]+( |$)|Excludes:|Needs:)/)
+                $0 = substr($0, 1, 30) " " substr($0, 31)
             sub(/^  /, ""); sub(/ REQUIRED/, ""); sub(/ TEXT/, "")
             text = ""
             if (match($0, /  +/)) { text = substr($0, RSTART + RLENGTH); $0 = substr($0, 1, RSTART - 1) }
@@ -46,8 +54,14 @@ describe() {
     for command in $(list_commands "$@"); do describe "$@" "$command"; done
 }
 
+commands=$(list_commands)
+if [ -z "$commands" ]; then
+    echo "error: the output of '$* --help' has no list of commands in a known format" >&2
+    exit 1
+fi
+
 cat <<TEXT
-.TH ONCEGATE 1 "" "$("$program" --version)" "User Commands"
+.TH ONCEGATE 1 "" "$("${program[@]}" --version)" "User Commands"
 .SH NAME
 oncegate \\- HTTP reverse proxy that makes retries safe
 .SH SYNOPSIS
@@ -62,7 +76,7 @@ It is configured with a single YAML file, or with the options of
 .BR "oncegate proxy" .
 .SH COMMANDS
 TEXT
-for command in $(list_commands); do describe "$command"; done
+for command in $commands; do describe "$command"; done
 cat <<'TEXT'
 .SH SIGNALS
 .TP

@@ -26,6 +26,14 @@ void add_examples(CLI::App& command, std::initializer_list<std::string_view> lin
     command.footer(fmt::format("Examples:\n  {}", fmt::join(lines, "\n  ")));
 }
 
+/// Stops newer versions of CLI11 from wrapping the help text, which would split the examples into invalid commands.
+void keep_line_breaks(auto& formatter) {
+    if constexpr (requires { formatter.enable_footer_formatting(false); }) {
+        formatter.enable_description_formatting(false);
+        formatter.enable_footer_formatting(false);
+    }
+}
+
 /// Returns an error with a suggestion if the parser has found an unknown word in place of a subcommand of `command`.
 std::optional<std::string> unknown_command(const CLI::App& command) {
     std::vector<std::string> names;
@@ -81,6 +89,7 @@ int run(int argc, char** argv) {
     program.set_version_flag("--version", std::string("oncegate ") + server::version());
     program.require_subcommand(1);
     program.footer(footer);
+    keep_line_breaks(*program.get_formatter());
 
     std::string config_file;
     std::string method;
