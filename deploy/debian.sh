@@ -27,7 +27,7 @@ missing_packages() {
 # Downloads the package lists, at most once per script.
 update_package_lists() {
     command -v apt-get >/dev/null ||
-        fail "apt-get was not found. On this system, build the Dockerfile, or build with CMake as README.md describes."
+        fail "apt-get was not found. See \"Build without apt or root\" in deploy/docs/how-to/install.md."
     if [ -z "${package_lists_updated-}" ]; then as_root apt-get update -q </dev/null; fi
     package_lists_updated=yes
 }
@@ -89,6 +89,11 @@ oldest_supported_boost() {
     sed -nE 's/^libboost1\.([0-9]+)-dev.*/\1/p' | sort -n | awk '$1 >= 81 && !found++ { print "1." $1 }'
 }
 
+# The libraries that the build needs, except Boost, whose package names contain a version.
+library_packages=(libssl-dev libpq-dev libsqlite3-dev libre2-dev libjemalloc-dev libyaml-cpp-dev libspdlog-dev
+    libfmt-dev libcli11-dev prometheus-cpp-dev libcivetweb-dev libcurl4-openssl-dev zlib1g-dev libnghttp2-dev
+    libjs-chart.js)
+
 # Installs the compiler, the libraries that the build needs, and any packages given as arguments.
 install_build_packages() {
     may_install || return 0
@@ -101,9 +106,7 @@ install_build_packages() {
     fi
     [ -n "$boost" ] || fail "apt does not offer Boost 1.81 or later. Use Debian 12 or later, or build the Dockerfile."
     install_missing build-essential cmake ninja-build pkgconf libboost{,-url,-json}"$boost"-dev \
-        libssl-dev libpq-dev libsqlite3-dev libre2-dev libjemalloc-dev libyaml-cpp-dev libspdlog-dev libfmt-dev \
-        libcli11-dev prometheus-cpp-dev libcivetweb-dev libcurl4-openssl-dev zlib1g-dev \
-        libnghttp2-dev libjs-chart.js "$@"
+        "${library_packages[@]}" "$@"
 }
 
 # Prints the packages that contain the shared libraries of the program $1, one per line, such as libpq5:amd64.

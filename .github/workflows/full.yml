@@ -14,6 +14,33 @@ defaults:
     shell: bash
 
 jobs:
+  arm64:
+    name: Cross-compile for arm64 and test under emulation
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: tests/platforms/arm64.sh
+
+  conda:
+    name: Build with conda-forge's compiler and libraries
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          generate-run-shell: false
+      - run: tests/platforms/conda.sh
+
   test:
     name: Run ${{ matrix.steps }} on Debian 12
     runs-on: ubuntu-24.04

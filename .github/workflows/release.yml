@@ -1,4 +1,4 @@
-# Publishes a release for each version tag: the archive, the Debian packages, the image and their checksums.
+# Publishes a release for each version tag: the archives, the Debian packages, the images and their checksums.
 name: Release
 
 on:
@@ -68,11 +68,45 @@ jobs:
           path: build/dist
           if-no-files-found: error
 
-  image:
-    name: Build the image
+  package-arm64:
+    name: Cross-compile the arm64 package for Debian ${{ matrix.debian }}
     needs: test
     runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      matrix:
+        debian: [12, 13]
+    container:
+      image: debian:${{ matrix.debian }}
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build and test the package and the archive
+        run: |
+          tests/platforms/arm64.sh
+          install -D -m 644 build/arm64/dist/*.deb \
+              "build/dist/oncegate_${GITHUB_REF_NAME#v}_debian${{ matrix.debian }}_arm64.deb"
+      - if: matrix.debian == 12
+        run: cp build/arm64/dist/*.tar.gz build/dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: debian-${{ matrix.debian }}-arm64
+          path: build/dist
+          if-no-files-found: error
+
+  image:
+    name: Build the image for ${{ matrix.architecture }}
+    needs: test
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
+    strategy:
+      matrix:
+        # Each image is built on its own architecture, because the training run executes the program.
+        include:
+          - { architecture: amd64, runner: ubuntu-24.04 }
+          - { architecture: arm64, runner: ubuntu-24.04-arm }
     steps:
       - uses: actions/checkout@v5
         with:
@@ -82,16 +116,16 @@ jobs:
           version=${GITHUB_REF_NAME#v}
           docker build --build-arg "VERSION=$version" --build-arg "REVISION=$GITHUB_SHA" -t "oncegate:$version" .
           docker run --rm "oncegate:$version" --version
-          docker save "oncegate:$version" | gzip -n >"oncegate-$version-image-amd64.tar.gz"
+          docker save "oncegate:$version" | gzip -n >"oncegate-$version-image-${{ matrix.architecture }}.tar.gz"
       - uses: actions/upload-artifact@v4
         with:
-          name: image
-          path: oncegate-*-image-amd64.tar.gz
+          name: image-${{ matrix.architecture }}
+          path: oncegate-*-image-${{ matrix.architecture }}.tar.gz
           if-no-files-found: error
 
   publish:
     name: Publish the release
-    needs: [package, image]
+    needs: [package, package-arm64, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -9,10 +9,19 @@ usage() {
     cat <<'TEXT'
 usage: deploy/package/archive.sh PROGRAM DIRECTORY
 
-Writes DIRECTORY/oncegate-VERSION-linux-x86_64.tar.gz and prints its path. The archive contains PROGRAM, its dynamic
+Writes DIRECTORY/oncegate-VERSION-linux-ARCH.tar.gz and prints its path. The archive contains PROGRAM, its dynamic
 loader and libraries, Mozilla's CA certificates, their licenses, the manual and the examples. Run the script on the
 Debian system that built PROGRAM. SOURCE_DATE_EPOCH sets the modification time of the files.
+ARCH is x86_64 or aarch64. The libraries of a cross-compiled program come from build/arm64-sysroot.
 TEXT
+}
+
+# Makes ldd and dpkg-query describe the sysroot of the cross build. They print paths without the prefix $sysroot.
+use_arm64_sysroot() {
+    sysroot=$repository/build/arm64-sysroot
+    emulator=("$repository/deploy/arm64/emulate.sh")
+    export DPKG_ADMINDIR=$sysroot/var/lib/dpkg
+    ldd() { "${emulator[@]}" "$sysroot$loader" --list "$1" | grep -vF "$loader"; }
 }
 
 # glibc 2.34 and later resolve names through /etc/hosts and DNS without NSS modules, and OpenSSL's default provider is
@@ -20,17 +29,17 @@ TEXT
 add_program() {
     local libraries
     mapfile -t libraries < <(ldd "$program" | awk '$2 == "=>" { print $3 }')
-    install -m 644 "${libraries[@]}" "$root/lib"
-    install /lib64/ld-linux-x86-64.so.2 "$root/lib"
-    ln -s ld-linux-x86-64.so.2 "$root/lib/oncegate"
-    install --strip "$program" "$root/lib/oncegate.bin"
+    install -m 644 "${libraries[@]/#/"$sysroot"}" "$root/lib"
+    install "$sysroot$loader" "$root/lib"
+    ln -s "${loader##*/}" "$root/lib/oncegate"
+    install --strip --strip-program="$architecture-linux-gnu-strip" "$program" "$root/lib/oncegate.bin"
     install "$repository/deploy/package/launcher.sh" "$root/oncegate"
 }
 
 # The bundle in /etc/ssl is not used, because it can contain private CAs of the build machine.
 add_certificates() {
-    dpkg-query --listfiles ca-certificates | grep '/mozilla/.*\.crt$' | LC_ALL=C sort | xargs -d '\n' awk 1 \
-        >"$root/lib/ca-certificates.crt"
+    dpkg-query --listfiles ca-certificates | grep '/mozilla/.*\.crt$' | LC_ALL=C sort |
+        xargs -d '\n' -I{} awk 1 "$sysroot{}" >"$root/lib/ca-certificates.crt"
 }
 
 add_licenses() {
@@ -39,7 +48,9 @@ add_licenses() {
     packages+=(ca-certificates)
     cp "$repository/LICENSE" "$root"
     cp -RL /usr/share/common-licenses "$root/licenses"
-    for package in "${packages[@]%%:*}"; do cp "/usr/share/doc/$package/copyright" "$root/licenses/$package.txt"; done
+    for package in "${packages[@]%%:*}"; do
+        cp "$sysroot/usr/share/doc/$package/copyright" "$root/licenses/$package.txt"
+    done
     {
         cat <<'TEXT'
 This archive contains unmodified files from the Debian packages below. PACKAGE.txt states the copyright and license of
@@ -56,11 +67,17 @@ TEXT
 
 case ${1-} in -h | --help) usage; exit 0 ;; esac
 if [ $# -ne 2 ] || [ ! -x "$1" ]; then usage >&2; exit 1; fi
-[ "$(uname -m)" = x86_64 ] || fail "the archive can be built only on x86-64"
 program=$(realpath "$1")
-version=$("$program" --version | cut -d' ' -f2)
-name=oncegate-$version-linux-x86_64
 install_missing binutils ca-certificates >&2
+case $(readelf --file-header "$program") in
+    *X86-64*) architecture=x86_64 loader=/lib64/ld-linux-x86-64.so.2 ;;
+    *AArch64*) architecture=aarch64 loader=/lib/ld-linux-aarch64.so.1 ;;
+    *) fail "$program is not a program for x86-64 or arm64" ;;
+esac
+sysroot="" emulator=()
+if [ "$architecture" = aarch64 ] && [ "$(uname -m)" != aarch64 ]; then use_arm64_sysroot; fi
+version=$("${emulator[@]}" "$program" --version | cut -d' ' -f2)
+name=oncegate-$version-linux-$architecture
 
 staging=$(mktemp -d)
 trap 'rm -rf "$staging"' EXIT

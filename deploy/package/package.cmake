@@ -14,6 +14,10 @@ file(WRITE ${PROJECT_BINARY_DIR}/changelog "oncegate (${PROJECT_VERSION}) stable
  -- ${CPACK_PACKAGE_CONTACT}  ${package_date}
 ")
 
+if(CMAKE_CROSSCOMPILING_EMULATOR)
+  set(emulator "\"${CMAKE_CROSSCOMPILING_EMULATOR}\"")
+endif()
+
 install(TARGETS oncegate RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 install(FILES ${CMAKE_CURRENT_LIST_DIR}/oncegate.service DESTINATION lib/systemd/system)
 install(FILES config/sidecar.yaml RENAME oncegate.yaml DESTINATION /etc/oncegate)
@@ -24,7 +28,8 @@ install(FILES README.md ${CMAKE_CURRENT_LIST_DIR}/copyright DESTINATION ${CMAKE_
 install(CODE "
     set(prefix \"\$ENV{DESTDIR}\${CMAKE_INSTALL_PREFIX}\")
     file(MAKE_DIRECTORY \"\${prefix}/${CMAKE_INSTALL_MANDIR}/man1\" \"\${prefix}/${CMAKE_INSTALL_DOCDIR}\")
-    execute_process(COMMAND \"${CMAKE_CURRENT_LIST_DIR}/manual.sh\" \"$<TARGET_FILE:oncegate>\" COMMAND gzip -9n
+    execute_process(COMMAND \"${CMAKE_CURRENT_LIST_DIR}/manual.sh\" ${emulator} \"$<TARGET_FILE:oncegate>\"
+        COMMAND gzip -9n
         OUTPUT_FILE \"\${prefix}/${CMAKE_INSTALL_MANDIR}/man1/oncegate.1.gz\" COMMAND_ERROR_IS_FATAL ANY)
     execute_process(COMMAND gzip -9nc \"${PROJECT_SOURCE_DIR}/CHANGELOG.md\"
         OUTPUT_FILE \"\${prefix}/${CMAKE_INSTALL_DOCDIR}/NEWS.gz\" COMMAND_ERROR_IS_FATAL ANY)

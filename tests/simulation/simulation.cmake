@@ -12,7 +12,7 @@ endforeach()
 
 # The number of fixed seeds keeps the default tests below 90 seconds in each build.
 set(seeds 40)
-if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT ONCEGATE_SANITIZE)
+if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT ONCEGATE_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
   set(seeds 500)
   add_test(NAME "simulation: deliberate bugs are found" COMMAND simulation_tests faults)
   add_test(NAME "simulation: fresh seeds for ten minutes" COMMAND simulation_tests campaign)

@@ -16,6 +16,7 @@ TOP_LEVEL = {
 COMMANDS = ("deploy/quickstart.sh", "deploy/check-image.sh", "deploy/sbom.sh", "deploy/package/manual.sh",
             "deploy/package/optimize.sh", "tests/run.sh", "tests/analysis.sh", "tests/coverage.sh", "tests/fuzz/run.sh",
             "deploy/package/archive.sh", "deploy/package/launcher.sh", ".ci/run",
+            "deploy/arm64/setup.sh", "deploy/arm64/emulate.sh", "tests/platforms/arm64.sh", "tests/platforms/conda.sh",
             "deploy/examples/receipts/crash-test.sh")
 SCRIPTS = (*COMMANDS, "deploy/debian.sh", "tests/deploy/tools.sh", "deploy/package/postinst", "deploy/package/prerm",
            "deploy/package/postrm")

@@ -208,10 +208,12 @@ class Child {
         for (auto& variable : variables) environment.push_back(variable.data());
         for (char** inherited = environ; *inherited != nullptr; ++inherited) environment.push_back(*inherited);
         environment.push_back(nullptr);
-        std::string program = "/proc/self/exe";
+        std::string program = std::filesystem::read_symlink("/proc/self/exe");
         std::string test = "child process claims every id";
-        char* arguments[] = {program.data(), test.data(), nullptr};
-        REQUIRE(::posix_spawn(&process_, program.c_str(), &actions, nullptr, arguments, environment.data()) == 0);
+        std::vector<char*> arguments = {program.data(), test.data(), nullptr};
+        // The kernel cannot start a cross-compiled program by itself.
+        if (char* emulator = std::getenv("ONCEGATE_TEST_EMULATOR")) arguments.insert(arguments.begin(), emulator);
+        REQUIRE(::posix_spawn(&process_, arguments[0], &actions, nullptr, arguments.data(), environment.data()) == 0);
         posix_spawn_file_actions_destroy(&actions);
         ::close(pipe_fds[0]);
     }

@@ -1,0 +1,21 @@
+# The compiler and libraries from conda-forge. See "Build without apt or root" in docs/how-to/install.md.
+channels: [conda-forge, nodefaults]
+dependencies:
+  - gxx_linux-64=16
+  - cmake>=3.25
+  - ninja
+  - pkg-config
+  - libboost-devel=1.91
+  - openssl=3
+  - cli11
+  - fmt
+  - spdlog>=1.15
+  - jemalloc
+  - libnghttp2
+  - libpq
+  - libsqlite
+  - prometheus-cpp
+  - re2
+  - yaml-cpp
+  - zlib
+  - nodejs  # npm downloads Chart.js.
