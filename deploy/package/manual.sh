@@ -7,7 +7,7 @@ program=("$@")
 # Prints the help of a command in the format of CLI11 2.1. Newer versions capitalize the headings and align the options.
 print_help() {
     "${program[@]}" "$@" --help | sed -E -e 's/^(POSITIONALS|OPTIONS|SUBCOMMANDS):$/\L\u&/' \
-        -e 's/^  (-[[:alnum:]],) +--/  \1--/' -e 's/^ {10}--/  --/'
+        -e 's/^  (-[[:alnum:]],) +--/  \1--/' -e 's/^ {10}--/  --/' -e 's/]  \(Env:/] (Env:/' -e 's/ +$//'
 }
 
 # Reads help text from standard input and prints the section $1 as roff tagged paragraphs.
