@@ -55,7 +55,9 @@ step_replay() {
 
 step_unit() {
     export ONCEGATE_TEST_EMULATOR=$PWD/deploy/arm64/emulate.sh
-    ctest --test-dir build/arm64 --output-on-failure --no-tests=error -j "$(nproc)" -R '^[a-z]+_tests: ' </dev/null
+    # qemu-user does not implement NETLINK_SOCK_DIAG, which the excluded test requires.
+    ctest --test-dir build/arm64 --output-on-failure --no-tests=error -j "$(nproc)" -R '^[a-z]+_tests:' \
+        -E 'a byte is not reported as read while the peer closes' </dev/null
 }
 
 if [ $# -eq 0 ]; then set -- build package replay unit; fi
