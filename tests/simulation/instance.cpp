@@ -91,7 +91,7 @@ struct Instance::Process final : admin::Status {
                                     fail_run(all_keys, std::string(failure.name) + " threw an exception");
                                 }};
     Executor executor = thread.executor();
-    std::unique_ptr<store::Store> admin_store = supervisor.make_admin_store(executor);
+    std::unique_ptr<store::Store> admin_store = supervisor.make_separate_store(executor);
     server::RouteCheck route_check{executor, *admin_store, *snapshot, metrics, log};
     admin::AdminServer admin_server{
         {*this, metrics, *admin_store, log, log_ids, context.recent, history, context.writes}};
