@@ -31,6 +31,8 @@ def sub_test(self, msg=None, **parameters):
     parameters from a worker."""
     try:
         yield
+    except unittest.SkipTest as error:
+        raise AssertionError("a subtest must not skip, because the later subtests would not run") from error
     except Exception as error:
         error.add_note(f"Subtest: {'' if msg is None else msg} {parameters or ''}"[:1000])
         raise
@@ -92,6 +94,14 @@ def _file_resources():
         for cleanup in (gc.collect, release_ports, stop_children, remove_shared_postgres, unittest.doModuleCleanups):
             cleanups.callback(cleanup)
         yield
+
+
+@pytest.fixture(scope="class", autouse=True)
+def _class_cleanup_errors(request):
+    """Reports the errors of addClassCleanup functions, which pytest 7 ignores."""
+    yield
+    for _, error, _ in getattr(request.cls, "tearDown_exceptions", ()):
+        raise error
 
 
 class Scheduler(LoadScopeScheduling):
