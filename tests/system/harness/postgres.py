@@ -1,6 +1,7 @@
 """Runs a PostgreSQL server in a temporary directory. Tests can stop, kill, pause and promote it."""
 
 import atexit
+import contextlib
 import glob
 import itertools
 import os
@@ -175,7 +176,17 @@ class Postgres:
 
     def crash(self):
         """Performs an immediate shutdown without a checkpoint. The next start runs crash recovery."""
-        self._shut_down(signal.SIGQUIT)
+        # The postmaster can accept a connection after the signal, and then waits for a client that may be suspended.
+        def has_exited():
+            with contextlib.suppress(OSError):
+                for pid in child_processes(self.pid):
+                    os.kill(pid, signal.SIGQUIT)
+            return self._process.poll() is not None
+
+        try:
+            self._shut_down(signal.SIGQUIT, seconds=1)
+        except subprocess.TimeoutExpired:
+            wait_until(has_exited, "PostgreSQL has exited", 60)
 
     def kill(self):
         """Sends SIGKILL to the postmaster. Its children exit when they detect that it has died."""
@@ -189,11 +200,11 @@ class Postgres:
         with open(os.path.join(self._directory, "log"), encoding="utf-8", errors="replace") as log:
             return log.read()
 
-    def _shut_down(self, signum):
+    def _shut_down(self, signum, seconds=60):
         self.resume()
         if self._process is not None and self._process.poll() is None:
             self._process.send_signal(signum)
-            self._process.wait(60)
+            self._process.wait(seconds)
 
     def pause(self):
         """Suspends all server processes. Connections stay open, but queries hang."""
