@@ -22,6 +22,8 @@ void confirmations() {
     new_key({{307, committed + "\nLocation: /pay/"}, {201, committed}});
     send({}, "307");
     send({"POST /pay/"}, "201");
+    new_key({{502}, {307, "Location: /pay/"}});
+    for (const auto* status : {"502", "307"}) send({}, status);
     // A retry does not wait for an attempt that has timed out.
     new_key({{201, committed, "done", 7s}, {201, committed}});
     send({}, "upstream-timeout");
