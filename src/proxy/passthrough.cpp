@@ -299,8 +299,10 @@ Task<void> passthrough(RequestContext& request, const BufferedBody* buffered) {
         if (result) co_return;
         if (request.client.disconnected()) {
             // An invalid HTTP/2 body resets the stream, so the error cannot be sent.
-            if (const auto& error = upstream.client_error(); error && !options.is_call)
+            if (const auto& error = upstream.client_error(); error && !options.is_call) {
+                request.info.outcome = outcome_of(error->problem.kind);
                 request.info.rejection = core::client_message(error->problem);
+            }
             co_return;
         }
         // Do not retry a failure to connect, because the connection pool has already tried every server.

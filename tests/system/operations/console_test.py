@@ -93,6 +93,21 @@ class RefusedRequests(SystemCase):
             client.send(bytes(9))  # DATA on stream 0 is a connection error (RFC 9113, section 6.1).
             self.assert_listed("", 0, "connection was closed with PROTOCOL_ERROR")
 
+    def test_an_http2_upload_that_is_too_short_has_the_outcome_rejected(self):
+        self.instance.stop()
+        self.instance = self.proxy(self.config(self.app))
+        session = h2.connection.H2Connection()
+        session.initiate_connection()
+        session.send_headers(1, [(":method", "PUT"), (":scheme", "http"), (":authority", "a"), (":path", "/files/short"),
+                                 ("content-length", "900000")])
+        session.send_data(1, bytes(9000))
+        with Connection(self.instance.port) as client:
+            client.send(session.data_to_send())
+            self.app.wait_for_head(1)
+            session.end_stream(1)
+            client.send(session.data_to_send())
+            self.assertEqual([event["outcome"] for event in wait_until(self.listed, "the upload is listed")], ["rejected"])
+
     def test_a_flood_displaces_only_its_own_kind(self):
         self.instance.request("GET", "/files/passed")
         self.instance.request("PUT", "/files/large", body=b"x" * 2000)
