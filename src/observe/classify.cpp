@@ -39,11 +39,12 @@ bool is_literal(std::string_view segment) {
     return true;
 }
 
-/// Returns true for a Protocol Buffers name, such as "etcdserverpb.KV", in a gRPC or gRPC-Web call.
+/// Returns true for a Protocol Buffers name, such as "etcdserverpb.KV", in a gRPC, gRPC-Web or Connect call.
 bool is_grpc_name(std::string_view segment, const http::Fields& fields) {
     const auto is_name_char = [](char c) { return base::is_alpha(c) || base::is_digit(c) || c == '_' || c == '.'; };
     return !segment.empty() && base::is_alpha(segment[0]) && std::ranges::all_of(segment, is_name_char) &&
-           fields.find("Content-Type").value_or("").starts_with("application/grpc");
+           (fields.find("Content-Type").value_or("").starts_with("application/grpc") ||
+            fields.contains("Connect-Protocol-Version"));
 }
 
 }  // namespace

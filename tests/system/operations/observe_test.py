@@ -94,9 +94,11 @@ class Report(ReportCase):
         self.begin("--observe")
         self.write("/etcdserverpb.KV/Put", [("Content-Type", "application/grpc")])
         self.write("/t42/s3.IAM/GetACL", [("Content-Type", "application/grpc-web+proto")])
+        self.write("/etcdserverpb.KV/Txn", [("Content-Type", "application/proto"), ("Connect-Protocol-Version", "1")])
         self.write("/ann.B42/Put")
         self.assertCountEqual([row["endpoint"] for row in self.report()["endpoints"]],
-                              ["POST /etcdserverpb.KV/Put", "POST /{id}/s3.IAM/GetACL", "POST /{id}/Put"])
+                              ["POST /etcdserverpb.KV/Put", "POST /{id}/s3.IAM/GetACL", "POST /etcdserverpb.KV/Txn",
+                               "POST /{id}/Put"])
 
     def test_cause_is_the_result_of_the_first_request(self):
         self.begin("--observe")
