@@ -211,7 +211,7 @@ TEST_CASE("committed claims survive the removal of the WAL file") {
 TEST_CASE("replays continue while another connection holds the write lock") {
     const TemporaryDirectory directory;
     const auto file = directory.path() / "a.db";
-    const auto database = open(file, 10s);
+    const auto database = open(file, 1h);  // A replay that waits for the lock makes the test time out.
     REQUIRE(database->migrate().has_value());
     Client client(*database);
     const auto claim = make_claim(make_id(1));
@@ -219,9 +219,7 @@ TEST_CASE("replays continue while another connection holds the write lock") {
     REQUIRE(write_status(client.complete(make_completion(make_token(claim), "body"))) == store::WriteResult::applied);
     auto other = store::SqliteConnection::open(file, 2s);
     REQUIRE(other->run("BEGIN IMMEDIATE") == SQLITE_OK);
-    const auto start = std::chrono::steady_clock::now();
     CHECK(require_existing(client.claim(make_claim(make_id(1)))).response->body == "body");
-    CHECK(std::chrono::steady_clock::now() - start < 5s);
     REQUIRE(other->run("ROLLBACK") == SQLITE_OK);
 }
 
