@@ -554,7 +554,8 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
         "(repeatable or comma-separated)")
         ->delimiter(',')
         ->allow_extra_args(false);
-    add(window_flag, options->window, "DURATION", "Time in which an equal write is a repeat; 10s by default");
+    add(window_flag, options->window, "DURATION",
+        "Experimental: time in which an equal write is a repeat; 10s by default");
     add(admin_flag, options->admin, "ADDR", "Address of the admin API and the console")->capture_default_str();
     add(token_flag, options->token_file, "FILE",
         "File with the admin token; required unless --admin is a loopback address");
