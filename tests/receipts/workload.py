@@ -107,8 +107,9 @@ class Deployment(HttpEndpoint):
     def overload(self):
         """Suspends the service for two timeouts of the gateway. The service then executes its backlog."""
         self.service.send_signal(signal.SIGSTOP)
+        # The other threads of a process keep running until one of them has received the signal.
         for _ in range(2):
-            assert self._back_gateway.request("GET", "/").status == 503
+            wait_until(lambda: self._back_gateway.request("GET", "/").status == 503, "the gateway times out")
         self.service.send_signal(signal.SIGCONT)
 
     def erase_store(self):

@@ -177,6 +177,7 @@ class Oncegate(HttpEndpoint):
         """Suspends the process with SIGSTOP during the `with` block, to simulate a paused machine."""
         self.process.send_signal(signal.SIGSTOP)
         try:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)  # until all threads have stopped
             yield
         finally:
             self.process.send_signal(signal.SIGCONT)
