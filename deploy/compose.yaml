@@ -1,8 +1,9 @@
 # Runs two proxies with a shared PostgreSQL store, a demo API, Prometheus with the alert rules, and Grafana with the
 # dashboard. All ports are published on the loopback interface only.
 #
-#   docker compose -f deploy/compose.yaml up --build
+#   docker compose -f deploy/compose.yaml up --build -d
 #   docker compose -f deploy/compose.yaml exec oncegate-1 oncegate keys list
+#   docker compose -f deploy/compose.yaml down -v    # also deletes the records
 #
 #   http://127.0.0.1:8080 and :8081   The proxies; a retry can go to either one
 #   http://127.0.0.1:9090             Prometheus
@@ -29,8 +30,7 @@ x-proxy: &proxy
     - admin-token:/run/secrets/admin:ro
     - store-secrets:/run/secrets/store:ro
   healthcheck: { test: [CMD, oncegate, health], interval: 5s, timeout: 5s, retries: 3 }
-  # Must exceed server.timeouts.drain (30s here, 60s in config/edge.yaml), because an interrupted request has an unknown
-  # outcome.
+  # Must exceed server.timeouts.drain in compose/oncegate.yaml, because an interrupted request has an unknown outcome.
   stop_grace_period: 70s
   mem_limit: 1g
   pids_limit: 256

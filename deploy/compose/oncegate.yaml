@@ -1,4 +1,5 @@
-# The configuration of both proxies in compose.yaml. To validate it, run: oncegate check -c FILE
+# The configuration of both proxies in compose.yaml. To validate it, run:
+#   docker compose -f deploy/compose.yaml exec oncegate-1 oncegate check -c /etc/oncegate/compose.yaml
 server:
   listeners:
     - bind: 0.0.0.0:8080
