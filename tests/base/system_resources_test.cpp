@@ -2,10 +2,13 @@
 
 #include "base/system_resources.hpp"
 
+#include <sched.h>
+
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
 #include <map>
+#include <thread>
 
 #include "support/catch.hpp"
 #include "support/temporary_directory.hpp"
@@ -77,6 +80,20 @@ TEST_CASE("the cgroup v1 memory limit is read from the hierarchy of the memory c
                       {"/m/a/memory.limit_in_bytes", "4096"},
                       {"/m/b/memory.limit_in_bytes", "8192"}};
     CHECK(memory(mounts, "3:cpu:/a\n2:memory:/b", files) == 8192);
+}
+
+TEST_CASE("the affinity mask limits the available CPUs") {
+    std::size_t cpus = 0;
+    int status = -1;
+    // The mask belongs to a thread, so a separate thread leaves other tests unaffected.
+    std::thread([&] {
+        cpu_set_t mask{};
+        CPU_SET(static_cast<std::size_t>(sched_getcpu()), &mask);
+        status = sched_setaffinity(0, sizeof(mask), &mask);
+        cpus = oncegate::base::available_cpus();
+    }).join();
+    REQUIRE(status == 0);
+    CHECK(cpus == 1);
 }
 
 }  // namespace system_resources_test

@@ -268,4 +268,37 @@ TEST_CASE("a numeric claim that exceeds 64 bits is returned as a string") {
     CHECK(claims->at("big") == 18446744073709551615ULL);
 }
 
+TEST_CASE("fetched keys are accepted in addition to the configured keys") {
+    const Signer configured("ES256");
+    const Signer provider("ES256");
+    const Signer attacker("ES256");
+    const auto rules = make_rules(configured.public_pem());
+    const std::vector<SharedTokenKeys> fetched{
+        std::make_shared<std::vector<TokenKey>>(),
+        std::make_shared<std::vector<TokenKey>>(make_rules(provider.public_pem()).keys)};
+    CHECK(verify_token(configured.sign("{}"), rules, now, fetched).has_value());
+    CHECK(verify_token(provider.sign("{}"), rules, now, fetched).has_value());
+    CHECK(verify_token(attacker.sign("{}"), rules, now, fetched).has_error());
+    CHECK(is_rejected(provider.sign("{}"), rules));
+}
+
+TEST_CASE("the claimed issuer is read without verification, and is empty if it is missing or malformed") {
+    const auto forged = [](const std::string& payload) {
+        return base64url(R"({"alg":"HS256"})") + "." + payload + ".AAAA";
+    };
+    CHECK(claimed_issuer(forged(rfc_payload)) == "joe");
+    for (const auto* claims : {"{}", R"({"iss":1})", R"({"a":{"iss":"joe"}})", R"(["joe"])", R"({"iss":"joe")"}) {
+        INFO(claims);
+        CHECK(claimed_issuer(forged(base64url(claims))).empty());
+    }
+    CHECK(claimed_issuer(rfc_payload).empty());
+    CHECK(claimed_issuer(forged(rfc_payload) + std::string(max_token_bytes, 'A')).empty());
+}
+
+TEST_CASE("the supported algorithms are those that the manual lists") {
+    const std::vector<std::string> documented{"HS256", "HS384", "HS512", "RS256", "RS384", "RS512", "PS256",
+                                              "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"};
+    CHECK_THAT(token_algorithms(), Catch::Matchers::UnorderedEquals(documented));
+}
+
 }  // namespace jwt_verifier_test

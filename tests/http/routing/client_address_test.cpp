@@ -158,4 +158,35 @@ TEST_CASE("a certificate identity prefers URI names, then the subject, other nam
     CHECK(certificate_identity("", {}, fingerprint) == "sha256:ab12");
 }
 
+TEST_CASE("the claimed address prefers X-Forwarded-For, then Forwarded, X-Real-IP and the peer") {
+    const auto sender = make_peer("192.0.2.1");
+    Fields fields;
+    CHECK(claimed_address(sender, fields) == "192.0.2.1");
+    fields.add("X-Real-IP", "192.0.2.2");
+    CHECK(claimed_address(sender, fields) == "192.0.2.2");
+    fields.add("Forwarded", "for=192.0.2.3, for=10.0.0.1");
+    CHECK(claimed_address(sender, fields) == "192.0.2.3");
+    fields.add("X-Forwarded-For", "192.0.2.4, 10.0.0.1");
+    CHECK(claimed_address(sender, fields) == "192.0.2.4");
+}
+
+TEST_CASE("a reported scheme or host is untrusted only if the proxy replaces it with another") {
+    struct Row {
+        Peer::Trust trust;
+        FieldView report;
+        bool is_untrusted;
+    };
+    const auto row = GENERATE(values<Row>({
+        {Peer::Trust::none, {"X-Forwarded-Proto", "https"}, true},
+        {Peer::Trust::none, {"X-Forwarded-Proto", "http"}, false},
+        {Peer::Trust::none, {"X-Forwarded-Host", "A.example"}, false},
+        {Peer::Trust::scheme, {"X-Forwarded-Proto", "https"}, false},
+        {Peer::Trust::scheme, {"X-Forwarded-Host", "b.example"}, true},
+        {Peer::Trust::host, {"X-Forwarded-Host", "b.example"}, false},
+    }));
+    CAPTURE(row.trust, row.report.name, row.report.value);
+    const RequestHead head{"POST", "/", HttpVersion::http11, {{"Host", "a.example"}, row.report}};
+    CHECK(has_untrusted_report({"192.0.2.7", "http", row.trust}, head) == row.is_untrusted);
+}
+
 }  // namespace routing_client_address_test

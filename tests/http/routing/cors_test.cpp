@@ -156,4 +156,52 @@ TEST_CASE("add_field_name skips duplicates case-insensitively") {
     CHECK(list == "Link, Retry-After");
 }
 
+TEST_CASE("inherited headers grant only what the CORS check of the Fetch standard allows") {
+    struct Row {
+        std::string_view allow_origin, allow_credentials;
+        bool is_allowed;
+        Credentials credentials;
+    };
+    const auto row = GENERATE(values<Row>({
+        {"https://a.example", "true", true, Credentials::included},
+        {"https://a.example", "True", true, Credentials::omitted},
+        {"*", "true", true, Credentials::omitted},
+        {"https://b.example", "true", false, Credentials::omitted},
+        {"https://A.example", "true", false, Credentials::omitted},
+        {"https://a.example, https://b.example", "true", false, Credentials::omitted},
+    }));
+    CAPTURE(row.allow_origin, row.allow_credentials);
+    const Fields fields{{"Access-Control-Allow-Origin", row.allow_origin},
+                        {"Access-Control-Allow-Credentials", row.allow_credentials},
+                        {"Access-Control-Expose-Headers", "Link"}};
+    CHECK(allows_origin(fields, "https://a.example") == row.is_allowed);
+    const auto cors = inherited_headers(fields, "https://a.example");
+    CHECK(cors.is_inherited());
+    CHECK(cors.allow_origin == (row.is_allowed ? row.allow_origin : ""));
+    CHECK(cors.expose == (row.is_allowed ? "Link" : ""));
+    CHECK(cors.credentials == row.credentials);
+}
+
+TEST_CASE("only inherited headers mark a response that does not allow the origin as private") {
+    struct Row {
+        std::string_view name;
+        Fields fields;
+        bool is_private;
+    };
+    const auto row = GENERATE(values<Row>({
+        {"same origin", {{"Access-Control-Allow-Origin", "https://a.example"}}, false},
+        {"other origin", {{"Access-Control-Allow-Origin", "https://b.example"}}, true},
+        {"repeated", {{"Access-Control-Allow-Origin", "*"}, {"Access-Control-Allow-Origin", "*"}}, true},
+        {"missing", {}, true},
+    }));
+    INFO(row.name);
+    auto fields = row.fields;
+    make_cors("https://a.example").mark_if_private(fields);
+    CHECK_FALSE(take_private_mark(fields));
+
+    inherited_headers({{"Access-Control-Allow-Origin", "*"}}, "https://a.example").mark_if_private(fields);
+    CHECK(take_private_mark(fields) == row.is_private);
+    CHECK(fields == row.fields);
+}
+
 }  // namespace routing_cors_test

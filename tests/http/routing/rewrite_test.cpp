@@ -358,4 +358,18 @@ TEST_CASE("an unclosed comment in Via does not prevent loop detection") {
     CHECK(!has_via_loop(Fields{{"Via", "1.1 x (1.1 oncegate-3f9a1c, really)"}}, pseudonym));
 }
 
+TEST_CASE("reserved fields are removed in every spelling, and other fields remain") {
+    const Fields others{{"Idempotency-Key", "k"}, {"X_Request_Id", "1"}};
+    for (const auto* name :
+         {"Idempotency-Token", "IDEMPOTENCY_ATTEMPT", "Idempotency.Operation", "idempotency-recovery_point",
+          "X_Forwarded_For", "X-Forwarded_Host", "X.Forwarded.Proto"}) {
+        INFO(name);
+        auto fields = others;
+        fields.add(name, "forged");
+        CHECK_FALSE(upstream_fields(fields).contains(name));
+        remove_reserved_fields(fields);
+        CHECK(fields == others);
+    }
+}
+
 }  // namespace routing_rewrite_test

@@ -240,4 +240,131 @@ TEST_CASE("asterisk-form and authority-form targets match only catch-all routes"
     CHECK(find_route(RouteTable({route("/"), route("/v1/**")}), request("OPTIONS", "*")) == no_route);
 }
 
+TEST_CASE("the placeholder syntax of another router is rejected with the supported spelling") {
+    struct Row {
+        std::string_view text, advice;
+    };
+    const auto row = GENERATE(values<Row>({
+        {"/orders/:order", "use {order}"},
+        {"/orders/<int:order_id>", "use {order_id}"},
+        {"/orders/[order]", "use {order}"},
+        {"/orders/$order", "use {order}"},
+        {"/orders/{order:int}", "use {order}"},
+    }));
+    CAPTURE(row.text);
+    const auto parsed = PathPattern::parse(row.text);
+    REQUIRE(parsed.has_error());
+    INFO(parsed.error().message);
+    CHECK(parsed.error().message.find(row.advice) != std::string::npos);
+}
+
+TEST_CASE("custom methods and OData segments are literals") {
+    for (const auto* text : {"/orders/x:cancel", "/orders/$batch"}) {
+        INFO(text);
+        CHECK(pattern(text).matches(text));
+        CHECK_FALSE(pattern(text).matches("/orders/1"));
+    }
+}
+
+TEST_CASE("respell ignores case, a trailing slash and a suffix, and keeps the variable segments") {
+    struct Row {
+        std::string_view text, path, respelled;
+    };
+    const auto row = GENERATE(values<Row>({
+        {"/v1/pay", "/V1/PAY", "/v1/pay"},
+        {"/v1/pay", "/v1/pay/", "/v1/pay"},
+        {"/v1/pay/", "/v1/pay", "/v1/pay/"},
+        {"/v1/pay", "/v1/pay.pdf", "/v1/pay"},
+        {"/v1/pay.json", "/v1/pay", "/v1/pay.json"},
+        {"/orders/{id}/refund", "/Orders/Ab/Refund", "/orders/Ab/refund"},
+        {"/v1/**", "/V1/Ab/Cd", "/v1/Ab/Cd"},
+        {"/v1/**", "/V1", "/v1"},
+        {"/", "/", "/"},
+    }));
+    CAPTURE(row.text, row.path);
+    CHECK(pattern(row.text).respell(row.path).value_or("") == row.respelled);
+}
+
+TEST_CASE("respell rejects the path of a different resource") {
+    for (const auto* path : {"/", "*", "/v1", "/v2/pay", "/v1/payouts", "/v1/pay/1", "/v1.json/pay"}) {
+        INFO(path);
+        CHECK_FALSE(pattern("/v1/pay").respell(path).has_value());
+    }
+}
+
+TEST_CASE("respell accepts an empty segment for a placeholder, as Fastify does, but not a missing segment") {
+    CHECK(pattern("/orders/{id}").respell("/orders/").has_value());
+    CHECK_FALSE(pattern("/orders/{id}").respell("/orders").has_value());
+}
+
+TEST_CASE("variants of a path share a canonical path unless the route has an exact path") {
+    auto match = route(GENERATE(as<std::string_view>(), "", "/v1/**"));
+    for (const auto* path : {"/v1/pay", "/v1/PAY", "/v1/pay/", "/v1/pay.json", "/v1/pay;a=1"}) {
+        INFO(path);
+        match.exact_path = false;
+        CHECK(match.canonical_path(path) == "/v1/pay");
+        match.exact_path = true;
+        CHECK(match.canonical_path(path) == path);
+    }
+}
+
+TEST_CASE("a canonical path preserves identifiers and required escapes") {
+    CHECK(pattern("/orders/{id}/**").canonical("/orders/Ab/Refund") == "/orders/Ab/refund");
+    CHECK(pattern("/orders/{id}").canonical("/orders/1.5") == "/orders/1.5");
+    CHECK(pattern("/orders/{id}").canonical("/orders/a%3Fb") == "/orders/a%3Fb");
+    CHECK(PathPattern().canonical("/") == "/");
+}
+
+TEST_CASE("the common examples of two patterns are the most general paths that match both") {
+    struct Row {
+        std::string_view first, second;
+        std::vector<std::string> examples;
+    };
+    const auto row = GENERATE(values<Row>({
+        {"/a/{x}", "/{y}/b", {"/a/b"}},
+        {"/a/{x}", "/a/**", {"/a/{ID}"}},
+        {"/", "/**", {"/"}},
+        {"/a/**", "/b/**", {}},
+        {"/a", "/a/{x}", {}},
+    }));
+    CAPTURE(row.first, row.second);
+    CHECK(pattern(row.first).common_examples(pattern(row.second)) == row.examples);
+    CHECK(pattern(row.second).common_examples(pattern(row.first)) == row.examples);
+}
+
+TEST_CASE("two subtrees have common examples with up to eight extra segments") {
+    const auto examples = pattern("/a/**").common_examples(pattern("/**"));
+    REQUIRE(examples.size() == 9);
+    CHECK(examples.front() == "/a");
+    CHECK(examples.back() == "/a/{ID}/{ID}/{ID}/{ID}/{ID}/{ID}/{ID}/{ID}");
+}
+
+TEST_CASE("a header condition matches one exact header and resembles its variants") {
+    struct Row {
+        std::string_view name;
+        Fields fields;
+        bool matches, resembles;
+    };
+    const auto row = GENERATE(values<Row>({
+        {"exact value", {{"x-action", "pay"}}, true, true},
+        {"upper case", {{"X-Action", "PAY"}}, false, true},
+        {"underscore", {{"X_Action", "pay"}}, false, true},
+        {"list", {{"X-Action", "read, pay"}}, false, true},
+        {"repeated", {{"X-Action", "pay"}, {"X-Action", "read"}}, false, true},
+        {"hop-by-hop", {{"X-Action", "pay"}, {"Connection", "x-action"}}, false, true},
+        {"other value", {{"X-Action", "payout"}}, false, false},
+        {"other name", {{"X-Other", "pay"}}, false, false},
+    }));
+    INFO(row.name);
+    RouteMatch match;
+    match.headers.add("X-Action", "pay");
+    CHECK(match.matches_headers(row.fields) == row.matches);
+    CHECK(match.resembles_headers(row.fields) == row.resembles);
+
+    // Every header of the condition is required.
+    match.headers.add("X-Version", "2");
+    CHECK_FALSE(match.matches_headers(row.fields));
+    CHECK_FALSE(match.resembles_headers(row.fields));
+}
+
 }  // namespace routing_route_table_test
