@@ -353,5 +353,136 @@ TEST_CASE("a credential is bound at any position among thousands of values, and 
     CHECK(differing_credential({policy, anonymous, uuid}, record, now).has_value());
 }
 
+TEST_CASE("an operation ID is the same for a retry and depends on all that a replay compares") {
+    const Policy policy;
+    const auto id_of = [&](const RecordId& id, const char* target, const char* token) {
+        const auto head = post({{"Authorization", token}}, target);
+        auto stored = fingerprint(policy.fingerprint, head, {});
+        stored.credentials = bind_credentials({policy, head, uuid}, CredentialSet::recognized);
+        add_operation_id(id, stored);
+        return operation_id(stored);
+    };
+    const auto first = id_of({1}, "/a", "Bearer a");
+    CHECK(first.size() == 32);
+    CHECK(first.find_first_not_of("0123456789abcdef") == std::string::npos);
+    CHECK(first == id_of({1}, "/a", "Bearer a"));
+    CHECK(first != id_of({2}, "/a", "Bearer a"));
+    CHECK(first != id_of({1}, "/b", "Bearer a"));
+    CHECK(first != id_of({1}, "/a", "Bearer b"));
+}
+
+TEST_CASE("a client cannot supply an operation ID, and the ID does not affect who may use the record") {
+    const Policy policy;
+    const auto head = post({{"Receipt-Request-Id", "a"}, {"Cookie", "receipt-request-id=a"}});
+    auto record = record_of({policy, head, uuid}, CredentialSet::all);
+    CHECK(operation_id(record.fingerprint).empty());
+    CHECK(record.fingerprint.credentials.find(operation_id_marker) == std::string::npos);
+    add_operation_id(record.id, record.fingerprint);
+    CHECK(record.fingerprint.credentials.find(operation_id_marker) != std::string::npos);
+    CHECK_FALSE(differing_credential({policy, head, uuid}, record, now));
+    CHECK(differing_credential({policy, post({}), uuid}, record, now));
+}
+
+TEST_CASE("an unknown outcome with an operation ID needs no operator for 15 minutes") {
+    auto record = record_of({Policy(), post({}), uuid}, CredentialSet::all);
+    record.state = State::unknown;
+    record.created_ms = 1'000;
+    record.now_ms = record.created_ms + 15 * 60'000 - 1;
+    CHECK_FALSE(awaits_retry(record));
+    add_operation_id(record.id, record.fingerprint);
+    CHECK(awaits_retry(record));
+    SECTION("the period has ended") { ++record.now_ms; }
+    SECTION("the record is completed") { record.state = State::completed; }
+    CHECK_FALSE(awaits_retry(record));
+}
+
+TEST_CASE("two records have the same caller if they differ only in a cookie that the first response set") {
+    const Policy policy;
+    const auto earlier =
+        record_of({policy, cookies("session=a"), uuid}, CredentialSet::all, {{"Set-Cookie", "session=b"}});
+    const auto has_caller = [&](std::string_view value) {
+        return has_same_caller(uuid, earlier, record_of({policy, cookies(value), uuid}, CredentialSet::all), now);
+    };
+    CHECK(has_caller("session=a"));
+    CHECK(has_caller("session=b"));
+    CHECK_FALSE(has_caller("session=c"));
+    CHECK_FALSE(has_caller("session=a; user=b"));
+    CHECK_FALSE(has_caller(""));
+}
+
+TEST_CASE("the record of a random key is selected without an unverified caller") {
+    Policy policy;
+    policy.scope = {{Kind::route, ""}, {Kind::caller, "", true}, {Kind::jwt, "sub", true}};
+    std::vector<ScopeValue> scope{{"route", "r"}, {"caller", "a"}, {"jwt:sub", std::nullopt}};
+    const std::vector<ScopeValue> shared{{"route", "r"}, {"caller", std::nullopt}, {"jwt:sub", std::nullopt}};
+    std::string_view key = uuid;
+    CHECK(possible_record_ids(policy, scope, key) ==
+          std::vector{make_record_id(scope, key), make_record_id(shared, key)});
+
+    SECTION("the key is guessable") { key = "order-1"; }
+    SECTION("the caller is anonymous") { scope[1].value.reset(); }
+    SECTION("the caller is verified") { scope[2].value = "alice"; }
+    SECTION("the route receives events") { policy.credentials = preset("webhook")->credentials; }
+    SECTION("the scope has no caller") {
+        policy.scope.resize(1);
+        scope.resize(1);
+    }
+    CHECK(possible_record_ids(policy, scope, key) == std::vector<RecordId>{make_record_id(scope, key)});
+}
+
+TEST_CASE("the owner of a record is the scope that created it, even if the record is shared") {
+    const std::vector<ScopeValue> scope{{"caller", "a"}};
+    auto record = record_of({Policy(), post({}), uuid}, CredentialSet::recognized);
+    record.id = make_record_id(scope, uuid);
+    CHECK(record_owner(record) == scope_prefix(scope));
+    record.id = make_record_id({{"caller", std::nullopt}}, uuid);
+    CHECK(record_owner(record) != scope_prefix(scope));
+    record.fingerprint.credentials = bind_credentials(uuid, {}, CredentialSet::recognized, scope_prefix(scope));
+    CHECK(record_owner(record) == scope_prefix(scope));
+}
+
+TEST_CASE("the host in Forwarded is a credential, and the client address is not") {
+    const auto first = header("Forwarded", "for=192.0.2.1;host=a.example");
+    CHECK(same(first, header("Forwarded", "for=192.0.2.2;host=a.example")));
+    CHECK_FALSE(same(first, header("Forwarded", "for=192.0.2.1;host=b.example")));
+    CHECK_FALSE(same(first, header("Forwarded", "for=192.0.2.1")));
+}
+
+TEST_CASE("an entry of credentials.ignore is reported only if it changes no comparison") {
+    struct Row {
+        Kind scope;
+        const char* name;
+        std::string_view reason;  // A part of the message, or empty if the entry has an effect.
+    };
+    const Row rows[] = {
+        {Kind::route, "Authorization", ""},
+        {Kind::route, "X-Vendor-*", ""},
+        {Kind::client_cert, "X-Tenant-Id", ""},
+        {Kind::caller, "Authorization", "scope has caller"},
+        {Kind::route, "X-Included", "credentials.include"},
+        {Kind::route, "X-Earlier-Token", "earlier entry"},
+        {Kind::route, "X-Request-Id", "does not compare"},
+        {Kind::client_cert, "X-Api-Key", "does not compare"},
+    };
+    for (const auto& row : rows) {
+        Policy policy;
+        policy.scope = {{row.scope, ""}};
+        policy.credentials.include = {{CredentialKind::header, "X-Included"}};
+        policy.credentials.ignore = {{CredentialKind::header, "X-Earlier-*"}, {CredentialKind::header, row.name}};
+        const auto reason = why_ignore_has_no_effect(policy, 1).value_or("");
+        CAPTURE(row.scope, row.name, reason);
+        CHECK(reason.empty() == row.reason.empty());
+        CHECK(reason.find(row.reason) != reason.npos);
+    }
+}
+
+TEST_CASE("ignoring Authorization has an effect on content keys even if the scope has caller") {
+    Policy policy;
+    policy.scope = {{Kind::caller, ""}};
+    policy.credentials.ignore = {{CredentialKind::header, "Authorization"}};
+    policy.key.uses_content = true;
+    CHECK_FALSE(why_ignore_has_no_effect(policy, 0));
+}
+
 }  // namespace
 }  // namespace oncegate::core::credentials_test

@@ -158,4 +158,15 @@ TEST_CASE("an outcome that became known late is replayed to a client that obeys 
     CHECK(!is_copy(make_policy(), resolved, 0s));
 }
 
+TEST_CASE("content keys apply only to the listed paths, with or without a trailing slash") {
+    KeyRule rule;
+    rule.content_paths = {PathPattern::parse(GENERATE("/orders", "/orders/")).value()};
+    CHECK_FALSE(is_content_path(rule, post({}, "/orders")));
+    rule.uses_content = true;
+    CHECK(is_content_path(rule, post({}, "/orders")));
+    CHECK(is_content_path(rule, post({}, "/orders/?a=1")));
+    CHECK_FALSE(is_content_path(rule, post({}, "/orders/7")));
+    CHECK_FALSE(is_content_path(rule, post({}, "/")));
+}
+
 }  // namespace key_content_test

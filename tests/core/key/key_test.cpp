@@ -329,4 +329,31 @@ TEST_CASE("a key header listed in Connection is still read") {
     CHECK(*read_key(rule_with(KeySyntax::string), head) == "a");
 }
 
+TEST_CASE("a key header is one of a known vendor, or has a name that suggests a key") {
+    for (const auto* name : {"idempotency-key", "PayPal-Request-Id", "Acme-IDEMPOTENCY-Id"}) {
+        CAPTURE(name);
+        CHECK(is_key_header(name));
+    }
+    CHECK_FALSE(is_key_header("X-Request-Id"));
+    CHECK_FALSE(is_key_header("Idempotency-Attempt"));
+}
+
+TEST_CASE("with key.syntax 'any', every value of a vendor's header that is not empty is a key") {
+    constexpr auto vendor = "PayPal-Request-Id";
+    auto rule = rule_with(KeySyntax::any);
+    rule.from = {{{KeyLocation::Kind::header, vendor}}, {{KeyLocation::Kind::header, "Idempotency-Key"}}};
+    const auto key_of = [&](Fields fields) { return read_key(rule, request(std::move(fields))).value(); };
+    CHECK(key_of({{vendor, "caf\xC3\xA9"}}) != key_of({{vendor, "caf\xC3\xA8"}}));
+    CHECK(key_of({{vendor, "a"}, {vendor, "b"}}) == key_of({{vendor, "a, b"}}));  // RFC 9110, section 5.3.
+    CHECK(key_of({{vendor, ""}, {"Idempotency-Key", "k"}}) == "k");
+    CHECK(read_key(rule, keyed_request("caf\xC3\xA9")).has_error());
+}
+
+TEST_CASE("joining the parts of a key preserves their boundaries") {
+    CHECK(join_key({"a"}) == "a");
+    CHECK(join_key({"ab", "c"}) != join_key({"a", "bc"}));
+    const auto key = join_key({"1:a", "b"});
+    CHECK(key_parts(key) == std::vector<std::string_view>{"1:a", "b"});
+}
+
 }  // namespace key_key_test

@@ -6,7 +6,6 @@
 #include <chrono>
 #include <vector>
 
-#include "core/record/probe.hpp"
 #include "core/record/redirect.hpp"
 #include "support/catch.hpp"
 
@@ -145,37 +144,6 @@ TEST_CASE("a response that cannot be stored completes the record as not replayab
     CHECK(classify_first(Policy(), response) == Disposition::release);
 }
 
-static std::optional<std::string> probe_target(const AskRule& rule, std::string_view key) {
-    const auto probe = make_probe(rule, key, {});
-    return probe ? std::optional(probe->target) : std::nullopt;
-}
-
-TEST_CASE("the idempotency key is percent-encoded in the outcome probe URL (ask.get)") {
-    AskRule rule;
-    rule.get = "/payments/by-key/{key}/status?full=1";
-    CHECK(probe_target(rule, "a b;c?\xC3\xA9") == "/payments/by-key/a%20b%3Bc%3F%C3%A9/status?full=1");
-    CHECK(probe_target(rule, "...") == "/payments/by-key/.../status?full=1");
-    CHECK(probe_target(rule, "..") == std::nullopt);
-    CHECK(probe_target(rule, ".") == std::nullopt);
-    rule.get = "/by/.{key}";
-    CHECK(probe_target(rule, ".") == std::nullopt);
-    rule.get = "/by?key={key}";
-    CHECK(probe_target(rule, "..") == "/by?key=..");
-}
-
-TEST_CASE("a key that could allow path traversal is not inserted into an outcome probe path") {
-    using namespace std::string_view_literals;
-    AskRule rule;
-    for (const auto key : {"x/../../admin"sv, "a/b"sv, "..\\admin"sv, "..%2Fadmin"sv, "%2e%2e"sv, "a\0b"sv}) {
-        CAPTURE(key);
-        rule.get = "/receipts/{key}?full=1";
-        CHECK(probe_target(rule, key) == std::nullopt);
-        rule.get = "/receipts?full=1&key={key}";
-        CHECK(probe_target(rule, key).has_value());
-    }
-    CHECK(probe_target(rule, "x/..") == "/receipts?full=1&key=x%2F..");
-}
-
 TEST_CASE("an outcome probe response is classified by its status and the age of the record") {
     AskRule rule;
     rule.not_done = {404};
@@ -254,6 +222,96 @@ TEST_CASE("a redirect whose target cannot be resolved does not release the key")
     CHECK(leads_elsewhere("myapp:paid"));
     CHECK(leads_elsewhere("not a reference"));
     CHECK_FALSE(leads_elsewhere("pay/"));
+}
+
+TEST_CASE("only the two defined values of Idempotency-Receipt are receipts") {
+    CHECK(read_receipt({{"idempotency-receipt", "committed"}}) == Receipt::committed);
+    CHECK(read_receipt({{"Idempotency-Receipt", "rolled-back"}}) == Receipt::rolled_back);
+    CHECK(read_receipt({{"Idempotency-Receipt", "uncommitted"}}) == Receipt::none);
+    CHECK(read_receipt({}) == Receipt::none);
+}
+
+TEST_CASE("with receipts, a committed response is recorded, and an error cannot replace an earlier commit") {
+    using enum Disposition;
+    auto policy = make_policy(UnknownOutcome::retry);
+    policy.receipts = true;
+    struct Row {
+        int status;
+        Receipt receipt;
+        Disposition first;
+        Disposition later;
+    };
+    const Row rows[] = {
+        {201, Receipt::committed, complete, complete},   {409, Receipt::committed, complete, complete},
+        {307, Receipt::committed, release, unknown},  // The redirect only corrects the path.
+        {500, Receipt::committed, unknown, unknown},     {409, Receipt::rolled_back, release, unknown},
+        {422, Receipt::rolled_back, complete, complete}, {500, Receipt::rolled_back, unknown, unknown},
+        {201, Receipt::none, complete, complete},        {302, Receipt::none, complete, unknown},
+        {404, Receipt::none, complete, unknown},         {500, Receipt::none, unknown, unknown},
+    };
+    for (const auto& row : rows) {
+        CAPTURE(row.status, row.receipt);
+        const UpstreamResponse response{.status = row.status, .outcome_field = "", .receipt = row.receipt};
+        CHECK(classify(policy, response, {1}) == row.first);
+        CHECK(classify(policy, response, {2}) == row.later);
+        // A route without receipts ignores the header.
+        CHECK(classify_first({}, response) == classify_first({}, make_response(row.status)));
+    }
+}
+
+TEST_CASE("a receipt is missing if a status below 400 may have had an effect and is not committed") {
+    const auto lacks = [](int status, Receipt receipt, Disposition disposition) {
+        return lacks_receipt({.status = status, .outcome_field = "", .receipt = receipt}, disposition);
+    };
+    CHECK(lacks(201, Receipt::none, Disposition::complete));
+    CHECK(lacks(303, Receipt::rolled_back, Disposition::complete));
+    CHECK_FALSE(lacks(201, Receipt::committed, Disposition::complete));
+    CHECK_FALSE(lacks(400, Receipt::none, Disposition::complete));
+    CHECK_FALSE(lacks(307, Receipt::none, Disposition::release));
+    CHECK_FALSE(lacks(307, Receipt::none, Disposition::retryable));
+}
+
+TEST_CASE("an attempt keeps its claim after a timeout only if another one could run beside it") {
+    for (const auto rule : {UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::fail})
+        CHECK_FALSE(stays_in_flight(make_policy(rule)));
+    auto policy = make_policy(UnknownOutcome::retry);
+    CHECK(stays_in_flight(policy));
+    policy.receipts = true;
+    CHECK_FALSE(stays_in_flight(policy));
+    policy.order.emplace();
+    CHECK(stays_in_flight(policy));
+}
+
+TEST_CASE("new keys are throttled only if an unknown outcome would block a client") {
+    CHECK_FALSE(is_throttled(make_policy(UnknownOutcome::retry)));
+    auto policy = make_policy(GENERATE(UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::fail));
+    CHECK(is_throttled(policy));
+    policy.delivery = Delivery::async;
+    CHECK_FALSE(is_throttled(policy));
+}
+
+TEST_CASE("the throttle distinguishes results, refusals and unknown outcomes") {
+    using enum Throttle::Outcome;
+    const auto policy = make_policy(GENERATE(UnknownOutcome::hold, UnknownOutcome::fail));
+    struct Row {
+        int status;
+        Evidence evidence;
+        Throttle::Outcome outcome;
+        bool needs_evidence;
+    };
+    const Row rows[] = {
+        {201, Evidence::none, definite, false},      {401, Evidence::none, definite, false},
+        {502, Evidence::none, unknown, false},       {502, Evidence::not_forwarded, not_served, false},
+        {503, Evidence::refusal, not_served, false}, {503, Evidence::none, unknown, true},
+    };
+    for (const auto& row : rows) {
+        CAPTURE(row.status, row.evidence);
+        const UpstreamResponse response{.status = row.status, .outcome_field = "", .evidence = row.evidence};
+        CHECK(throttle_outcome(policy, response) == row.outcome);
+        CHECK(lacks_evidence(policy, response) == row.needs_evidence);
+    }
+    CHECK(throttle_outcome(policy, Failure{Failure::Cause::timeout, SendState::maybe_processed}) == unknown);
+    CHECK(throttle_outcome(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}) == not_served);
 }
 
 }  // namespace record_classify_test

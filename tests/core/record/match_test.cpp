@@ -142,4 +142,17 @@ TEST_CASE("an attempt does not own the record of another request or caller") {
     CHECK_FALSE(match_claim(claimed, key.stored[key_id]).has_value());
 }
 
+TEST_CASE("after a redirect of a later attempt, only its caller continues in the record at the Location") {
+    Key key;
+    key.policy.unknown_outcome = UnknownOutcome::retry;
+    auto& record = key.add(key_id, post("/a"), State::unknown);
+    record.attempt = 2;
+    key.add(redirect_id(key_id, record.fingerprint.digest), post("/a"), State::completed, 307, {{"Location", "/b"}});
+    CHECK(&*std::get<OwnRecord>(key.match(post("/b"))) == &record);
+    CHECK(key.error(post("/b", "session=other")) == ProblemKind::credentials_mismatch);
+    CHECK(std::holds_alternative<Mismatch>(key.match(post("/c"))));
+    key.policy.unknown_outcome = UnknownOutcome::hold;
+    CHECK(key.error(post("/b")) == ProblemKind::outcome_unknown);
+}
+
 }  // namespace record_match_test

@@ -142,4 +142,10 @@ TEST_CASE("message ordering reports a missing or invalid entity or sequence valu
           "the value at /created is too long");
 }
 
+TEST_CASE("the arrival time orders only messages with equal sequence values") {
+    CHECK(arrival_sort_key("a", 15) < arrival_sort_key("a", 16));
+    for (const auto* greater : {"b", "aa", "a\x01", "\xFF"})
+        CHECK(arrival_sort_key("a", 1'800'000'000'000) < arrival_sort_key(greater, 0));
+}
+
 }  // namespace record_ordering_test

@@ -187,4 +187,20 @@ TEST_CASE("an auth:HEADER scope matches only while the authorization service ret
     CHECK_FALSE(auth_scope_matches(parts, scope, {{"X-Tenant", "acme"}, {"X-Team", "red"}}));
 }
 
+TEST_CASE("a verified identity consists of the scope values that a client cannot choose") {
+    const auto identity = [](Kind kind, const std::optional<std::string>& value) {
+        const ScopePart part{kind, "name", true};
+        return verified_identity({part}, {{scope_part_name(part), value}});
+    };
+    for (const auto kind : {Kind::jwt, Kind::client_cert, Kind::auth}) {
+        CAPTURE(kind);
+        CHECK(identity(kind, "alice") != identity(kind, "bob"));
+        CHECK(identity(kind, std::nullopt).empty());
+    }
+    for (const auto kind : {Kind::header, Kind::cookie, Kind::caller, Kind::host, Kind::client_ip}) {
+        CAPTURE(kind);
+        CHECK(identity(kind, "alice").empty());
+    }
+}
+
 }  // namespace record_scope_test

@@ -115,4 +115,27 @@ TEST_CASE("a label can use the location of the idempotency key, whatever its nam
     CHECK_FALSE(may_hold_secret(policy, location));
 }
 
+TEST_CASE("a summary stores the spelling of the key without showing it as a label") {
+    using enum KeySpelling;
+    const auto head = request();
+    for (const auto spelling : {unknown, plain, quoted, upper_case, quoted_upper_case}) {
+        const auto summary = summarize({.head = head, .key = "k", .key_spelling = spelling}, {{"id", Source::key, {}}});
+        CHECK(summary.key_spelling == spelling);
+        CHECK(summary.labels == std::vector<Label>{{"id", "k"}});
+    }
+}
+
+TEST_CASE("a label is exact only if neither the summary nor the application may have changed it") {
+    const auto exact = [](const std::string& value) {
+        const auto summary = summarize({request(), "api", "", value}, {{"id", Source::key, {}}});
+        return std::string(exact_label(summary, "id"));
+    };
+    for (const auto& value : {"order 7"s, "7"s, "100%"s, "caf\xC3\xA9"s, std::string(124, 'a')})
+        CHECK(exact(value) == value);
+    for (const auto& value : {"a\nb"s, "a%0Ab"s, "\xFF"s, " a"s, "a "s, "7.0"s, "7e0"s, std::string(125, 'a')}) {
+        CAPTURE(value);
+        CHECK(exact(value).empty());
+    }
+}
+
 }  // namespace record_summary_test

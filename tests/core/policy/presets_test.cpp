@@ -4,7 +4,7 @@
 
 #include "support/catch.hpp"
 
-namespace presets_test {
+namespace policy_presets_test {
 
 using namespace oncegate::core;
 using namespace std::chrono_literals;
@@ -215,4 +215,4 @@ TEST_CASE("only the AWS preset sets replay.mode to 'refresh' and replay.date to 
     }
 }
 
-}  // namespace presets_test
+}  // namespace policy_presets_test

@@ -1,0 +1,34 @@
+// Tests the forms in which an upstream may have stored a key.
+
+#include "core/key/spelling.hpp"
+
+#include "support/catch.hpp"
+
+namespace key_spelling_test {
+
+using namespace oncegate;
+using namespace oncegate::core;
+
+TEST_CASE("a spelling is known only if it differs from the key in quotes or in being all upper case") {
+    CHECK(spelling_of("az-1", "az-1") == KeySpelling::plain);
+    CHECK(spelling_of("AZ-1", "AZ-1") == KeySpelling::plain);
+    CHECK(spelling_of("az-1", R"("az-1")") == KeySpelling::quoted);
+    CHECK(spelling_of("az-1", "AZ-1") == KeySpelling::upper_case);
+    CHECK(spelling_of("az-1", R"("AZ-1")") == KeySpelling::quoted_upper_case);
+    for (const auto* sent : {"Az-1", R"("Az-1")", R"("az-1";v=1)", "'az-1'", "az%2D1", ""}) {
+        CAPTURE(sent);
+        CHECK(spelling_of("az-1", sent) == KeySpelling::unknown);
+    }
+    CHECK(spelling_of(R"(a\b)", R"("a\\b")") == KeySpelling::unknown);
+}
+
+TEST_CASE("an upstream may store a key as it was sent, without quotes or in lower case") {
+    using Forms = std::vector<std::string>;
+    CHECK(stored_forms("a1", KeySpelling::plain) == Forms{"a1"});
+    CHECK(stored_forms("a1", KeySpelling::unknown) == Forms{"a1"});
+    CHECK(stored_forms("a1", KeySpelling::quoted) == Forms{"a1", R"("a1")"});
+    CHECK(stored_forms("a1", KeySpelling::upper_case) == Forms{"a1", "A1"});
+    CHECK(stored_forms("a1", KeySpelling::quoted_upper_case) == Forms{"a1", "A1", R"("a1")", R"("A1")"});
+}
+
+}  // namespace key_spelling_test
