@@ -10,7 +10,7 @@ usage() {
 usage: tests/coverage.sh core | all
 
   core   Measure src/base, src/http and src/core with their unit tests. Fails if any folder is below 95%.
-  all    Measure src with the default test suite. Fails below 85%. The build takes an hour on two cores.
+  all    Measure src with the default test suite. Fails below 85%. This takes half an hour on two cores.
          The tests need the packages that tests/run.sh installs.
 TEXT
 }
