@@ -78,7 +78,8 @@ std::shared_ptr<const Record> ResponseCache::find(const RecordId& id, Instant no
 
 void ResponseCache::insert(std::shared_ptr<const Record> record, Instant started, Instant now) {
     if (!is_cacheable(*record) || record->now_ms == 0 || record->expires_ms <= record->now_ms) return;
-    const auto deadline = started + std::min(max_age_, milliseconds(record->expires_ms - record->now_ms));
+    // The store rounds its time down, so up to one millisecond more has already passed.
+    const auto deadline = started + std::min(max_age_, milliseconds(record->expires_ms - record->now_ms - 1));
     const auto bytes = cache_entry_size(*record);
     const auto capacity = shard_bytes_.load(std::memory_order_relaxed);
     if (deadline <= now || bytes > capacity / 4) return;

@@ -105,14 +105,15 @@ TEST_CASE("only finished records with a known remaining lifetime are cached") {
 
 TEST_CASE("a cache entry's lifetime is measured from the start of the store query") {
     ResponseCache cache({64U << 20, 1h});
-    const auto remaining_ttl = GENERATE(1ms, 500ms, 29s);
-    cache.insert(shared(completed_record(1, 10, remaining_ttl)), start, start + remaining_ttl / 2);
-    CHECK(cache.find(make_id(1), start + remaining_ttl - 1ns) != nullptr);
-    CHECK(cache.find(make_id(1), start + remaining_ttl) == nullptr);
+    const auto lifetime = GENERATE(1ms, 500ms, 29s);
+    const auto remaining_ttl = lifetime + 1ms;  // The read may have happened at the end of the store's millisecond.
+    cache.insert(shared(completed_record(1, 10, remaining_ttl)), start, start + lifetime / 2);
+    CHECK(cache.find(make_id(1), start + lifetime - 1ns) != nullptr);
+    CHECK(cache.find(make_id(1), start + lifetime) == nullptr);
     CHECK(cache.counts().stale == 1);
     CHECK(cache.counts().records == 0);
     cache.insert(shared(completed_record(1, 10, remaining_ttl)), start,
-                 start + remaining_ttl);  // expired during the query
+                 start + lifetime);  // expired during the query
     CHECK(cache.counts().records == 0);
 }
 
