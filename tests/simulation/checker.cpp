@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "core/record/classify.hpp"
 #include "core/record/redirect.hpp"
 #include "simulation/protocol.hpp"
 #include "simulation/world.hpp"
@@ -113,8 +114,12 @@ void check_replay(const ClientRequest& request, const Response& response) {
            "response {} was replayed, although its status leaves the outcome unknown", response.index);
     expect(!scenario.retries_server_errors() || response.status < 500, request.id.key,
            "response {} was replayed, although it is a server error that the upstream did not commit", response.index);
-    expect(!response.attempt->is_refused, request.id.key, "response {} was replayed, although it refused the request",
-           response.index);
+    // A pause can make a prompt 503 appear slow, and `unknown_outcome: fail` records such a response.
+    const bool may_appear_slow =
+        response.status == 503 && (scenario.kind == Kind::fail || scenario.mixes_policies) &&
+        response.attempt->instance->paused_until() >= response.attempt->claimed + core::max_refusal_delay;
+    expect(!response.attempt->is_refused || may_appear_slow, request.id.key,
+           "response {} was replayed, although it refused the request", response.index);
     auto valid_until = *record.finished + scenario.ttl;
     if (record.removed) valid_until = std::min(valid_until, *record.removed + scenario.cache_max_age);
     // A request can share the result of a read that another request started earlier.

@@ -115,9 +115,11 @@ struct Key {
     core::RecordId id{};  ///< Known after the first claim.
     int entity = 0;
     int sequence = 0;
-    bool lacks_sequence = false;    ///< The message is delivered without ordering.
-    bool has_unsafe_label = false;  ///< No probe may contain the label.
-    Time path_corrected = never;    ///< When a client first received the redirect to the trailing slash.
+    bool lacks_sequence = false;               ///< The message is delivered without ordering.
+    bool has_unsafe_label = false;             ///< No probe may contain the label.
+    Time path_corrected = never;               ///< When a client first received the redirect to the trailing slash.
+    std::string correction{};                  ///< The Location header of the latest such redirect.
+    std::optional<Time> correction_changed{};  ///< When the upstream last changed that header.
     bool has_large_request = false;
     bool is_compressed = false;
     bool needs_slash = false;    ///< The upstream redirects a request that lacks the trailing slash.

@@ -72,8 +72,12 @@ void Contention::send(RequestId id, Instance& instance) {
         note(id.key, "{} -> client: {}: {} {}{}", instance.name, id.text(), response->status(),
              response->field("x-response"), json_member(response->body, "code"));
         check_owner(id, *response);
+        const bool lacks_authorization = world().scenario.scope == KeyScope::verified &&
+                                         world().upstream.may_refuse_since(started) &&
+                                         json_member(response->body, "code") == R"("upstream-unreachable")";
         // Any other response would reveal something about the original request.
-        if (tombstone && tombstone == find_tombstone(id.key) && instance.is_undisturbed_since(started))
+        if (!lacks_authorization && tombstone && tombstone == find_tombstone(id.key) &&
+            instance.is_undisturbed_since(started))
             expect(response->status() == 412 || response->status() == 503, id.key,
                    "{} has an expired key, but received {}", id.text(), response->status());
         if (response->status() == 307 && response->field("location").ends_with(new_target) && chance(30)) {

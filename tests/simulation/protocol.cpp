@@ -40,8 +40,10 @@ bool has_cause(std::string_view code, const ClientRequest& request, const Messag
     if (key.payloads == std::set<int>{usual_payload, trailing_slash} && key.callers.size() == 1) {
         // A new key would execute the request again. The record of the redirect is found by the fingerprint.
         if (code == "key-reused") return false;
+        // The record of a redirect is briefly absent while one with another Location replaces it.
+        const bool may_be_absent = key.correction_changed >= request.started - scenario.store_timeout;
         if (code == "bad-request" && message.status() == 400)
-            return key.path_corrected > request.started || scenario.fingerprint_change_rate > 0 ||
+            return may_be_absent || key.path_corrected > request.started || scenario.fingerprint_change_rate > 0 ||
                    may_have_lost_record(key) || key.versions.size() > 1 || key.has_unknown_outcome();
     }
     if (code == "overloaded")

@@ -144,6 +144,9 @@ void correct_path(Link& link, Attempt& attempt) {
     how.delay = random_between(1ms, 30ms);
     how.fields = fmt::format("Location: {}/{}/{}/\r\n", chance(50) ? "http://api.test" : "",
                              world().checker.key_at(attempt.key).route, first_target);
+    auto& key = world().checker.key_at(attempt.key);
+    if (!key.correction.empty() && key.correction != how.fields) key.correction_changed = now() + how.delay;
+    key.correction = how.fields;
     if (chance(20)) how.fields += "Cache-Control: no-store\r\n";
     transmit(link, response, how);
 }
