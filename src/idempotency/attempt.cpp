@@ -165,13 +165,7 @@ Finished Attempt::describe(const proxy::RouteContext& request, const core::Upstr
     if (const auto* response = std::get_if<core::UpstreamResponse>(&outcome)) {
         finished.retry_after = response->retry_after;
         if (core::lacks_evidence(policy, *response)) warn_about_missing_evidence(request, *response);
-        if (policy.receipts && !operation_id().empty()) {
-            // After an earlier attempt, even a response that proves that nothing was executed has an unknown outcome.
-            auto as_first = facts();
-            as_first.number = 1;
-            if (core::lacks_receipt(*response, core::classify(policy, outcome, as_first)))
-                report_missing_receipt(request);
-        }
+        if (!operation_id().empty() && core::lacks_receipt(policy, *response)) report_missing_receipt(request);
     }
     return finished;
 }

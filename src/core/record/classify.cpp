@@ -200,9 +200,9 @@ Receipt read_receipt(const http::Fields& fields) {
     return value == "committed" ? Receipt::committed : value == "rolled-back" ? Receipt::rolled_back : Receipt::none;
 }
 
-bool lacks_receipt(const UpstreamResponse& response, Disposition disposition) {
-    const bool had_no_effect = disposition == Disposition::release || disposition == Disposition::retryable;
-    return !had_no_effect && response.status < 400 && response.receipt != Receipt::committed;
+bool lacks_receipt(const Policy& policy, const UpstreamResponse& response) {
+    if (!policy.receipts || response.status >= 400 || response.receipt == Receipt::committed) return false;
+    return interpret(policy, response) != Meaning::not_executed || is_uncertain_redirect(policy.record, response);
 }
 
 bool is_throttled(const Policy& policy) {

@@ -107,8 +107,9 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
 /// With receipts, the upstream makes the second attempt wait for the first, but not the next message of an entity.
 bool stays_in_flight(const Policy& policy);
 
-/// Returns true if the response to a request with an operation ID shows that the endpoint saves no receipts.
-bool lacks_receipt(const UpstreamResponse& response, Disposition disposition);
+/// Returns true if the response to a request with an operation ID shows that the endpoint saves no receipts. A
+/// response that shows that this attempt had no effect needs no receipt, even if an earlier attempt may have executed.
+bool lacks_receipt(const Policy& policy, const UpstreamResponse& response);
 
 /// Returns true if new keys with this policy are throttled. With the others, an unknown outcome blocks no key.
 bool is_throttled(const Policy& policy);

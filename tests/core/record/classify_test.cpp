@@ -260,15 +260,23 @@ TEST_CASE("with receipts, a committed response is recorded, and an error cannot 
 }
 
 TEST_CASE("a receipt is missing if a status below 400 may have had an effect and is not committed") {
-    const auto lacks = [](int status, Receipt receipt, Disposition disposition) {
-        return lacks_receipt({.status = status, .outcome_field = "", .receipt = receipt}, disposition);
+    auto policy = make_policy(UnknownOutcome::retry);
+    const auto lacks = [&](int status, Receipt receipt, bool redirects_elsewhere = false) {
+        UpstreamResponse response{.status = status, .outcome_field = "", .receipt = receipt};
+        response.redirects_elsewhere = redirects_elsewhere;
+        return lacks_receipt(policy, response);
     };
-    CHECK(lacks(201, Receipt::none, Disposition::complete));
-    CHECK(lacks(303, Receipt::rolled_back, Disposition::complete));
-    CHECK_FALSE(lacks(201, Receipt::committed, Disposition::complete));
-    CHECK_FALSE(lacks(400, Receipt::none, Disposition::complete));
-    CHECK_FALSE(lacks(307, Receipt::none, Disposition::release));
-    CHECK_FALSE(lacks(307, Receipt::none, Disposition::retryable));
+    CHECK_FALSE(lacks(201, Receipt::none));
+    policy.receipts = true;
+    for (const auto delivery : {Delivery::sync, Delivery::async}) {
+        policy.delivery = delivery;
+        CHECK(lacks(201, Receipt::none));
+        CHECK(lacks(303, Receipt::rolled_back));
+        CHECK(lacks(307, Receipt::none, true));
+        CHECK_FALSE(lacks(201, Receipt::committed));
+        CHECK_FALSE(lacks(400, Receipt::none));
+        CHECK_FALSE(lacks(307, Receipt::none));
+    }
 }
 
 TEST_CASE("an attempt keeps its claim after a timeout only if another one could run beside it") {
