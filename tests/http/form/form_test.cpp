@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <cctype>
-#include <chrono>
 #include <random>
 
 #include "support/catch.hpp"
@@ -237,16 +236,14 @@ TEST_CASE("form lookup limits the number and size of returned values") {
 }
 
 TEST_CASE("adversarial multipart bodies are parsed in linear time") {
-    // A quadratic reader would need minutes for these eight megabytes.
+    // A quadratic reader would exceed the runner's timeout with these eight megabytes.
     constexpr std::size_t bytes = 8U << 20;
     std::string near_delimiters = crlf("--b\nContent-Disposition: form-data; name=\"f\"\n\n");
     while (near_delimiters.size() < bytes) near_delimiters += "\r\n-\r\n--\r\n--x\r";
-    const auto start = std::chrono::steady_clock::now();
     CHECK(form_digest(multipart("b"), near_delimiters + "\r\n--b--"));
     CHECK_FALSE(form_digest(multipart("b"), near_delimiters));
     CHECK(form_digest(multipart("b"), crlf("--b\nContent-Disposition: form-data; name=\"f\"\n\n") +
                                           std::string(bytes, '\r') + "\r\n--b--"));
-    CHECK(std::chrono::steady_clock::now() - start < std::chrono::seconds(60));
 }
 
 TEST_CASE("a form that exceeds the pair, part or size limit is rejected") {

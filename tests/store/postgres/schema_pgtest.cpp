@@ -175,12 +175,10 @@ TEST_CASE("a migration that waits for a lock does not block other sessions") {
     auto migration = std::async(std::launch::async, [&] { return test::error_message(schema.open()->migrate()); });
     const auto lock_waiters_sql = "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = '" + schema.name() +
                                   ".schema_migrations'::regclass";
-    const auto deadline = std::chrono::steady_clock::now() + 10s;
     for (const auto* waiters : {"1", "0", "1"}) {
-        while (schema.query(lock_waiters_sql) != waiters && std::chrono::steady_clock::now() < deadline) {
-        }
+        while (schema.query(lock_waiters_sql) != waiters)
+            REQUIRE(migration.wait_for(1ms) == std::future_status::timeout);
     }
-    CHECK(std::chrono::steady_clock::now() < deadline);
 
     CHECK(execute("COMMIT") == PGRES_COMMAND_OK);
     CHECK(migration.get().empty());
