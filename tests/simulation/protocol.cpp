@@ -59,7 +59,11 @@ bool has_cause(std::string_view code, const ClientRequest& request, const Messag
         const bool was_sent = std::ranges::count(key.attempts, request.id.text(), &Attempt::request_id) > 0;
         return !was_sent || has_upstream_failure(key, request);
     }
-    if (code == "outcome-unknown") return !scenario.allows_duplicates() || key.needs_slash || scenario.is_async();
+    if (code == "outcome-unknown") {
+        // The proxy cannot distinguish another target from that of a second redirect, which must not use a new key.
+        const bool may_follow_redirect = key.is_redirected && key.has_unknown_outcome() && key.payloads.size() > 1;
+        return !scenario.allows_duplicates() || key.needs_slash || may_follow_redirect || scenario.is_async();
+    }
     return code != "key-missing" && code != "key-invalid" && code != "principal-missing" && code != "body-too-large";
 }
 
