@@ -23,10 +23,12 @@ EXIT_STARTUP_FAILED = 2  # For example, because the port is in use.
 # A small ASan quarantine releases freed memory early, so that memory usage checks also work in sanitized builds.
 SANITIZER_OPTIONS = {"ASAN_OPTIONS": "quarantine_size_mb=4:" + os.environ.get("ASAN_OPTIONS", "")}
 
-# The proxy disables core dumps, so only root can list its /proc/PID/fd. Since Linux 6.2, the size of that directory is
-# the number of descriptors. On older kernels, an ordinary user runs the proxy as the root of a user namespace.
+# The proxy disables core dumps, so only root can read its /proc/PID/fd and /proc/PID/io. An ordinary user gains that
+# access by running the proxy as the root of a user namespace.
+AS_ROOT = [] if os.geteuid() == 0 else ["unshare", "--map-root-user"]
+# Since Linux 6.2, the size of /proc/PID/fd is the number of descriptors.
 KERNEL_COUNTS_DESCRIPTORS = os.stat("/proc/self/fd").st_size > 0
-LAUNCHER = [] if KERNEL_COUNTS_DESCRIPTORS or os.geteuid() == 0 else ["unshare", "--map-root-user"]
+LAUNCHER = [] if KERNEL_COUNTS_DESCRIPTORS else AS_ROOT
 
 
 def binary():

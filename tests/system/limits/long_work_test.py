@@ -9,13 +9,14 @@ import re
 import resource
 import unittest
 import uuid
+from unittest import mock
 
 import pytest
 
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.http import request_bytes, response_bytes
-from harness.proxy import is_sanitized_build
+from harness.proxy import AS_ROOT, is_sanitized_build
 from harness.waiting import wait_until
 
 GZIP = [("Content-Encoding", "gzip")]
@@ -42,9 +43,12 @@ class LongWork(SystemCase):
 
     def writers_of(self, size):
         """Returns the names of the threads that have written at least `size` bytes to files."""
-        return [(thread / "comm").read_text().strip()
-                for thread in pathlib.Path(f"/proc/{self.gate.process.pid}/task").iterdir()
-                if int(re.search(r"wchar: (\d+)", (thread / "io").read_text())[1]) >= size]
+        try:
+            return [(thread / "comm").read_text().strip()
+                    for thread in pathlib.Path(f"/proc/{self.gate.process.pid}/task").iterdir()
+                    if int(re.search(r"wchar: (\d+)", (thread / "io").read_text())[1]) >= size]
+        except PermissionError:
+            self.skipTest("reading the proxy's I/O counters requires CAP_SYS_PTRACE")
 
     def test_body_gives_the_same_fingerprint_on_both_threads(self):
         self.start({"fingerprint": {"body": "json"}})
@@ -59,6 +63,7 @@ class LongWork(SystemCase):
         self.assertEqual(self.gate.post(key, document(500_000)).status, 422)
 
     @unittest.skipUnless(os.path.exists("/proc/self/io"), "the kernel does not count I/O")
+    @mock.patch("harness.proxy.LAUNCHER", AS_ROOT)
     def test_event_loop_does_not_write_request_bodies_to_disk(self):
         self.start()
         body = os.urandom(8 << 20)
@@ -67,6 +72,7 @@ class LongWork(SystemCase):
         self.assertEqual(self.writers_of(len(body)), ["oncegate-work"])
 
     @unittest.skipUnless(os.path.exists("/proc/self/io"), "the kernel does not count I/O")
+    @mock.patch("harness.proxy.LAUNCHER", AS_ROOT)
     def test_event_loop_does_not_write_responses_to_disk(self):
         self.start({"record": {"body_limit": "1MiB"}})
         body = os.urandom(40 << 20)
