@@ -14,7 +14,8 @@ struct SteadyClock {
 
     static time_point now() noexcept;
     /// Returns the time with the resolution of the kernel tick (a few milliseconds). It is much cheaper than now(), is
-    /// never ahead of it, and is precise enough for request timeouts.
+    /// never ahead of it, and is precise enough for request timeouts. On a busy virtual machine, it can lag by several
+    /// ticks, so it must not decide whether a lease or a record has expired.
     static time_point coarse_now() noexcept;
 };
 

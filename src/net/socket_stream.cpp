@@ -187,11 +187,13 @@ class SocketStream final : public Stream {
     }
 
     milliseconds input_age() override {
-        constexpr milliseconds longest_kernel_tick{10};
+        // The kernel counts this time in ticks, which a busy virtual machine delivers late. An overestimate would make
+        // a slow response look prompt, which can release its key.
+        constexpr milliseconds max_tick_lag{100};
         tcp_info info{};
         socklen_t size = sizeof info;
         ::getsockopt(socket_.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size);  // This fails on a unix socket.
-        return std::max(milliseconds(info.tcpi_last_data_recv) - longest_kernel_tick, milliseconds(0));
+        return std::max(milliseconds(info.tcpi_last_data_recv) - max_tick_lag, milliseconds(0));
     }
 
     IoResult receive(asio::mutable_buffer buffer) {
