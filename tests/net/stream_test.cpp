@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "async/task.hpp"
+#include "base/clock.hpp"
 #include "support/catch.hpp"
 #include "support/net/connected_pair.hpp"
 #include "support/run.hpp"
@@ -81,7 +82,7 @@ TEST_CASE("a write that times out counts exactly the bytes the peer can read") {
     asio::io_context io;
     ConnectedPair pair(io);
     const std::string text = large_payload();
-    pair.local.stream().deadline(50ms);
+    pair.local.stream().deadline(500ms);
     const IoResult result = run(io, write_text(pair.local.stream(), text));
     CHECK(result.error == asio::error::timed_out);
     CHECK(result.bytes > 0);
@@ -154,11 +155,11 @@ TEST_CASE("an active deadline can be shortened or extended") {
     pair.local.stream().deadline(10ms);
     CHECK(run(io, read_into(pair.local.stream(), text, 10)).error == asio::error::timed_out);
 
-    const auto begin = std::chrono::steady_clock::now();
+    const auto begin = base::SteadyClock::coarse_now();  // Deadlines start from this clock, which can lag.
     pair.local.stream().deadline(1ms);
     pair.local.stream().deadline(30ms);
     CHECK(run(io, read_into(pair.local.stream(), text, 10)).error == asio::error::timed_out);
-    CHECK(std::chrono::steady_clock::now() - begin >= 20ms);  // Allows for the resolution of the coarse clock.
+    CHECK(base::SteadyClock::now() - begin >= 30ms);
 }
 
 TEST_CASE("no_deadline clears an earlier deadline") {

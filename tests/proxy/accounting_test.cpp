@@ -182,8 +182,7 @@ TEST_CASE("a small body moves to a temporary file when memory is short, and its 
     });
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
         config.server.limits.memory = mib;
-        // The minimum charge for a file rises with this limit. With 1,024 open files, the default would exceed the
-        // body.
+        // With the default spool limit and 1,024 open files, the minimum charge for a file would exceed the body.
         config.server.limits.spool = 16 * mib;
         config.routes[0].policy->key.from = {{core::KeyLocation{core::KeyLocation::Kind::json, "/id"}}};
     });

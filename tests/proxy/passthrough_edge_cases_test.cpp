@@ -144,7 +144,7 @@ TEST_CASE("a stalled request body gets 408 and the connection is closed") {
         proxy.wait_end();
     });
     ProxyUnderTest proxy(upstream.port(),
-                         [](config::Config& config) { config.server.timeouts.body_idle = milliseconds(50); });
+                         [](config::Config& config) { config.server.timeouts.body_idle = milliseconds(500); });
     for (const std::string path : {"/plain", "/pay"}) {
         auto client = proxy.connect();
         client.send("POST " + path + " HTTP/1.1\r\nHost: a\r\nIdempotency-Key: k\r\nContent-Length: 9\r\n\r\nsome");

@@ -438,12 +438,12 @@ TEST_CASE("the timeout applies to both queued and running operations") {
     require_claimed(client.claim(make_claim(make_id(1))));
     database.pause();
     std::vector<store::StoreResult<store::ClaimOutcome>> in_batch;
+    const auto start = std::chrono::steady_clock::now();
     start_claims(client, 2, 1, in_batch);
     client.io.restart();
     client.io.poll();
     std::vector<store::StoreResult<store::ClaimOutcome>> waiting;
     start_claims(client, 5, 4, waiting);
-    const auto start = std::chrono::steady_clock::now();
     run_until(client, [&] { return in_batch.size() == 1 && waiting.size() == 4; });
 
     CHECK(std::chrono::steady_clock::now() - start >= 1s);

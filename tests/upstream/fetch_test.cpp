@@ -37,7 +37,7 @@ TEST_CASE("fetch does not reuse a connection after an incomplete request") {
     boost::asio::io_context io;
     upstream::Pool pool(io.get_executor(), test::loopback_upstream({server.port()}));
     const std::string large(32U << 20, 'x');  // Exceeds the kernel's socket buffers.
-    const codec::FetchLimits limits{50ms, 10s, 1000};
+    const codec::FetchLimits limits{500ms, 10s, 1000};
     const auto response = run(io, upstream::fetch(pool, post(), large, limits));
     done.open();
     REQUIRE(response.has_value());

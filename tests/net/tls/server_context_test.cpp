@@ -5,6 +5,7 @@
 #include <boost/asio/error.hpp>
 
 #include "async/task.hpp"
+#include "base/clock.hpp"
 #include "support/catch.hpp"
 #include "support/net/raw_socket.hpp"
 #include "support/net/test_certificates.hpp"
@@ -366,11 +367,11 @@ TEST_CASE("slow input does not extend the handshake timeout") {
         });
     };
     send_byte();
-    const auto begin = std::chrono::steady_clock::now();
+    const auto begin = base::SteadyClock::coarse_now();  // Deadlines start from this clock, which can lag.
     const auto result = run(io, server->accept(std::move(loopback.stream), 1s));
     REQUIRE(result.has_error());
     CHECK(result.error() == asio::error::timed_out);
-    CHECK(std::chrono::steady_clock::now() - begin >= 900ms);  // Allows for the resolution of the coarse clock.
+    CHECK(base::SteadyClock::now() - begin >= 1s);
     CHECK(sent > 1);
     client.wait_end();
 }
