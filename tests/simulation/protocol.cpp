@@ -26,6 +26,14 @@ bool may_have_lost_record(const Key& key) {
     return !key.operator_calls.empty() || scenario.ttl < 1h || scenario.kind == Kind::content;
 }
 
+/// Returns true if `request` differs in its query from a request of `key` whose outcome became unknown.
+bool is_unknown_with_other_query(const Key& key, const ClientRequest& request) {
+    return std::ranges::any_of(key.records, [&](const RecordLife& record) {
+        return record.was_unknown && record.request != nullptr &&
+               ((record.request->id.payload ^ request.id.payload) & other_query) != 0;
+    });
+}
+
 bool has_cause(std::string_view code, const ClientRequest& request, const Message& message) {
     const auto& scenario = world().scenario;
     const auto& key = world().checker.key_at(request.id.key);
@@ -60,8 +68,8 @@ bool has_cause(std::string_view code, const ClientRequest& request, const Messag
         return !was_sent || has_upstream_failure(key, request);
     }
     if (code == "outcome-unknown") {
-        // The proxy cannot distinguish another target from that of a second redirect, which must not use a new key.
-        const bool may_follow_redirect = key.is_redirected && key.has_unknown_outcome() && key.payloads.size() > 1;
+        // Such a request may be following a second redirect. A new key could then repeat the operation.
+        const bool may_follow_redirect = key.is_redirected && is_unknown_with_other_query(key, request);
         return !scenario.allows_duplicates() || key.needs_slash || may_follow_redirect || scenario.is_async();
     }
     return code != "key-missing" && code != "key-invalid" && code != "principal-missing" && code != "body-too-large";
