@@ -48,6 +48,8 @@ class LongWork(SystemCase):
                     for thread in pathlib.Path(f"/proc/{self.gate.process.pid}/task").iterdir()
                     if int(re.search(r"wchar: (\d+)", (thread / "io").read_text())[1]) >= size]
         except PermissionError:
+            if os.geteuid() != 0:
+                raise  # AS_ROOT gives an ordinary user access, so the error is unexpected.
             self.skipTest("reading the proxy's I/O counters requires CAP_SYS_PTRACE")
 
     def test_body_gives_the_same_fingerprint_on_both_threads(self):
