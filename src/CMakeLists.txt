@@ -73,10 +73,12 @@ set_source_files_properties(base/clock.cpp telemetry/async_writer.cpp upstream/c
 
 # A unity build compiles each of these layers once, so a precompiled header would only add time.
 if(NOT CMAKE_UNITY_BUILD)
-  target_precompile_headers(oncegate_core PRIVATE
-      <boost/system/result.hpp> <algorithm> <array> <chrono> <functional> <map> <memory> <optional> <string>
-      <string_view> <variant> <vector>)
-  target_precompile_headers(oncegate_config REUSE_FROM oncegate_core)
+  # The layers cannot share one, because RE2 adds compile flags to core.
+  foreach(layer core config)
+    target_precompile_headers(oncegate_${layer} PRIVATE
+        <boost/system/result.hpp> <algorithm> <array> <chrono> <functional> <map> <memory> <optional> <string>
+        <string_view> <variant> <vector>)
+  endforeach()
 endif()
 
 include(${CMAKE_CURRENT_SOURCE_DIR}/store/embed.cmake)
