@@ -55,9 +55,13 @@ step_replay() {
 
 step_unit() {
     export ONCEGATE_TEST_EMULATOR=$PWD/deploy/arm64/emulate.sh
-    # qemu-user does not implement NETLINK_SOCK_DIAG, which the excluded test requires.
+    # qemu-user does not implement NETLINK_SOCK_DIAG. The first excluded test uses it directly. The others expect a
+    # keyed request to use a pooled connection, which the proxy does not do without it.
+    local excluded='a byte is not reported as read while the peer closes'
+    excluded+='|an upstream that starts its response early still receives the complete body'
+    excluded+='|an upstream connection is not reused close to its Keep-Alive timeout'
     ctest --test-dir build/arm64 --output-on-failure --no-tests=error -j "$(nproc)" -R '^[a-z]+_tests:' \
-        -E 'a byte is not reported as read while the peer closes' </dev/null
+        -E "$excluded" </dev/null
 }
 
 if [ $# -eq 0 ]; then set -- build package replay unit; fi
