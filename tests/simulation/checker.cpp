@@ -491,8 +491,9 @@ void Checker::check_order(const Attempt& attempt) const {
             expect(!is_awaited || !earlier.instance->is_undisturbed_since(earlier.claimed), all_keys,
                    "{} was sent while {} of the same entity was being delivered", key.name, other.name);
             // The order of equal values is defined only if one message was acknowledged before the other arrived.
+            // A dead letter loses its position when it expires, even if a delayed write then restores it.
             const bool arrived_first = key.acknowledged && attempt.record->created < *key.acknowledged &&
-                                       *key.acknowledged < earlier.record->created;
+                                       *key.acknowledged < earlier.record->created && !key.has_expired_dead_letter;
             const bool is_older = key.sequence < other.sequence || (key.sequence == other.sequence && arrived_first);
             const bool is_remembered = *attempt.sent < earlier.claimed + scenario.ttl;
             expect(!is_older || !is_remembered, all_keys, "{} (sequence {}) was executed after {} (sequence {})",

@@ -84,9 +84,19 @@ bool is_only_record(const Key& key, const core::Record& record) {
            first.operator_calls.empty();
 }
 
+/// Returns true if the instance of `request` still awaits the response for an earlier record of its key. That record
+/// can have expired if the upstream committed it and then stalled for a whole `ttl`.
+bool awaits_earlier_record(const ClientRequest& request) {
+    const auto& key = world().checker.key_at(request.id.key);
+    return std::ranges::any_of(key.attempts, [&](const Attempt& attempt) {
+        return attempt.instance == request.instance && attempt.is_open && attempt.record != &key.records.back();
+    });
+}
+
 void check_final_response(const ClientRequest& request, bool is_owner, const Snapshot& snapshot,
                           const Message& response) {
     if (!request.instance->is_undisturbed_since(request.started)) return;
+    if (json_member(response.body, "code") == R"("in-flight")" && awaits_earlier_record(request)) return;
     const bool is_served = response.field("idempotent-replayed") == "true" || response.status() == 202;
     const bool is_replayable = snapshot.has_state(core::State::completed) || world().scenario.is_async();
     expect(is_served == (is_owner && is_replayable), request.id.key, "at the end, {} received {} {}",

@@ -66,8 +66,13 @@ void Contention::send(RequestId id, Instance& instance) {
     id.number = ++requests_;
     note(id.key, "client -> {}: {}", instance.name, id.text());
     const int version = world().scenario.allows_refresh() && chance(10) ? 1 : 0;
-    const auto on_end = [this, id, &instance, started = now(),
-                         tombstone = find_tombstone(id.key)](const Message* response) {
+    const auto tombstone = find_tombstone(id.key);
+    auto& unexpired = unexpired_requests_[{id.key, instance.name}];
+    if (!tombstone) ++unexpired;
+    // A request can share the result of a read that another request started before the key expired.
+    const bool must_see_expiry = unexpired == 0;
+    const auto on_end = [=, this, &instance, &unexpired, started = now()](const Message* response) {
+        if (!tombstone) --unexpired;
         if (response == nullptr) return;
         note(id.key, "{} -> client: {}: {} {}{}", instance.name, id.text(), response->status(),
              response->field("x-response"), json_member(response->body, "code"));
@@ -76,7 +81,7 @@ void Contention::send(RequestId id, Instance& instance) {
                                          world().upstream.may_refuse_since(started) &&
                                          json_member(response->body, "code") == R"("upstream-unreachable")";
         // Any other response would reveal something about the original request.
-        if (!lacks_authorization && tombstone && tombstone == find_tombstone(id.key) &&
+        if (!lacks_authorization && must_see_expiry && tombstone == find_tombstone(id.key) &&
             instance.is_undisturbed_since(started))
             expect(response->status() == 412 || response->status() == 503, id.key,
                    "{} has an expired key, but received {}", id.text(), response->status());

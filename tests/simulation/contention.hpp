@@ -45,6 +45,8 @@ class Contention {
     std::map<int, std::vector<core::RecordId>> record_ids_;  ///< By key, in the order of their first use.
     std::vector<Forwarded> forwarded_;
     std::map<int, int> followed_failures_;  ///< By key.
+    /// The number of open requests that began while their key had not expired, by key and instance name.
+    std::map<std::pair<int, std::string>, int> unexpired_requests_;
     int requests_ = 0;
 };
 

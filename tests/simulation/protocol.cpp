@@ -34,6 +34,13 @@ bool is_unknown_with_other_query(const Key& key, const ClientRequest& request) {
     });
 }
 
+/// Returns true if a request without the trailing slash has finished a record of `key`.
+bool has_uncorrected_record(const Key& key) {
+    return std::ranges::any_of(key.records, [](const RecordLife& record) {
+        return record.finished_by != nullptr && (record.finished_by->payload & trailing_slash) == 0;
+    });
+}
+
 bool has_cause(std::string_view code, const ClientRequest& request, const Message& message) {
     const auto& scenario = world().scenario;
     const auto& key = world().checker.key_at(request.id.key);
@@ -48,11 +55,14 @@ bool has_cause(std::string_view code, const ClientRequest& request, const Messag
     if (key.payloads == std::set<int>{usual_payload, trailing_slash} && key.callers.size() == 1) {
         // A new key would execute the request again. The record of the redirect is found by the fingerprint.
         if (code == "key-reused") return false;
+        // If the upstream has also accepted the uncorrected path, the key belongs to that spelling.
+        const bool has_other_spelling = (request.id.payload & trailing_slash) != 0 && has_uncorrected_record(key);
         // The record of a redirect is briefly absent while one with another Location replaces it.
         const bool may_be_absent = key.correction_changed >= request.started - scenario.store_timeout;
         if (code == "bad-request" && message.status() == 400)
-            return may_be_absent || key.path_corrected > request.started || scenario.fingerprint_change_rate > 0 ||
-                   may_have_lost_record(key) || key.versions.size() > 1 || key.has_unknown_outcome();
+            return has_other_spelling || may_be_absent || key.path_corrected > request.started ||
+                   scenario.fingerprint_change_rate > 0 || may_have_lost_record(key) || key.versions.size() > 1 ||
+                   key.has_unknown_outcome();
     }
     if (code == "overloaded")
         return says("overloaded or failing") ? scenario.is_overloaded : scenario.has_small_budgets;
