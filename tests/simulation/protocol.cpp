@@ -41,6 +41,18 @@ bool has_uncorrected_record(const Key& key) {
     });
 }
 
+/// Returns true if `request` can miss the record of a path correction. That record is absent while one with another
+/// Location replaces it, and remains absent if the instance fails at that moment.
+bool may_lack_correction(const Key& key, const ClientRequest& request) {
+    if (!key.correction_changed) return false;
+    const auto timeout = world().scenario.store_timeout;
+    return *key.correction_changed >= request.started - timeout ||
+           std::ranges::any_of(key.attempts, [&](const Attempt& attempt) {
+               return attempt.status == 307 && attempt.sent >= *key.correction_changed - timeout &&
+                      !attempt.instance->is_undisturbed_since(attempt.claimed);
+           });
+}
+
 bool has_cause(std::string_view code, const ClientRequest& request, const Message& message) {
     const auto& scenario = world().scenario;
     const auto& key = world().checker.key_at(request.id.key);
@@ -57,10 +69,8 @@ bool has_cause(std::string_view code, const ClientRequest& request, const Messag
         if (code == "key-reused") return false;
         // If the upstream has also accepted the uncorrected path, the key belongs to that spelling.
         const bool has_other_spelling = (request.id.payload & trailing_slash) != 0 && has_uncorrected_record(key);
-        // The record of a redirect is briefly absent while one with another Location replaces it.
-        const bool may_be_absent = key.correction_changed >= request.started - scenario.store_timeout;
         if (code == "bad-request" && message.status() == 400)
-            return has_other_spelling || may_be_absent || key.path_corrected > request.started ||
+            return has_other_spelling || may_lack_correction(key, request) || key.path_corrected > request.started ||
                    scenario.fingerprint_change_rate > 0 || may_have_lost_record(key) || key.versions.size() > 1 ||
                    key.has_unknown_outcome();
     }
