@@ -322,6 +322,10 @@ core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
         if (error.kind == ErrorKind::timeout)
             message += response_started_ ? "; see timeouts.body_idle" : "; see timeouts.response";
         if (error.kind == ErrorKind::closed && connection_->reused()) message += " (pooled connection)";
+        // The operator may not know that the upstream uses HTTP/2, for which a graceful stop needs other steps.
+        if (error.kind == ErrorKind::closed && connection_->is_http2() &&
+            request_.upstream().protocol == base::Protocol::automatic)
+            message += "; if this happens at restarts, make the HTTP/2 server send GOAWAY, or set protocol: http1";
         log_upstream_failure(request_, request_.route.upstream, error.kind, message);
     }
     using Cause = core::Failure::Cause;

@@ -240,6 +240,11 @@ class UpstreamProtocols(Http2Case, TlsCase):
             self.assertEqual(list(first.values()), [1, 1, 1])
             self.assertEqual(second, first)
 
+    def test_log_explains_a_stop_without_goaway(self):
+        proxy = self.tls_proxy_for(self.node_server(certificate=self.certificate, key=self.key))
+        self.assert_problem(proxy.request("POST", "/pay/exit", keyed("k")), "upstream-failed")
+        wait_until(lambda: "send GOAWAY, or set protocol: http1" in proxy.stderr_text(), "the log has the remedy")
+
     def test_idle_connections_count_towards_the_pool(self):
         """Keyed and other requests use separate connections."""
         server = self.node_server(certificate=self.certificate, key=self.key)

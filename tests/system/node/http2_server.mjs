@@ -40,6 +40,7 @@ const handlers = {
     response.writeHead(204).end();
     setTimeout(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(query)), 50);
   },
+  '/exit': () => process.exit(),
   '/health': (request, response) => response.writeHead(healthStatus).end(),
   '/set-health': (request, response, query) => { healthStatus = Number(query); response.end(); },
 };
