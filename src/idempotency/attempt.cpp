@@ -5,6 +5,7 @@
 #include "core/credentials/binding.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/upstream_request.hpp"
+#include "upstream/health.hpp"
 
 namespace oncegate::idempotency {
 
@@ -167,7 +168,7 @@ Finished Attempt::classify_and_report(const proxy::RouteContext& request, const 
         if (core::lacks_evidence(policy, *response)) {
             warn_about_missing_evidence(request, *response);
         } else if (finished.is_blocking_response && response->grpc_status.empty() &&
-                   (response->status == 502 || response->status == 504)) {
+                   !upstream::is_from_service(response->status)) {
             warn_about_gateway(request, response->status);
         }
         if (!fingerprint_.operation) return finished;

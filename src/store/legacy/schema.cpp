@@ -116,7 +116,7 @@ std::string_view part_of(const Migration& migration, std::string_view first, std
 }  // namespace
 
 Dialect postgres_dialect() {
-    const auto& baseline = postgres_migrations().front();
+    const auto baseline = postgres_migrations().front();
     return {.add_columns = postgres_add_columns,
             .finish = fmt::format(postgres_finish, fmt::arg("version", set_version),
                                   fmt::arg("comments", part_of(baseline, "COMMENT ON TABLE records", "\n\n")),
