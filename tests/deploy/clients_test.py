@@ -67,6 +67,11 @@ class Example(SystemCase):
             upstream, proxy = self.setup_pair(response_bytes(status, b"failed"))
             self.assertEqual((self.call(proxy), upstream.hits()), ({"status": status, "body": "failed"}, 1))
 
+    def test_redirect_after_the_effect_is_returned(self):
+        upstream, proxy = self.setup_pair(response_bytes(404))
+        upstream.respond_once(response_bytes(303, b"", [("Location", "/orders/1")]))
+        self.assertEqual((self.call(proxy)["status"], upstream.hits()), (303, 1))
+
     def test_lost_response_is_reported_as_uncertain(self):
         upstream, proxy = self.setup_pair(CLOSE)
         problem = json.loads(self.call(proxy, attempts=2)["thrown"]["body"])
