@@ -33,7 +33,7 @@ SHORTEST_EVALUATED_MINUTES = 50  # Each third of the time after the warm-up then
 MIB = 1 << 20
 
 # Maps a column of the samples to its title and to the relative increase that counts as growth.
-SERIES = {"rss_mib": ("Resident memory (MiB)", 0.02), "descriptors": ("File descriptors", 0.05),
+SERIES = {"anonymous_mib": ("Anonymous memory (MiB)", 0.02), "descriptors": ("File descriptors", 0.05),
           "store_mib": ("Store size (MiB)", 0.05), "p99_ms": ("p99 of new keys (ms)", 0.25)}
 DATABASE_SETTINGS = ["max_wal_size=256MB", "wal_keep_size=256MB"]
 STORE_SIZE = "SELECT sum(pg_total_relation_size(relid)) FROM pg_stat_user_tables"
@@ -136,7 +136,8 @@ class Soak:
 
     def sample(self):
         self.proxy.admin("/metrics")  # A monitoring system is part of the workload.
-        return {"rss_mib": round(self.proxy.memory_bytes() / MIB, 2), "descriptors": self.proxy.descriptors(),
+        return {"anonymous_mib": round(self.proxy.anonymous_memory_bytes() / MIB, 2),
+                "descriptors": self.proxy.descriptors(),
                 "store_mib": round(int(self.primary.sql("postgres", STORE_SIZE)) / MIB, 2), **self.command("sample")}
 
     def events(self, second, seconds):

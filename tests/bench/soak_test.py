@@ -9,7 +9,7 @@ from harness.scripts import run_script
 
 pytestmark = pytest.mark.full
 
-STEADY = {"rss_mib": 50, "descriptors": 50, "store_mib": 50, "p99_ms": 50, "requests": 1000, "succeeded": 1000,
+STEADY = {"anonymous_mib": 50, "descriptors": 50, "store_mib": 50, "p99_ms": 50, "requests": 1000, "succeeded": 1000,
           "failed_in_fault": 0, "failed": 0, "violations": 0, "events": ""}
 
 
@@ -35,7 +35,7 @@ def test_smoke_run(tmp_path):
 
 
 @pytest.mark.parametrize(("column", "leak_per_hour"),
-                         [("rss_mib", 4), ("descriptors", 10), ("store_mib", 10), ("p99_ms", 120)])
+                         [("anonymous_mib", 4), ("descriptors", 10), ("store_mib", 10), ("p99_ms", 120)])
 def test_sawtooth_passes_unless_it_hides_a_leak(tmp_path, capsys, column, leak_per_hour):
     evaluate(tmp_path, column, sawtooth)
     with pytest.raises(pytest.fail.Exception):
@@ -44,7 +44,7 @@ def test_sawtooth_passes_unless_it_hides_a_leak(tmp_path, capsys, column, leak_p
 
 
 def test_single_step_at_the_failover_passes(tmp_path):
-    evaluate(tmp_path, "rss_mib", lambda minute: 50 if minute < 32 else 60)
+    evaluate(tmp_path, "anonymous_mib", lambda minute: 50 if minute < 32 else 60)
 
 
 @pytest.mark.parametrize("column", ["failed", "violations"])

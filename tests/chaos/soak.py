@@ -44,7 +44,7 @@ def proxy_config(upstream, store, **sections):
 
 
 class ResourceMonitor(threading.Thread):
-    """Samples the memory and file descriptor usage of a proxy every second."""
+    """Samples the anonymous memory and file descriptor usage of a proxy every second."""
 
     def __init__(self, proxy):
         super().__init__(daemon=True)
@@ -53,7 +53,7 @@ class ResourceMonitor(threading.Thread):
 
     def run(self):
         while not self._stopping.wait(1):
-            self.memory.append(self._proxy.memory_bytes())
+            self.memory.append(self._proxy.anonymous_memory_bytes())
             self.descriptors.append(self._proxy.descriptors())
 
     def stop(self):

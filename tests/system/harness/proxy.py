@@ -286,6 +286,10 @@ class Oncegate(HttpEndpoint):
         """Returns the resident set size."""
         return self._memory("VmRSS:")
 
+    def anonymous_memory_bytes(self):
+        """Returns the resident heap and stacks. It excludes mapped files, whose eviction can hide a leak."""
+        return self._memory("RssAnon:")
+
     def memory_peak_bytes(self):
         """Returns the peak resident set size."""
         return self._memory("VmHWM:")
