@@ -130,7 +130,7 @@ jobs:
           docker save "oncegate:$version" | gzip -n >"oncegate-$version-image-${{ matrix.architecture }}.tar.gz"
           echo "version=$version" >>"$GITHUB_OUTPUT"
       # deploy/sbom.sh would omit the packages of the base image.
-      - uses: anchore/sbom-action@v0
+      - uses: anchore/sbom-action@e22c389904149dbc22b58101806040fa8d37a610 # v0.24.0
         with:
           image: oncegate:${{ steps.build.outputs.version }}
           format: cyclonedx-json

@@ -1,4 +1,7 @@
-"""Checks that the shipped configurations of the previous version load."""
+"""Checks that the shipped configurations of each saved version still load.
+
+For a new release, save its files with `git archive` as tests/data/config-VERSION.tar.gz, and add a test.
+"""
 
 import re
 import tarfile
@@ -22,8 +25,14 @@ def errors_of(text):
 
 class ShippedConfigurations(unittest.TestCase):
     def test_every_file_of_0_5_0_loads(self):
-        files = shipped_configurations("0.5.0")
-        self.assertEqual(len(files), 8)
+        self.assert_files_load("0.5.0", count=8)
+
+    def test_every_file_of_1_0_0_loads(self):
+        self.assert_files_load("1.0.0", count=9)
+
+    def assert_files_load(self, version, count):
+        files = shipped_configurations(version)
+        self.assertEqual(len(files), count)
         chart = "deploy/helm/oncegate/values.yaml"
         files[chart] = parse_documents(files[chart])[0]["config"]
         for name, text in files.items():

@@ -155,7 +155,7 @@ class SavedStores(Saving):
             self.save(version, self.fill_store(version))
         suffix = f".{self.backend}.sql.gz"
         versions = sorted(path.name.removesuffix(suffix) for path in STORES.glob("*" + suffix))
-        self.assertTrue(versions)
+        self.assertLessEqual({"0.5.0", "1.0.0"}, set(versions))
         for version in versions:
             with self.subTest(version):
                 observed = self.restore(version)
