@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds and tests the container image without a container engine, using buildah and a base image from debootstrap.
 # The test starts the image with hardened settings and checks that a retry is replayed. It compiles the program
-# twice and takes about half an hour.
+# twice, so it is slow.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh

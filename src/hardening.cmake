@@ -1,5 +1,5 @@
 # The options of the OpenSSF Compiler Options Hardening Guide for C and C++. An option that the toolchain does not support
-# is omitted. deploy/check-hardening.sh checks the result, and tests/bench/README.md reports the cost.
+# is omitted. deploy/check-hardening.sh checks the result.
 include(CheckCompilerFlag)
 
 foreach(option
