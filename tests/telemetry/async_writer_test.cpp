@@ -34,10 +34,11 @@ class Pipe {
     Pipe& operator=(const Pipe&) = delete;
 
     LogSink output() const { return LogSink(ends_[1]); }
-    std::string read_all() const {
+    /// Reads until the write end is closed or, if `last_line` is not empty, until that line has arrived.
+    std::string read_all(std::string_view last_line = {}) const {
         std::string all;
         char buffer[65536];
-        for (ssize_t bytes = 1; bytes > 0;) {
+        for (ssize_t bytes = 1; bytes > 0 && (last_line.empty() || !all.ends_with(last_line));) {
             bytes = ::read(ends_[0], buffer, sizeof buffer);
             if (bytes > 0) all.append(buffer, static_cast<std::size_t>(bytes));
         }
@@ -95,13 +96,12 @@ TEST_CASE("a critical log line is not dropped when the queue is full") {
     Pipe pipe;
     auto writer = std::make_unique<AsyncWriter>(pipe.output());
     for (int i = 0; i < 9'000; ++i) writer->write(line(i), AsyncWriter::Priority::immediate);
-    CHECK(writer->dropped() > 0);
+    const auto dropped = writer->dropped().load();
+    CHECK(dropped > 0);
     writer->write(line(100'000), AsyncWriter::Priority::critical);
-    const std::jthread closer([&] {
-        writer.reset();
-        pipe.close_write_end();
-    });
-    const bool found = pipe.read_all().find(line(100'000)) != std::string::npos;
+    REQUIRE(writer->dropped() == dropped);
+    // The writer stays open, because its destructor waits for the reader only for a limited time.
+    const bool found = pipe.read_all(line(100'000)).ends_with(line(100'000));
     CHECK(found);
 }
 
