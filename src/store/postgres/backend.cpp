@@ -218,7 +218,8 @@ class PgBackend final : public Backend, private QueryRunner {
         std::vector<PgTransaction> transactions;
         transactions.push_back(std::move(transaction));
         for (unsigned tries = 0;; ++tries) {
-            const auto connected = co_await ensure_connected(deadline);
+            // Little time may remain, so a timeout would not show that the server has failed.
+            const auto connected = co_await ensure_connected(deadline, OnOtherServer::fail);
             if (!connected) co_return connected.error();
             auto replies = co_await exchange(transactions, deadline, on_timeout);
             if (replies.connection_error) co_return *replies.connection_error;
@@ -273,6 +274,8 @@ class PgBackend final : public Backend, private QueryRunner {
             limit = std::min(deadline, now + first_reconnect_timeout * (1 << std::min(failures_ - 1, 8U)));
         if (is_direct_) co_return co_await connect_directly(limit, deadline);
         const auto servers = setup_->address.servers();
+        // With the shorter limit, a primary that is only slow would be replaced by another host.
+        if (servers->size() > 1 && setup_->is_server_primary) limit = deadline;
         auto connected = co_await PgConnection::connect(resolver_, *servers, setup_->server, setup_->schema, limit,
                                                         setup_->is_server_primary);
         if (!connected) {

@@ -14,7 +14,7 @@ from harness.open_transaction import open_transaction
 from harness.postgres import NO_FSYNC, Postgres
 from harness.time_limits import assert_time_limit
 from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = pytest.mark.early
 
@@ -199,8 +199,16 @@ class Failover(StandbyCase):
 
 
 class ConnectionLimit(StandbyCase):
+    """The promoted standby is writable, but the primary is only at its connection limit."""
+
     def test_refused_reconnection_does_not_cause_a_failover(self):
-        """The promoted standby is writable, but the primary is only at its connection limit."""
+        self.assert_no_failover(refusal_seconds=0)
+
+    def test_slow_refusal_does_not_cause_a_failover(self):
+        """An overloaded or distant server refuses slowly, but well within `store.timeout`."""
+        self.assert_no_failover(refusal_seconds=1)
+
+    def assert_no_failover(self, refusal_seconds):
         self.set_primary("synchronous_standby_names", "")
         self.primary.sql("postgres", "CREATE ROLE app LOGIN")
         self.primary.sql("postgres", f"ALTER DATABASE {self._name} OWNER TO app")
@@ -211,13 +219,17 @@ class ConnectionLimit(StandbyCase):
         self.standby.promote()
         self.assertEqual(proxy.post("k", BODY).status, 201)
         self.primary.sql("postgres", "ALTER ROLE app CONNECTION LIMIT 0")
+        self.set_primary("pre_auth_delay", refusal_seconds)
         self.primary.sql("postgres",
                          "SELECT pg_terminate_backend(min(pid), 5000) FROM pg_stat_activity WHERE usename = 'app'")
-        proxy.keys("list")
-        wait_until(lambda: "too many connections" in self.primary.log_text(), "a connection is refused")
-        proxy.keys("list")
-        proxy.post("k", BODY)
-        self.assertEqual(upstream.hits(), 1)
+
+        def retry_and_count_refusals():
+            proxy.keys("list")
+            proxy.post("k", BODY)
+            self.assertEqual(upstream.hits(), 1)
+            return self.primary.log_text().count("too many connections")
+
+        wait_until(lambda: retry_and_count_refusals() >= 4, "several reconnections are refused", 3 * DEFAULT_TIMEOUT)
 
 
 class UnconfirmedCommits(StandbyCase):

@@ -322,6 +322,7 @@ Task<StoreResult<PgConnection>> PgConnection::connect(net::Resolver& resolver, c
         errors.kind = error.kind;
         errors.detail.append(errors.detail.empty() ? "" : "; ").append(error.detail);
     };
+    const auto is_full = [](const StoreError& error) { return error.detail.find(":  53300") != std::string::npos; };
     for (std::size_t position = 0; position < order.size(); ++position) {
         const auto server_deadline = end_of_part(deadline, order.size() - position);
         const auto targets = co_await resolve(resolver, servers[order[position]], server_deadline);
@@ -330,15 +331,15 @@ Task<StoreResult<PgConnection>> PgConnection::connect(net::Resolver& resolver, c
             const auto address_deadline = end_of_part(server_deadline, targets->size() - index);
             auto connected = co_await connect_one((*targets)[index], schema, address_deadline);
             // Another host may be a former primary, so one terminated session is no reason to leave the current one.
-            if (!connected && position == 0 && order.size() > 1 && connected.error().kind != StoreError::Kind::timeout)
+            if (!connected && position == 0 && order.size() > 1 &&
+                connected.error().kind != StoreError::Kind::timeout && !is_full(connected.error()))
                 connected = co_await connect_one((*targets)[index], schema, address_deadline);
             if (connected) {
                 connected->server_ = order[position];
                 co_return connected;
             }
             add_error(connected.error());
-            const bool is_full = connected.error().detail.find(":  53300") != std::string::npos;
-            if (is_full && position == 0 && is_first_primary) co_return errors;
+            if (is_full(connected.error()) && position == 0 && is_first_primary) co_return errors;
         }
     }
     co_return errors;
