@@ -150,14 +150,19 @@ struct LockEntity {
 
 /// Raises the stored sort key of an entity, so that LockEntity rejects older messages for the duration of `retention`.
 /// The lock holder runs this command before it sends a message, so that a crash cannot lose the sort key of a message
-/// that was processed. Returns the previous sort key, which is empty if there was none or it has expired.
+/// that was processed. The command has no effect if the stored sort key is higher.
 struct AdvanceSequence {
     RecordId entity{};
     std::string sequence;
     milliseconds retention{86'400'000};
-    /// If the stored sort key has this value, it is replaced even by a lower one. This undoes an earlier command.
-    std::string replaces{};
-    using Output = std::string;
+    /// If not zero, the command undoes the write with this version: it stores even a lower sort key, but only if the
+    /// entity has not been locked or advanced since. The sort key cannot identify that write, because an undo can
+    /// commit after its connection has failed, when a retry has already stored the same key again.
+    std::int64_t undoes_version = 0;
+    struct Output {
+        std::string previous;      ///< The previous sort key. Empty if there was none or it has expired.
+        std::int64_t version = 0;  ///< Identifies this write. Zero if the command had no effect.
+    };
     static constexpr std::string_view name = "advance_sequence";
 };
 

@@ -39,7 +39,7 @@ inline constexpr bool is_batched_call =
 using CallResult =
     std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>, std::optional<std::string>,
                  std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
-                 std::vector<DeliveryStatus>, LockEntity::Status, ListRecords::Page, std::string, Reaped,
+                 std::vector<DeliveryStatus>, LockEntity::Status, ListRecords::Page, AdvanceSequence::Output, Reaped,
                  std::optional<RecordCounts>, ListRoutes::Output, std::monostate>;
 
 // Every keyed request moves these variants, so a rare call must not enlarge them.

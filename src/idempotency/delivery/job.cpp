@@ -230,9 +230,9 @@ Task<bool> DeliveryJob::mark_sending() {
         const auto sort_key =
             core::arrival_sort_key(message_.request->sequence, follows_dead_letter_ ? token_.created_ms : 0);
         const store::AdvanceSequence advance{entity(), sort_key, policy_.ttl};
-        const auto previous = co_await call_store(request_, engine_.store, advance);
-        if (!previous) co_return false;
-        previous_sequence_ = store::AdvanceSequence{advance.entity, *previous, policy_.ttl, advance.sequence};
+        const auto advanced = co_await call_store(request_, engine_.store, advance);
+        if (!advanced) co_return false;
+        previous_sequence_ = store::AdvanceSequence{advance.entity, advanced->previous, policy_.ttl, advanced->version};
         message_.attempt.require_continuous_lease();
     }
     if (!core::sends_once(policy_, message_.attempt.fingerprint())) co_return true;

@@ -132,13 +132,15 @@ class PgCommand {
     }
 
     Reply run(const AdvanceSequence& command) {
-        auto transaction = make_transaction(
-            make_query(Sql::get_entity_lock, command.entity),
-            make_query(Sql::advance_sequence, command.entity, command.sequence, command.retention, command.replaces));
+        auto transaction = make_transaction(make_query(Sql::get_entity_lock, command.entity),
+                                            make_query(Sql::advance_sequence, command.entity, command.sequence,
+                                                       command.retention, command.undoes_version));
         const auto results = co_await database_.execute(std::move(transaction));
         if (!results) co_return results.error();
-        const auto& previous = results->front();
-        co_return std::string(row_count(previous) > 0 ? PgRow(previous).bytes() : "");
+        AdvanceSequence::Output output;
+        if (row_count(results->front()) > 0) output.previous = PgRow(results->front()).bytes();
+        if (row_count(results->back()) > 0) output.version = PgRow(results->back()).integer();
+        co_return output;
     }
 
     Reply run(const ListRoutes&) { return convert(database_.query(Sql::list_routes), all_rows<read_stored_route>); }

@@ -44,6 +44,7 @@ struct EntityLock {
     std::string sequence;
     RecordId holder{};
     bool is_held = false;
+    std::int64_t expires_ms = 0;
 };
 
 template <class T>
@@ -234,17 +235,20 @@ class SqliteCall {
             return is_waiting ? LockEntity::Status::deadlock : LockEntity::Status::busy;
         if (lock->sequence > call.sequence) return LockEntity::Status::superseded;
         const auto written = db_.execute(SqliteSql::put_entity_lock, call.entity, Blob{lock->sequence}, call.id,
-                                         now_ms_ + call.retention.count());
+                                         next_expiry(*lock, call.retention));
         return written ? CallResult(LockEntity::Status::acquired) : written.error();
     }
 
     CallResult run(const AdvanceSequence& call) {
         const auto lock = find_lock(call.entity);
         if (!lock) return lock.error();
-        const auto& next = lock->sequence == call.replaces ? call.sequence : std::max(lock->sequence, call.sequence);
-        const auto written = db_.execute(SqliteSql::put_entity_lock, call.entity, Blob{next}, lock->holder,
-                                         now_ms_ + call.retention.count());
-        return written ? CallResult(lock->sequence) : written.error();
+        const bool applies =
+            call.undoes_version == 0 ? lock->sequence <= call.sequence : lock->expires_ms == call.undoes_version;
+        if (!applies) return AdvanceSequence::Output{lock->sequence};
+        const auto version = next_expiry(*lock, call.retention);
+        const auto written =
+            db_.execute(SqliteSql::put_entity_lock, call.entity, Blob{call.sequence}, lock->holder, version);
+        return written ? CallResult(AdvanceSequence::Output{lock->sequence, version}) : written.error();
     }
 
     CallResult run(const ListRecords& call) {
@@ -352,10 +356,17 @@ class SqliteCall {
 
     /// Returns the lock of an entity, which is free and has no sort key if the entity has no row.
     StoreResult<EntityLock> find_lock(const RecordId& entity) {
-        const auto read = [](RowReader& row) { return EntityLock{row.text(), row.full_id(), row.boolean()}; };
+        const auto read = [](RowReader& row) {
+            return EntityLock{row.text(), row.full_id(), row.boolean(), row.integer()};
+        };
         const auto lock = db_.query_one(SqliteSql::get_entity_lock, read, now_ms_, entity);
         if (!lock) return lock.error();
         return lock->value_or(EntityLock());
+    }
+
+    /// Returns the expiry time for a write to `lock`. Every write increases it, so it serves as the version of the row.
+    std::int64_t next_expiry(const EntityLock& lock, milliseconds retention) const {
+        return std::max(lock.expires_ms + 1, now_ms_ + retention.count());
     }
 
     /// Passes the rows after the call's cursor to `visit`, as SqliteConnection::query_while does. The cursor holds the

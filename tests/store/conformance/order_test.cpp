@@ -30,7 +30,7 @@ class Message {
         return client_.execute(LockEntity{target, sequence_, claim.id, 24h});
     }
     std::string advance_sequence(store::milliseconds retention = 24h) {
-        return client_.execute(AdvanceSequence{entity, sequence_, retention});
+        return client_.execute(AdvanceSequence{entity, sequence_, retention}).previous;
     }
     void complete() {
         REQUIRE(write_status(client_.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
@@ -206,15 +206,30 @@ TEST_CASE("an expired sequence value is replaced by a lower one") {
     CHECK(Message(client, 3, "2").lock_entity() == LockStatus::acquired);
 }
 
-TEST_CASE("a sequence value is restored only if it has not changed since it was advanced") {
+TEST_CASE("a sequence value is restored only if no later delivery has begun") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    CHECK(client.execute(AdvanceSequence{entity, "1"}).empty());
-    CHECK(client.execute(AdvanceSequence{entity, "5"}) == "1");
-    CHECK(client.execute(AdvanceSequence{entity, "1", 24h, "4"}) == "5");
-    CHECK(client.execute(AdvanceSequence{entity, "1", 24h, "5"}) == "5");
-    CHECK(client.execute(AdvanceSequence{entity, "", 24h, "1"}) == "1");
-    CHECK(Message(client, 1, "0").lock_entity() == LockStatus::acquired);
+    CHECK(client.execute(AdvanceSequence{entity, "1"}).previous.empty());
+    const auto advanced = client.execute(AdvanceSequence{entity, "5"});
+    CHECK(advanced.previous == "1");
+
+    std::string expected = "1";
+    SECTION("nothing else is written") {}
+    SECTION("a delayed write has a lower value") { client.execute(AdvanceSequence{entity, "3"}); }
+    SECTION("another message stores a higher value") {
+        expected = "6";
+        client.execute(AdvanceSequence{entity, expected});
+    }
+    SECTION("a retry stores the same value") {
+        expected = "5";
+        client.execute(AdvanceSequence{entity, expected});
+    }
+    SECTION("another message acquires the lock") {
+        expected = "5";
+        REQUIRE(Message(client, 1, "5").lock_entity() == LockStatus::acquired);
+    }
+    client.execute(AdvanceSequence{entity, advanced.previous, 24h, advanced.version});
+    CHECK(client.execute(AdvanceSequence{entity, ""}).previous == expected);
 }
 
 TEST_CASE("exactly one of many concurrent messages acquires the entity lock") {

@@ -63,7 +63,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::get_entity_lock, {"bytea"}},
     {Sql::find_running_holders, {"bytea[]"}},
     {Sql::lock_entity, {"bytea, bytea, bytea, int8, int8"}},
-    {Sql::advance_sequence, {"bytea, bytea, int8, bytea"}},
+    {Sql::advance_sequence, {"bytea, bytea, int8, int8"}},
 
     {Sql::become_leader, {"text"}},
     {Sql::find_expired_records, {"int8, int8, bytea[], int8", {"records_by_expiry"}}},
