@@ -64,6 +64,9 @@ class Load(Case):
         result = self._generate(seconds, round_index)
         cpu_used = {column: cpu_seconds(pid) - before[column] for column, pid in pids.items()}
         cpu_used["harness"] += children_cpu_seconds() - before_wrk
+        if not result["requests"] and not result["failed"] and seconds < TIMEOUT_SECONDS:
+            # On a busy machine, a short round can end before its first response. The next round needs other keys.
+            return Load.measure(self, 2 * seconds, f"{round_index}r")
         if result["failed"] or not result["requests"] or not self.allows_rejections(result["refused"]):
             raise SystemExit(f"{self.name}: of {result['requests']} requests, {result['failed']} failed and "
                              f"{result['refused']} were rejected")
