@@ -34,7 +34,8 @@ CONCURRENT_RUNS = 3  # A run is mostly idle.
 
 
 def violated_rules(events):
-    return {violation.rule for violation in run.rules.find_violations(events)}
+    """Returns a dict that maps the name of each violated rule to one of its violations."""
+    return {violation.rule: violation for violation in run.rules.find_violations(events)}
 
 
 def run_and_check(fault, mode, seconds, until=None):
@@ -64,7 +65,7 @@ class Faults(unittest.TestCase):
         cls.detected.update((fault, is_detected(fault)) for fault in serial)
 
     def test_no_violation_without_a_bug(self):
-        self.assertEqual(run_and_check(None, "upstream", 1.5), set())
+        self.assertFalse(run_and_check(None, "upstream", 1.5))
 
 
 def make_test(fault, rule):
