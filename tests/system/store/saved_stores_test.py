@@ -88,6 +88,11 @@ class Saving:
     def record(self, key):
         return self.single_record(self.gate, label=f"name={key}")
 
+    def wait_for_state(self, key, state):
+        """Waits until the key's only record has `state`. A listing can omit a record while its state changes."""
+        wait_until(lambda: [record["state"] for record in self.records(self.gate, label=f"name={key}")] == [state],
+                   f"{key} is {state}", pause_seconds=0.1)
+
     def write_finished_records(self):
         self.write(CREATED, "/brief", "tombstone")
         for key, response in RESPONSES.items():
@@ -117,7 +122,7 @@ class Saving:
 
     def write_events(self):
         self.write(CREATED, "/ordered", "delivered", event("a", 5))
-        wait_until(lambda: self.record("delivered")["state"] == "completed", "the event is delivered")
+        self.wait_for_state("delivered", "completed")
         self.enqueue("/queue", "queued", b"message")
         self.enqueue("/ordered", "first", event("b", 1))
         self.enqueue("/ordered", "second", event("b", 1), reason="waiting")
@@ -251,21 +256,18 @@ class SavedStores(Saving):
         def received(target):
             return [(request.key, request.body) for request in self.app.requests if request.target == target]
 
-        def wait_for_completion(*keys):
-            wait_until(lambda: all(self.record(key)["state"] == "completed" for key in keys), f"{keys} are completed",
-                       pause_seconds=0.1)
-
         self.assertIsNone(self.gate.stop())
         self.set_time(3 * 3600)
         self.gate.restart()
         self.assertEqual(send(self.gate, "/ordered", "outdated", event("a", 4)).status, 202)
-        wait_for_completion("queued", "encrypted-event", "first", "second")
-        wait_until(lambda: self.record("outdated")["state"] == "not_replayable", "the outdated event is dropped")
+        for key in ("queued", "encrypted-event", "first", "second"):
+            self.wait_for_state(key, "completed")
+        self.wait_for_state("outdated", "not_replayable")
         self.assertCountEqual(received("/queue"), [("queued", b"message"), ("encrypted-event", b"secret")])
         self.assertEqual(received("/ordered"), [("first", event("b", 1)), ("second", event("b", 1))])
         self.assertEqual(received("/dead"), [])
         self.assertEqual(self.change(self.gate, self.record("dead"), "redeliver").status, 200)
-        wait_for_completion("dead")
+        self.wait_for_state("dead", "completed")
         self.assertEqual(received("/dead"), [("dead", b"dead letter")])
 
     def check_operation_ids(self, saved, derived):
