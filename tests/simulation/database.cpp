@@ -6,6 +6,7 @@
 #include "async/event.hpp"
 #include "core/key/fingerprint.hpp"
 #include "simulation/examples/driver.hpp"
+#include "simulation/faults.hpp"
 #include "simulation/world.hpp"
 #include "store/sqlite/session.hpp"
 #include "support/store/sqlite_session.hpp"
@@ -34,10 +35,29 @@ const core::RecordId* changed_record(const Call& call) {
     }
 }
 
+template <class Call>
+typename Call::Output execute(Call call) {
+    store::Batch batch;
+    batch.emplace_back(std::move(call));
+    return std::get<typename Call::Output>(test::apply_batch(session(), batch, store_time_ms()).front());
+}
+
+bool is_undo(const store::Call& call) {
+    const auto* advance = std::get_if<store::AdvanceSequence>(&call);
+    return advance != nullptr && advance->undoes_version != 0;
+}
+
+/// Applies `undo` whatever the version of its row. This deliberate bug has no production function to wrap.
+void force_undo(store::AdvanceSequence undo) {
+    undo.undoes_version = execute(store::AdvanceSequence{undo.entity, "\xff", undo.retention}).version;
+    execute(std::move(undo));
+}
+
 Results commit(Instance& instance, const store::Batch& batch, bool is_uncertain) {
     auto results = test::apply_batch(session(), batch, store_time_ms());
     for (std::size_t index = 0; index < batch.size(); ++index) {
         const auto& call = batch[index];
+        if (active_fault == "undo-ignores-version" && is_undo(call)) force_undo(std::get<store::AdvanceSequence>(call));
         if (const auto* error = std::get_if<store::StoreError>(&results[index]))
             fail_run(all_keys, fmt::format("SQLite failed in {}: {}", store::call_name(call), error->detail));
         if (const auto* reaped = std::get_if<store::Reaped>(&results[index]); reaped && reaped->records > 0) {
@@ -115,6 +135,9 @@ Transfer plan_transfer(Instance& instance, const store::Batch& batch) {
     if (now() < instance.store_down_until) {
         transfer.commit_after.reset();
         transfer.error = store::not_applied(unreachable, "connection refused");
+    } else if (example::state().undo_delay && std::ranges::any_of(batch, is_undo)) {
+        transfer.commit_after = std::exchange(example::state().undo_delay, std::nullopt);
+        transfer.error = store::maybe_applied(unreachable, "connection lost");
     } else if (world().injects(scenario.store_error_rate) ||
                (has_rare_call(instance, batch) && world().injects(scenario.rare_call_error_rate)) ||
                (has_chunk(batch) && world().injects(scenario.chunk_error_rate))) {
@@ -203,13 +226,6 @@ class SimulatedDatabase final : public store::Database {
     Instance& instance_;
 };
 
-template <class Call>
-typename Call::Output read(Call call) {
-    store::Batch batch;
-    batch.emplace_back(std::move(call));
-    return std::get<typename Call::Output>(test::apply_batch(session(), batch, store_time_ms()).front());
-}
-
 }  // namespace
 
 std::string Snapshot::text() const {
@@ -228,14 +244,14 @@ bool Snapshot::lacks_fingerprint() const {
 
 Snapshot read_store(const core::RecordId& id) {
     Snapshot snapshot;
-    snapshot.record = read(store::Lookup{id});
+    snapshot.record = execute(store::Lookup{id});
     if (!snapshot.record || !world().scenario.stores_requests()) return snapshot;
-    if (const auto status = read(store::FindRequest{id}))
+    if (const auto status = execute(store::FindRequest{id}))
         snapshot.request = status->dead_lettered ? Snapshot::Request::dead_letter : Snapshot::Request::queued;
     return snapshot;
 }
 
-bool has_stored_routes() { return !read(store::ListRoutes()).empty(); }
+bool has_stored_routes() { return !execute(store::ListRoutes()).empty(); }
 
 std::unique_ptr<store::Database> connect_to_store(Instance& instance) {
     return std::make_unique<SimulatedDatabase>(instance);

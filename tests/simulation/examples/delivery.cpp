@@ -129,6 +129,18 @@ void ordering() {
     wait(100ms);
     check(is_delivered(event("1")));
 
+    // The undo for a refused attempt must not erase the sequence value that a later attempt has stored.
+    ++entity;
+    new_key({{429}});
+    state().undo_delay = 10s;
+    send(event("2"), "202");
+    wait(9s);
+    check_received(2);
+    check(!state().undo_delay);
+    wait(2s);
+    is_delivered(event("1"));
+    check_received(0);
+
     // A message with an equal value waits for the retry of the earlier one, and follows it at once.
     ++entity;
     new_key({{429}});

@@ -71,6 +71,8 @@ struct State {
     std::deque<Answer> answers;           ///< The upstream's next responses. It then uses the default Answer.
     std::vector<Message> received;        ///< The upstream's requests since the last new_key().
     std::deque<ClaimFault> claim_faults;  ///< Each of the next claims removes one.
+    /// If set, the next undo of a sequence value loses its connection, and commits after this time.
+    std::optional<Time> undo_delay;
     std::string log;
 };
 State& state();
