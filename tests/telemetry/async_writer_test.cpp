@@ -3,9 +3,12 @@
 #include "telemetry/async_writer.hpp"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <csignal>
+#include <cstdint>
 #include <memory>
 #include <utility>
 
@@ -34,13 +37,18 @@ class Pipe {
     Pipe& operator=(const Pipe&) = delete;
 
     LogSink output() const { return LogSink(ends_[1]); }
-    /// Reads until the write end is closed or, if `last_line` is not empty, until that line has arrived.
-    std::string read_all(std::string_view last_line = {}) const {
+    /// Reads until the write end is closed or at least `lines` lines have arrived. The test fails if the pipe stays
+    /// empty for 30 seconds.
+    std::string read(std::ptrdiff_t lines = PTRDIFF_MAX) const {
         std::string all;
         char buffer[65536];
-        for (ssize_t bytes = 1; bytes > 0 && (last_line.empty() || !all.ends_with(last_line));) {
-            bytes = ::read(ends_[0], buffer, sizeof buffer);
-            if (bytes > 0) all.append(buffer, static_cast<std::size_t>(bytes));
+        pollfd readable{ends_[0], POLLIN, 0};
+        while (lines > 0) {
+            REQUIRE(::poll(&readable, 1, 30'000) == 1);
+            const auto bytes = ::read(ends_[0], buffer, sizeof buffer);
+            if (bytes <= 0) break;
+            all.append(buffer, static_cast<std::size_t>(bytes));
+            lines -= std::count(buffer, buffer + bytes, '\n');
         }
         return all;
     }
@@ -62,12 +70,11 @@ TEST_CASE("a stalled reader does not block writes and receives complete lines wh
     for (int i = 0; i < lines; ++i) writer->write(line(i));
     const auto dropped = writer->dropped().load();
     CHECK(dropped > 0);
-    std::thread closer([&] {
-        writer.reset();
-        pipe.close_write_end();
-    });
-    const auto text = pipe.read_all();
-    closer.join();
+    // The test reads first, because the writer's destructor waits for the reader only for a limited time.
+    auto text = pipe.read(lines - static_cast<int>(dropped));
+    writer.reset();
+    pipe.close_write_end();
+    text += pipe.read();
     std::size_t offset = 0;
     std::size_t received = 0;
     for (int i = 0; i < lines && offset < text.size(); ++i) {
@@ -80,6 +87,13 @@ TEST_CASE("a stalled reader does not block writes and receives complete lines wh
     CHECK(received + dropped == lines);
 }
 
+TEST_CASE("the writer's destructor writes the queued lines") {
+    Pipe pipe;
+    AsyncWriter(pipe.output()).write(line(0));
+    pipe.close_write_end();
+    CHECK(pipe.read() == line(0));
+}
+
 TEST_CASE("the writer's destructor returns even if the reader never resumes") {
     Pipe pipe;
     {
@@ -87,7 +101,7 @@ TEST_CASE("the writer's destructor returns even if the reader never resumes") {
         for (int i = 0; i < 200; ++i) writer.write(line(i));
     }
     pipe.close_write_end();
-    const auto text = pipe.read_all();
+    const auto text = pipe.read();
     CHECK(text.starts_with(line(0)));
     CHECK(text.size() < 200 * line(0).size());
 }
@@ -101,7 +115,7 @@ TEST_CASE("a critical log line is not dropped when the queue is full") {
     writer->write(line(100'000), AsyncWriter::Priority::critical);
     REQUIRE(writer->dropped() == dropped);
     // The writer stays open, because its destructor waits for the reader only for a limited time.
-    const bool found = pipe.read_all(line(100'000)).ends_with(line(100'000));
+    const bool found = pipe.read(9'001 - static_cast<int>(dropped)).ends_with(line(100'000));
     CHECK(found);
 }
 
