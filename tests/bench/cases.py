@@ -53,6 +53,9 @@ class Load(Case):
     If `store` is given, the CPU time of that PostgreSQL or Redis server is also measured.
     """
 
+    # Only a smoke run may repeat a round without responses. In a benchmark, that would hide a stall.
+    repeats_empty_rounds = False
+
     def __init__(self, name, proxy, script, connections, upstream, store=None):
         super().__init__(name)
         self.proxy, self.store, self._upstream = proxy, store, upstream
@@ -64,7 +67,7 @@ class Load(Case):
         result = self._generate(seconds, round_index)
         cpu_used = {column: cpu_seconds(pid) - before[column] for column, pid in pids.items()}
         cpu_used["harness"] += children_cpu_seconds() - before_wrk
-        if not result["requests"] and not result["failed"] and seconds < TIMEOUT_SECONDS:
+        if self.repeats_empty_rounds and not result["requests"] and not result["failed"] and seconds < TIMEOUT_SECONDS:
             # On a busy machine, a short round can end before its first response. The next round needs other keys.
             return Load.measure(self, 2 * seconds, f"{round_index}r")
         if result["failed"] or not result["requests"] or not self.allows_rejections(result["refused"]):

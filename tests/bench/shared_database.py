@@ -447,6 +447,7 @@ def main():
     options = parser.parse_args()
     if options.smoke:
         options.minutes, options.seconds, options.rounds = 1 / 60, 1, 1
+        Load.repeats_empty_rounds = True
     if {"latency", "throughput", "saturation"} & set(options.only) and not redis_peer.is_installed():
         parser.error(f"the comparison with the peer requires the packages {redis_peer.PACKAGES}")
     for name in options.only:
