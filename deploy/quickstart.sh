@@ -48,7 +48,7 @@ build() {
         say "Configuring the release build"
         cmake --preset release
     fi
-    say "Building Oncegate (the first build takes a few minutes)"
+    say "Building Oncegate (the first build can take more than ten minutes)"
     cmake --build build/release --target oncegate -j "$(build_jobs)"
 }
 

@@ -13,7 +13,7 @@ if [ -n "${ONCEGATE_BIN-}" ]; then
     install_missing "${packages[@]}"
 else
     install_build_packages "${packages[@]}"
-    say "Building Oncegate (the first build takes a few minutes)"
+    say "Building Oncegate (the first build can take more than ten minutes)"
     if [ ! -f build/release/build.ninja ]; then cmake --preset release; fi
     cmake --build build/release --target oncegate -j "$(build_jobs)"
     export ONCEGATE_BIN=$PWD/build/release/src/oncegate
