@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "core/key/key.hpp"
+#include "http/target.hpp"
 
 namespace oncegate::proxy {
 
