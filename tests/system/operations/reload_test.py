@@ -96,7 +96,7 @@ class Reload(SystemCase):
     def test_allocation_failure_keeps_running_configuration(self):
         config = self.config(self.upstream())
         proxy = self.proxy(config)
-        proxy.limit_address_space(256 * 2**20)
+        proxy.limit_address_space(64 * 2**20)  # An unoptimized build needs many seconds to fill a larger limit.
         proxy.reload({**config, "admin": {"token_file": "/dev/zero"}}, expect="failure")
         self.assertIn("bad_alloc", proxy.stderr_text())
         proxy.reload(config)
