@@ -22,12 +22,17 @@ bool may_be_stale(const Attempt& attempt) {
     return attempt.is_superseded || !record || record->state == core::State::tombstone || attempt.record->removed;
 }
 
+/// A pause can make the instance time out before it has read a refusal. The outcome is then unknown to it.
+bool has_known_refusal(const Attempt& attempt) {
+    return attempt.is_refused && attempt.instance->paused_until() < attempt.claimed + world().scenario.response_timeout;
+}
+
 bool warning_has_cause(const Instance& instance, std::string_view line) {
     const auto& scenario = world().scenario;
     const auto says = [line](std::string_view text) { return base::contains(line, text); };
     const auto any_attempt = [&](const auto& matches) { return count_attempts(instance, matches) > 0; };
     if (says("no longer owns"))
-        return any_attempt([](const Attempt& attempt) { return !attempt.is_refused && may_be_stale(attempt); });
+        return any_attempt([](const Attempt& attempt) { return !has_known_refusal(attempt) && may_be_stale(attempt); });
     if (says("was not released because"))
         return any_attempt([](const Attempt& attempt) { return attempt.status == 503 || attempt.status == 529; });
     if (says("arrived after the timeout") || says("request was not sent"))
