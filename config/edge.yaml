@@ -80,6 +80,9 @@ routes:
     upstream: hooks
     idempotency:
       preset: webhook
+      # Only senders that follow Standard Webhooks send this header. Give every other sender its own route with the
+      # location of its event ID, such as json:/id. An event without an ID is forwarded each time, with a warning.
+      key: { from: header:webhook-id }
       # Two senders may use the same message ID, so the scope includes the path, which identifies the sender.
       scope: [route, path]
       # A copy of an event with another query may be meant for another endpoint, so it is rejected, not acknowledged.

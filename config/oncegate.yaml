@@ -65,7 +65,7 @@ store:
 upstreams:                                     # required; at least one
   payments:
     servers: [http://127.0.0.1:9000]           # also https://HOST[:PORT], h2c://HOST[:PORT] or unix:/run/app.sock
-    # protocol: http1                          # http1 | http2 | auto (negotiated; the default for https://)
+    # protocol: http1                          # http1 | http2 | auto (HTTP/2 if an https:// server offers it)
     max_keyed_streams: 16                      # concurrent keyed requests per connection with protocol: http2
     throttle: false                            # experimental; true limits new keys while outcomes are unknown
     handoff: auto                              # how keyed requests are sent: auto | confirm | fresh | reuse
@@ -83,7 +83,7 @@ upstreams:                                     # required; at least one
 
 policies:                                      # named policies that routes can share; these two are examples
   money: { ttl: 72h }
-  partner-webhooks: { preset: webhook }
+  partner-webhooks: { preset: webhook, key: { from: header:webhook-id } }
 
 routes:                                        # required; the first matching route is used
   - name: create-payment                       # required; used in logs and metrics
@@ -170,7 +170,7 @@ routes:                                        # required; the first matching ro
       unknown_outcome: hold
       # With `unknown_outcome: ask`, Oncegate requests the `get` URL to find out whether the request was executed.
       # A route must accept that GET, as `everything-else` does, and the lookup must check who asks.
-      # ask: { get: "/payments/by-key/{key}", not_done: 404, not_done_after: 60s }
+      # ask: { get: "/payments/by-key/{key}", post: /v1/payments, not_done: 404, not_done_after: 60s }
       # A lookup by label is { get: "/orders?order_id={order}", result: /results/*/order_id, post: /checkout }.
       # It never releases a key, unless you add release_if_empty: true, so that an empty list means "not executed".
       record:

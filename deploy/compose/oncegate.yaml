@@ -11,6 +11,7 @@ admin:
 
 store:
   url_file: ${ONCEGATE_STORE_URL_FILE:-/run/secrets/store/url}
+  schema: oncegate  # Give each application its own schema.
 
 upstreams:
   demo:

@@ -22,9 +22,25 @@
 namespace oncegate::cli {
 namespace {
 
+std::chrono::milliseconds check_timeout(const config::Store& settings) {
+    return std::min<std::chrono::milliseconds>(settings.timeout, std::chrono::seconds(5));
+}
+
+/// Connects to a PostgreSQL store and prints the warnings about its server.
+std::optional<store::AccessError> check_database(const std::string& file, const config::Store& settings) {
+    try {
+        const auto database = store::open_database({settings.url, settings.schema, check_timeout(settings)});
+        if (auto error = database->find_access_error()) return error;
+        for (const auto& warning : database->warnings()) std::cerr << file << ": warning: " << warning << '\n';
+        return std::nullopt;
+    } catch (const std::invalid_argument& error) {
+        return store::AccessError{store::AccessError::Kind::refused, error.what()};
+    }
+}
+
 /// Prints how the routes differ from those in the store. Returns false if an instance would refuse the change.
 bool check_stored_routes(const std::string& file, const config::Config& next, telemetry::Metrics& metrics) {
-    const auto verdict = server::preview_routes(next, metrics);
+    const auto verdict = server::preview_routes(next, check_timeout(next.store), metrics);
     if (!verdict) {
         std::cout << file << ": notice: " << verdict.error().message << '\n';
         return true;
@@ -32,6 +48,19 @@ bool check_stored_routes(const std::string& file, const config::Config& next, te
     for (const auto& warning : verdict->warnings) std::cerr << file << ": warning: " << warning << '\n';
     if (!verdict->refusal.empty()) std::cerr << file << ": " << verdict->refusal << '\n';
     return verdict->refusal.empty();
+}
+
+/// Returns false if the store shows that the configuration is wrong. A store that cannot be inspected causes only a
+/// notice, because the command also runs on machines that have neither the database nor its password.
+bool check_store(const std::string& file, const config::Config& next, telemetry::Metrics& metrics) {
+    const auto error = store::is_postgres(next.store.url) ? check_database(file, next.store) : std::nullopt;
+    if (!error) return check_stored_routes(file, next, metrics);
+    if (error->kind == store::AccessError::Kind::refused) {
+        std::cerr << file << ": store: " << error->message << '\n';
+        return false;
+    }
+    std::cout << file << ": notice: cannot compare the routes with those in the store: " << error->message << '\n';
+    return true;
 }
 
 }  // namespace
@@ -59,7 +88,7 @@ int run_check(const std::string& file) {
         std::cerr << file << ": " << snapshot.error().message << '\n';
         return exit_bad_input;
     }
-    if (!config->store.is_none() && !check_stored_routes(file, *config, metrics)) return exit_bad_input;
+    if (!config->store.is_none() && !check_store(file, *config, metrics)) return exit_bad_input;
     std::cout << file << ": configuration is valid\n";
     return exit_ok;
 }

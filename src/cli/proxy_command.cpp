@@ -101,6 +101,7 @@ struct ProxyOptions {
     std::vector<std::string> labels;    ///< Each in the form NAME=SOURCE.
     std::vector<std::string> settings;  ///< Each in the form PATH=VALUE.
     std::vector<std::string> receipts;  ///< Path patterns.
+    bool rewrite_host = false;
     bool outgoing = false;
     bool observe = false;
     bool print_config = false;
@@ -237,7 +238,7 @@ std::vector<std::string> with_slash_variants(const std::vector<std::string>& pat
 /// The configuration that the options describe.
 class ProxyDocument {
  public:
-    /// Builds and validates the configuration, and prints its warnings.
+    /// Builds and validates the configuration.
     Result<void, Error> build(const ProxyOptions& options) {
         const auto server = check_options(options);
         if (!server) return server.error();
@@ -329,7 +330,10 @@ class ProxyDocument {
         set_yaml("log.format", ::isatty(STDOUT_FILENO) == 1 && ::isatty(STDERR_FILENO) == 1 ? "text" : "json");
         if (options.observe && !config::is_h2c(options.to) && !options.has_setting("upstreams.app.protocol=http2"))
             set_yaml("routes[0].upgrade", "true");
-        if (options.observe && options.outgoing) set_yaml("routes[0].host", "upstream");
+        if (options.rewrite_host || options.outgoing) {
+            set_yaml("routes[0].host", "upstream");
+            if (!options.observe) set_yaml("routes[1].host", "upstream");
+        }
         if (options.observe) return;
         // The settings of a route would override the inherited ones, such as the location of the key.
         if (!options.has_setting("routes[0].idempotency.preset=") &&
@@ -338,10 +342,7 @@ class ProxyDocument {
         if (!options.outgoing) return;
         // The only client is the operator's application, so a new token must not start a new scope and execute again.
         set_yaml("routes[0].idempotency.scope", "[route]");
-        for (const std::string route : {"routes[0]", "routes[1]"}) {
-            set_yaml(route + ".host", "upstream");
-            set_yaml(route + ".forwarding_headers", "false");
-        }
+        for (const std::string route : {"routes[0]", "routes[1]"}) set_yaml(route + ".forwarding_headers", "false");
     }
 
     /// Writes out the preset `lenient`, because --set can change or remove only what the document contains.
@@ -438,7 +439,6 @@ class ProxyDocument {
         std::vector<std::string> errors;
         const auto loaded = load(errors);
         if (!loaded) return Error{fmt::format("{}", fmt::join(errors, "\noncegate: "))};
-        for (const auto& warning : config::warnings(*loaded)) std::cerr << "oncegate: warning: " << warning << '\n';
         if (!loaded->store.url.starts_with("postgres") || store_setting("schema") != nullptr) return {};
         if (!options.name) {
             return Error{name_flag.text() +
@@ -479,6 +479,9 @@ int run_proxy(const ProxyOptions& options) {
     if (!options.print_config)
         return run_server(
             {"oncegate", [&](auto& messages) { return document.load(messages); }, describe_proxy_failure});
+    std::vector<std::string> errors;
+    for (const auto& warning : config::warnings(document.load(errors).value()))
+        std::cerr << "oncegate: warning: " << warning << '\n';
     document.print(std::cout);
     return std::cout ? exit_ok : fail(exit_runtime_error, "cannot write to standard output");
 }
@@ -499,6 +502,7 @@ constexpr const char* proxy_footer = R"(Examples:
   oncegate proxy --to http://127.0.0.1:3000 --observe
   oncegate proxy --to http://127.0.0.1:3000 --receipts /payments
   oncegate proxy --to http://app:3000 --listen 0.0.0.0:8080 --name orders --store postgresql://oncegate@db/oncegate
+  oncegate proxy --to https://orders.platform.example --rewrite-host
   oncegate proxy --to https://api.vendor.example --outgoing
   ONCEGATE_TO=http://127.0.0.1:3000 oncegate proxy
 
@@ -532,7 +536,15 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
     };
     add(to_flag, options->to, "URL", "Service to protect: an http://, https://, h2c:// or unix: URL (required)");
     add(listen_flag, options->listen, "ADDR", "Address for clients")->capture_default_str();
-    command->add_flag("--outgoing", options->outgoing, "Send the Host of --to, and add no forwarding headers")
+    command
+        ->add_flag(
+            "--rewrite-host", options->rewrite_host,
+            "Send the Host of --to instead of the client's; a platform that routes by Host otherwise causes 404 or 508")
+        ->envname("ONCEGATE_REWRITE_HOST");
+    command
+        ->add_flag(
+            "--outgoing", options->outgoing,
+            "Protect one application's calls to another API: send the Host of --to, and add no forwarding headers")
         ->envname("ONCEGATE_OUTGOING");
     command
         ->add_flag("--observe", options->observe,

@@ -32,7 +32,9 @@ Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const ht
     }
 }
 
-std::string_view describe_response_error(StreamError::Kind kind) {
+std::string describe_response_error(StreamError::Kind kind, const ClientStream& stream) {
+    if (const auto name = stream.invalid_field(); !name.empty())
+        return std::string("the response has the invalid field ").append(name);
     switch (kind) {
         case StreamError::Kind::closed: return "the connection was closed without a response";
         case StreamError::Kind::truncated: return "the response is incomplete";

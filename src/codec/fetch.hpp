@@ -24,7 +24,7 @@ struct FetchLimits {
 Task<Result<BufferedResponse, StreamError>> fetch(ClientStream& stream, const http::RequestHead& head,
                                                   std::string_view body, FetchLimits limits, int* status = nullptr);
 
-/// Returns a phrase for the error log that describes a failure to read a response.
-std::string_view describe_response_error(StreamError::Kind kind);
+/// Returns a phrase for the error log that describes a failure to read a response from `stream`.
+std::string describe_response_error(StreamError::Kind kind, const ClientStream& stream);
 
 }  // namespace oncegate::codec

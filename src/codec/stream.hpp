@@ -89,6 +89,9 @@ class ClientStream : public Stream {
     virtual Task<HeadResult> read_head(Timeout timeout) = 0;
     /// Reports whether the server may have processed the request. The result is final once no write is in progress.
     virtual http::SendState send_state() const = 0;
+    /// Returns the name of the field that made the response malformed, or an empty view if that is unknown. The name
+    /// is short and printable, so that it can be logged.
+    virtual std::string_view invalid_field() const { return {}; }
 };
 
 struct PeerInfo {

@@ -92,6 +92,7 @@ struct Store {
     std::string url = "sqlite:oncegate.db";
     std::string url_file;  ///< Path of the file from which `url` was read, or empty.
     std::string schema = "oncegate";
+    bool has_explicit_schema = false;
     std::size_t connections = 0;  ///< Database connections per process. 0 selects the number automatically.
     std::uint64_t max_size = 0;   ///< The capacity in bytes. With 0, only the disk of an SQLite store limits it.
     milliseconds timeout{2'000};
@@ -142,6 +143,9 @@ struct Upstream {
     } timeouts;
     std::size_t max_connections = 10'000;  ///< Each WebSocket and event stream holds a connection.
     base::Protocol protocol = base::Protocol::http1;
+    /// The upstream uses TLS, and the file selects its protocol neither directly nor with a `handoff`, which applies
+    /// only to HTTP/1.1. A route with `preset: grpc` then changes `protocol` to `auto`.
+    bool has_default_tls_protocol = false;
     /// The maximum number of keyed requests on one HTTP/2 connection. Losing it makes all their outcomes unknown.
     std::size_t max_keyed_streams = 16;
     bool throttle = false;
@@ -249,6 +253,12 @@ struct Route {
 
     /// Returns the route's identity in the store, which a rename can preserve. Several routes can share an ID.
     const std::string& id() const { return explicit_id.empty() ? name : explicit_id; }
+    /// Returns true if the route or a named policy sets the policy setting `key`, such as "key.from".
+    bool sets_explicitly(std::string_view key) const {
+        return std::ranges::any_of(policy_values, [key](const PolicyValue& value) {
+            return value.key == key && value.origin != "default" && !value.origin.starts_with("preset ");
+        });
+    }
     /// Returns true if the route prevents duplicates of `method` requests, which excludes `mode: observe`.
     bool deduplicates(std::string_view method) const {
         return policy && policy->mode == core::Mode::enforce && std::ranges::count(enforced_methods, method) > 0;

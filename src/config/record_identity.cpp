@@ -203,6 +203,7 @@ class ChangeFinder {
         }
         const auto code = hash_setting(stored_.id, fmt::format("{}", fmt::join(refused_effects_, "\n")));
         change_.acknowledgment = fmt::format("{}@{}", stored_.id, code.substr(0, 12));
+        change_.keeps_other_keys = examples_with_record_ > 0;
         change_.is_superseded = !is_configured_ && examples_ > 0 && examples_ == examples_with_record_;
         return change_;
     }

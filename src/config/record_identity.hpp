@@ -50,8 +50,9 @@ std::string identity_difference(const Route& previous, const Route& next);
 /// How a configuration separates retries from the records of a stored route. Each text has an example request, and is
 /// empty if there is no such change.
 struct IdentityChange {
-    std::string refusal;           ///< The route ID, the scope or the normalization of keys differs.
-    std::set<std::size_t> routes;  ///< The indexes of the new routes to which `refusal` applies.
+    std::string refusal;            ///< The route ID, the scope or the normalization of keys differs.
+    std::set<std::size_t> routes;   ///< The indexes of the new routes to which `refusal` applies.
+    bool keeps_other_keys = false;  ///< The stored route also has requests that still find their records.
     /// The entry of `store.abandon_keys` for `refusal`. It depends neither on the database nor on unrelated settings.
     std::string acknowledgment;
     std::string warning;        ///< The route has lost some of its requests or a key source.

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/text/ascii.hpp"
+#include "config/coverage.hpp"
 #include "core/key/canonical.hpp"
 #include "core/record/retry_schedule.hpp"
 
@@ -15,18 +16,44 @@ namespace {
 /// `mode: observe` counts, so that a file remains valid when the operator starts to enforce its policies.
 bool reads_keys(const Route& route) { return route.policy && route.policy->mode != core::Mode::off; }
 
-bool omits_scope(const Route& route) {
-    return std::ranges::any_of(route.policy_values, [](const PolicyValue& value) {
-        return value.key == "scope" && value.origin == "default";
-    });
-}
+bool omits_scope(const Route& route) { return !route.sets_explicitly("scope"); }
 
-bool share_a_scope(const Route& a, const Route& b) {
+bool have_equal_scopes(const Route& a, const Route& b) {
     const auto is_equal = [](const core::ScopePart& x, const core::ScopePart& y) {
         return x.kind == y.kind && base::iequals(x.name, y.name);
     };
-    return reads_keys(a) && reads_keys(b) && !has_kind(a.policy->scope, core::ScopePart::Kind::route) &&
-           std::ranges::equal(a.policy->scope, b.policy->scope, is_equal);
+    return reads_keys(a) && reads_keys(b) && std::ranges::equal(a.policy->scope, b.policy->scope, is_equal);
+}
+
+bool share_a_scope(const Route& a, const Route& b) {
+    return have_equal_scopes(a, b) && !has_kind(a.policy->scope, core::ScopePart::Kind::route);
+}
+
+std::string path_text(const Route& route) { return route.match.path.value_or(http::PathPattern()).text(); }
+
+/// Returns true if the operator has made a value of the body or the query a key. The sources of presets are tokens that
+/// a client generates for each operation.
+bool uses_application_ids(const Route& route) {
+    using Kind = core::KeyLocation::Kind;
+    return route.sets_explicitly("key.from") && std::ranges::any_of(route.policy->key.from, [](const auto& parts) {
+               return !has_kind(parts, Kind::header) && !has_kind(parts, Kind::signed_content);
+           });
+}
+
+/// Returns true if the routes serve different operations, but the same key selects the same record on both.
+bool share_keys_between_operations(const Route& a, const Route& b) {
+    using Kind = core::ScopePart::Kind;
+    if (!have_equal_scopes(a, b) || spells_out_variant(a, b) || spells_out_variant(b, a)) return false;
+    const auto& scope = a.policy->scope;
+    // Routes with one ID and the same key sources are declared to serve the same operations.
+    if (a.id() == b.id() ? a.policy->key.from == b.policy->key.from : has_kind(scope, Kind::route)) return false;
+    const bool path_differs = path_text(a) != path_text(b);
+    const bool method_differs =
+        std::ranges::find_first_of(a.enforced_methods, b.enforced_methods) == a.enforced_methods.end();
+    const bool is_separated = (path_differs && has_kind(scope, Kind::path)) ||
+                              (method_differs && has_kind(scope, Kind::method)) ||
+                              (a.match.host != b.match.host && has_kind(scope, Kind::host));
+    return (path_differs || method_differs) && !is_separated;
 }
 
 bool fingerprint_has(const Route& route, core::FingerprintPart::Kind kind) {
@@ -135,7 +162,7 @@ std::optional<std::string> shared_scope_error(const Route& earlier, const Route&
 std::optional<std::string> shared_scope_warning(const Route& earlier, const Route& route) {
     if (!share_a_scope(earlier, route) || earlier.id() == route.id() || !have_equal_requests(earlier, route))
         return std::nullopt;
-    // event_warnings() reports these routes.
+    // config/warnings has a separate message for these routes.
     if (core::receives_events(*earlier.policy) && core::receives_events(*route.policy)) return std::nullopt;
     auto setting = service_difference(earlier, route);
     if (setting.empty()) setting = operation_difference(earlier, route);
@@ -144,6 +171,25 @@ std::optional<std::string> shared_scope_warning(const Route& earlier, const Rout
         "route '{}': a request can receive a replay from route '{}', which differs in {}; add route to the scope, or "
         "give both routes the same id if they serve the same operations",
         route.name, earlier.name, setting);
+}
+
+std::optional<std::string> shared_ids_warning(const Config& config, const Route& route) {
+    if (!uses_application_ids(route)) return std::nullopt;
+    for (const auto& other : config.routes) {
+        if (&other >= &route || !uses_application_ids(other) || !share_keys_between_operations(other, route)) continue;
+        return fmt::format(
+            "route '{}': its keys share a scope with those of route '{}', so a value such as 17 that was used on one "
+            "route is rejected on the other; {}, which abandons their existing keys, or give both the same id and "
+            "key.from if they serve one operation",
+            route.name, other.name,
+            route.id() == other.id() ? "give each its own id and a scope with route" : "add route to both scopes");
+    }
+    if (has_kind(route.policy->scope, core::ScopePart::Kind::path) || !path_text(route).ends_with("/**"))
+        return std::nullopt;
+    return fmt::format(
+        "route '{}': all of its paths share a scope, so a value such as 17 that was used as a key on one path is "
+        "rejected on the others; add method and path to the scope, which abandons the existing keys",
+        route.name);
 }
 
 }  // namespace oncegate::config

@@ -19,4 +19,9 @@ std::optional<std::string> shared_scope_error(const Route& earlier, const Route&
 /// operation on the other. Routes with the same ID are declared to serve the same operations, and are not reported.
 std::optional<std::string> shared_scope_warning(const Route& earlier, const Route& route);
 
+/// Returns a warning if `route` takes its keys from the body or the query, and shares them with other endpoints. Such
+/// IDs are often unique only for one kind of object, so order 17 would make refund 17 fail. `route` must be an element
+/// of `config.routes` and have a policy.
+std::optional<std::string> shared_ids_warning(const Config& config, const Route& route);
+
 }  // namespace oncegate::config

@@ -17,8 +17,17 @@ namespace oncegate::config {
 namespace {
 
 void warn_about_scope(const Route& route, std::vector<std::string>& messages) {
-    for (const auto& part : route.policy->scope) {
-        if (part.kind != core::ScopePart::Kind::header) continue;
+    using Kind = core::ScopePart::Kind;
+    const auto& scope = route.policy->scope;
+    if (has_kind(scope, Kind::caller) && (has_kind(scope, Kind::auth) || has_kind(scope, Kind::client_cert))) {
+        messages.push_back(fmt::format(
+            "route '{}': the scope has both caller and a verified identity, so a retry with a new opaque token is "
+            "executed again, even with a random key; remove caller, and add header:Authorization to "
+            "credentials.include if several users share that identity",
+            route.name));
+    }
+    for (const auto& part : scope) {
+        if (part.kind != Kind::header) continue;
         if (base::iequals(part.name, "Authorization")) {
             messages.push_back(
                 fmt::format("route '{}': the scope includes header:Authorization, so a retry with a refreshed token is "
@@ -64,6 +73,47 @@ void warn_about_endpoints(const Config& config, const Route& route, std::vector<
             return warn(fmt::format("this route and route '{}'", other.name),
                         "give each its own id and a scope with route");
     }
+}
+
+/// A sender retries with the same event ID, so the event is lost if a temporary error is recorded under that ID.
+void warn_about_recorded_errors(const Route& route, std::vector<std::string>& messages) {
+    const auto& policy = *route.policy;
+    const bool has_preset = policy.credentials.for_events;
+    if (!has_preset && (!route.signature || route.signature->is_custom())) return;
+    if (policy.delivery == core::Delivery::async) return;  // Such an event becomes a dead letter.
+    for (const int status : {500, 503, 429, 404}) {
+        if (policy.record.free_statuses.mentions(status) || policy.record.unknown_statuses.contains(status)) continue;
+        if (status >= 500 && policy.receipts) continue;
+        return messages.push_back(fmt::format(
+            "route '{}': a {} from the receiver is replayed to every retry, so the event is lost; {}", route.name,
+            status,
+            has_preset ? "remove record.free_statuses to use the statuses of the preset" : "use preset: webhook"));
+    }
+}
+
+/// Some presets release the key after every error. With `unknown_outcome: retry`, the operator has accepted repeats.
+void warn_about_gateway_errors(const Route& route, std::vector<std::string>& messages) {
+    const auto& policy = *route.policy;
+    if (policy.unknown_outcome == core::UnknownOutcome::retry) return;
+    if (!policy.record.free_statuses.contains(502) && !policy.record.free_statuses.contains(504)) return;
+    messages.push_back(fmt::format(
+        "route '{}': a 502 or 504 releases the key, so a request that may have executed is sent again; set record: "
+        "{{ free_statuses: [remove 502, remove 504], unknown_statuses: [502, 504] }}",
+        route.name));
+}
+
+void warn_about_store(const Store& store, std::vector<std::string>& messages) {
+    if (store.url.starts_with("sqlite:") && store.schema != Store().schema) {
+        messages.emplace_back(
+            "store.schema has no effect because the store is SQLite, which replicas do not share; "
+            "set store.url to a PostgreSQL URL, or remove store.schema");
+    }
+    if (!store.url.starts_with("postgres") || store.has_explicit_schema) return;
+    messages.push_back(fmt::format(
+        "store.schema is not set, so another service that also omits it in this database can replay these "
+        "responses and consume these events; set 'schema: {}' to keep the existing records; only one service "
+        "may keep that value",
+        store.schema));
 }
 
 void warn_about_upstream(const Upstream& upstream, std::vector<std::string>& messages) {
@@ -138,6 +188,12 @@ void warn_about_probe(const Config& config, const Route& route, std::vector<std:
                         "request that is still running; raise ask.not_done_after",
                         route.name, duration_text(ask.not_done_after)));
     }
+    if (!ask.post && route.match.path.value_or(http::PathPattern()).text().ends_with("/**")) {
+        messages.push_back(
+            fmt::format("route '{}': the probe applies to all of its paths, so a request that ask.get cannot "
+                        "find can execute again; set ask.post to the path of the requests that it finds",
+                        route.name));
+    }
     if (ask.post && route.match.path && ask.post->common_examples(*route.match.path).empty()) {
         messages.push_back(
             fmt::format("route '{}': ask.post ({}) is outside the route; set it to the path of the write", route.name,
@@ -169,7 +225,8 @@ class RoutePair {
             if (auto warning = find_by_spelling(method)) return warning;
             if (auto warning = find_by_order(method)) return warning;
         }
-        return find_by_head();
+        if (auto warning = find_by_head()) return warning;
+        return find_unsigned_method();
     }
 
  private:
@@ -273,6 +330,23 @@ class RoutePair {
         return std::nullopt;
     }
 
+    /// Looks for a method with which an event avoids the signature check through a later, more general route. Many
+    /// receivers, such as PHP scripts, ignore the method.
+    std::optional<std::string> find_unsigned_method() const {
+        if (!route_.signature || other_.signature || other_.authorize || &other_ < &route_) return std::nullopt;
+        if (!share_a_server(config_, route_, other_) || covers_paths(route_, other_)) return std::nullopt;
+        for (const auto& path : pattern(route_).common_examples(pattern(other_))) {
+            for (const auto method : http::common_methods) {
+                if (route_.match.matches_method(method) || !selects(other_, method, path)) continue;
+                return fmt::format(
+                    "route '{}': {} {} uses route '{}', which skips the signature check; remove match.methods, and run "
+                    "oncegate check before you deploy that change",
+                    route_.name, method, path, other_.name);
+            }
+        }
+        return std::nullopt;
+    }
+
     /// Returns the path on the route `to` that reaches the upstream like `path` on the route `from`.
     static std::optional<std::string> translate(const Route& from, const Route& to, const std::string& path) {
         return to.rewrite.inverse().apply(from.rewrite.apply(path).value_or(path));
@@ -326,19 +400,10 @@ class RoutePair {
     const Route& other_;
 };
 
-}  // namespace
-
-std::vector<std::string> event_warnings(const Config& config) {
+/// Returns the warnings that do not require a comparison of all pairs of routes.
+std::vector<std::string> setting_warnings(const Config& config) {
     std::vector<std::string> messages;
-    for (const auto& route : config.routes) {
-        if (route.policy && route.policy->mode != core::Mode::off && core::receives_events(*route.policy))
-            warn_about_endpoints(config, route, messages);
-    }
-    return messages;
-}
-
-std::vector<std::string> warnings(const Config& config) {
-    auto messages = event_warnings(config);
+    warn_about_store(config.store, messages);
     const auto serves_requests = [](const Listener& each) { return each.https_redirect == 0; };
     const auto& server = config.server;
     if (std::ranges::none_of(server.listeners, serves_requests) && server.trusted_proxies.empty() &&
@@ -352,6 +417,13 @@ std::vector<std::string> warnings(const Config& config) {
         warn_about_senders(config.server, route, messages);
         if (route.upgrade) warn_about_upgrade(config, route, messages);
         if (!route.policy || route.policy->mode == core::Mode::off) continue;
+        if (core::receives_events(*route.policy)) {
+            warn_about_endpoints(config, route, messages);
+        } else if (auto shared = shared_ids_warning(config, route)) {
+            messages.push_back(*shared);
+        }
+        warn_about_recorded_errors(route, messages);
+        warn_about_gateway_errors(route, messages);
         warn_about_scope(route, messages);
         if (route.policy->store_down == core::StoreDown::pass && route.policy->mode != core::Mode::observe) {
             messages.push_back(
@@ -363,6 +435,19 @@ std::vector<std::string> warnings(const Config& config) {
         warn_about_client_ip(config.server, route, messages);
         if (route.policy->unknown_outcome == core::UnknownOutcome::ask) warn_about_probe(config, route, messages);
     }
+    return messages;
+}
+
+}  // namespace
+
+std::vector<std::string> startup_warnings(const Config& config) {
+    // The time grows with the third power of the number of routes that share a path.
+    constexpr std::size_t max_compared_routes = 50;
+    return config.routes.size() <= max_compared_routes ? warnings(config) : setting_warnings(config);
+}
+
+std::vector<std::string> warnings(const Config& config) {
+    auto messages = setting_warnings(config);
     const auto table = make_route_table(config);
     for (const auto& route : config.routes) {
         for (const auto& other : config.routes) {

@@ -1,5 +1,6 @@
 #pragma once
-// Finds settings that are valid but ineffective, or unsafe in most deployments. `oncegate check` reports them.
+// Finds settings that are valid but ineffective, or unsafe in most deployments. `oncegate check` prints them,
+// and the server logs them at startup and on reload.
 
 #include <string>
 #include <vector>
@@ -11,7 +12,7 @@ namespace oncegate::config {
 /// Returns one message for each finding. Reads the file system to check the directories of unix sockets.
 std::vector<std::string> warnings(const Config& config);
 
-/// Returns the subset of warnings() about routes that can lose events. The server also logs these.
-std::vector<std::string> event_warnings(const Config& config);
+/// Like warnings(), but omits the comparison of all pairs of routes if it could delay a start or a reload by seconds.
+std::vector<std::string> startup_warnings(const Config& config);
 
 }  // namespace oncegate::config

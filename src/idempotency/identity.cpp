@@ -29,9 +29,12 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
     if (request.signed_payload && core::reads_body(rule) && !http::content_coding(request.head().fields).empty())
         return proxy::rejection(core::ProblemKind::key_missing, error.detail);
     if (rule.required) return proxy::rejection(core::ProblemKind::key_missing, error.detail);
-    if (request.signed_payload) {
-        request.warn("event ID on route",
-                     "forwarded a signed request without an event ID; it is neither queued nor deduplicated");
+    if (request.signed_payload || core::receives_events(*request.route.policy)) {
+        request.warn(
+            "event ID on route",
+            fmt::format(
+                "forwarded a {}request without an event ID; it is neither queued nor deduplicated; see key.from",
+                request.signed_payload ? "signed " : ""));
     }
     ++request.metrics().keyless;
     if (request.route.deduplicates(request.head().method) && proxy::has_key_header(request.head()))

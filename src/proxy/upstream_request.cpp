@@ -25,7 +25,8 @@ constexpr int max_resends = 2;
 
 std::string grpc_protocol_hint(const base::Endpoint& server) {
     const auto remedy = server.is_https() || !server.unix_path.empty()
-                            ? "set protocol: http2 (for oncegate proxy: --set upstreams.app.protocol=http2)"
+                            ? fmt::format("set protocol: {0} (for oncegate proxy: --set upstreams.app.protocol={0})",
+                                          server.is_https() ? "auto" : "http2")
                             : "change the server's URL to h2c://" + server.authority;
     return "gRPC requires HTTP/2, but the upstream connection uses HTTP/1.1; " + remedy;
 }
@@ -99,7 +100,9 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
         if (!connection_->reused() && !is_graceful) connection_->report_failure();
         // An HTTP/2 server sends its SETTINGS first, which also ends a handoff.
         const bool may_be_http2 = !connection_->reused() && !connection_->is_http2();
-        const auto* hint = may_be_http2 ? "; if it accepts only HTTP/2, use an h2c:// URL or set protocol: http2" : "";
+        const auto* remedy =
+            connection_->server().is_https() ? "set protocol: auto" : "use an h2c:// URL or set protocol: http2";
+        const auto hint = may_be_http2 ? fmt::format("; if it accepts only HTTP/2, {}", remedy) : "";
         connection_.reset();
         const bool retry = co_await back_off();
         if (!retry) co_return fail_unsent(fmt::format("{}: the server {}{}", server, reason, hint));
@@ -202,7 +205,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
         timer_.reset();
         response_delay_ = timing.end - sent_at_;
         request_.snapshot().upstream(request_.route.upstream).counts->duration.observe(timing.end - timing.start);
-        connection_->report_success(response->status);
+        connection_->report_success();
         if (reads_client_) request_.downstream->stream().close_after_response();  // The body may remain unread.
         request_.mark_if_private(response->fields);
         co_return std::move(*response);
@@ -315,14 +318,15 @@ Task<core::Failure> UpstreamRequest::fail_without_response(codec::StreamError er
 
 core::Failure UpstreamRequest::fail(const codec::StreamError& error) {
     if (!is_abandoned_ && !request_.process.draining) {
-        auto message = fmt::format("{}: {}", connection_->peer_name(), codec::describe_response_error(error.kind));
+        auto message =
+            fmt::format("{}: {}", connection_->peer_name(), codec::describe_response_error(error.kind, stream()));
         if (error.kind == ErrorKind::malformed) message += fmt::format(": {}", error.detail);
         if (!connection_->is_http2() && connection_->connection().stream().was_certificate_refused())
             message += "; it refused the TLS client certificate";
         if (error.kind == ErrorKind::timeout)
             message += response_started_ ? "; see timeouts.body_idle" : "; see timeouts.response";
         if (error.kind == ErrorKind::closed && connection_->reused()) message += " (pooled connection)";
-        // The operator may not know that the upstream uses HTTP/2, for which a graceful stop needs other steps.
+        // With HTTP/2, a graceful stop of the server needs other steps than with HTTP/1.1.
         if (error.kind == ErrorKind::closed && connection_->is_http2() &&
             request_.upstream().protocol == base::Protocol::automatic)
             message += "; if this happens at restarts, make the HTTP/2 server send GOAWAY, or set protocol: http1";

@@ -187,8 +187,11 @@ class ActiveRequest {
         if (head_.method == "CONNECT")
             return close_after(rejection(ProblemKind::bad_request, "CONNECT is not supported.", 501));
         if (http::has_via_loop(head_.fields, process_.pseudonym)) {
-            return rejection(ProblemKind::bad_request, "Forwarding loop: this proxy has already forwarded the request.",
-                             508);
+            return rejection(
+                ProblemKind::bad_request,
+                "Forwarding loop: this proxy has already forwarded the request. If the upstream's platform routes by "
+                "Host, add --rewrite-host to oncegate proxy, or set host: upstream on each route.",
+                508);
         }
         return {};
     }

@@ -20,7 +20,6 @@ using Clock = base::SteadyClock;
 
 constexpr auto record_search_limit = 3s;
 constexpr auto route_check_lock_limit = 24h;
-constexpr auto max_preview_timeout = 5s;
 /// The entry of RouteIdentity::settings that marks a route ID that an unready instance has introduced. Without it, the
 /// next comparison would mistake a renamed route for a removed one.
 constexpr const char* provisional_marker = "provisional";
@@ -185,6 +184,19 @@ void decide_readiness(RouteVerdict& verdict, std::vector<config::RouteIdentity>&
     }
 }
 
+/// Names the requests to which a refusal is limited, or returns an empty string if it concerns the whole stored route.
+std::string describe_extent(const config::RouteIdentity& stored, const config::IdentityChange& change,
+                            const config::Config& next) {
+    const auto pattern = [](const http::RouteMatch& match) {
+        return match.host + match.path.value_or(http::PathPattern()).text();
+    };
+    std::set<std::string> affected;
+    for (const auto index : change.routes) affected.insert(pattern(next.routes[index].match));
+    if (!change.keeps_other_keys || affected.contains(pattern(stored.match))) return {};
+    return fmt::format("; only the keys that route '{}' recorded for {} are affected", stored.id,
+                       fmt::join(affected, ", "));
+}
+
 Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const config::Config& next) {
     const store::ListRoutes list;
     const auto rows = co_await store.execute(list);
@@ -229,7 +241,8 @@ Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const conf
                 permitted.push_back({stored, change});
                 continue;
             }
-            conflicts.insert(fmt::format("route '{}' {} unexpired keys, and {}", row.id, *found, change.refusal));
+            conflicts.insert(fmt::format("route '{}' {} unexpired keys, and {}{}", row.id, *found, change.refusal,
+                                         describe_extent(stored, change, next)));
             entries.insert(change.acknowledgment);
             verdict.conflicts.push_back({stored, change});
         }
@@ -250,8 +263,9 @@ Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const conf
     }
     if (conflicts.empty()) co_return verdict;
     verdict.refusal = fmt::format(
-        "{0}; restore the previous settings, or retries would execute again; to accept that with store.abandon_keys, "
-        "add 'abandon_keys: {1}' to the store section (for oncegate proxy: --set 'store.abandon_keys={1}')",
+        "{0}; restore the previous settings, or retries of the affected keys would execute again; to accept that with "
+        "store.abandon_keys, add 'abandon_keys: {1}' to the store section "
+        "(for oncegate proxy: --set 'store.abandon_keys={1}')",
         fmt::join(conflicts, "; "), config::yaml_text(std::vector(entries.begin(), entries.end())));
     co_return verdict;
 }
@@ -275,8 +289,8 @@ Result<RouteVerdict, Error> compare_blocking(asio::io_context& context, store::S
 
 }  // namespace
 
-Result<RouteVerdict, Error> preview_routes(const config::Config& next, telemetry::Metrics& metrics) {
-    const auto timeout = std::min<std::chrono::milliseconds>(next.store.timeout, max_preview_timeout);
+Result<RouteVerdict, Error> preview_routes(const config::Config& next, std::chrono::milliseconds timeout,
+                                           telemetry::Metrics& metrics) {
     try {
         std::unique_ptr<store::Database> database;  // It must outlive the context.
         asio::io_context context(1);

@@ -26,8 +26,10 @@ struct RouteVerdict {
 };
 
 /// Opens the store of `next` and compares the routes as a starting instance would, but writes and creates nothing.
-/// Blocks. Returns an error if the store is unreachable, missing or in another format.
-Result<RouteVerdict, Error> preview_routes(const config::Config& next, telemetry::Metrics& metrics);
+/// Blocks. `timeout` replaces `store.timeout`. Returns an error if the store is unreachable, missing or in another
+/// format.
+Result<RouteVerdict, Error> preview_routes(const config::Config& next, std::chrono::milliseconds timeout,
+                                           telemetry::Metrics& metrics);
 
 /// Use it only on the executor's thread. The store, the metrics and the logger must outlive it.
 class RouteCheck {

@@ -127,7 +127,7 @@ Server::Server(ConfigLoader load, config::Config config)
     const auto& active = reloader_.snapshot()->config();
     exporter_.send_to(active.tracing);
     for (const auto& warning : active.ignored_settings) log_.warning(warning);
-    for (const auto& warning : config::event_warnings(active)) log_.warning(warning);
+    for (const auto& warning : config::startup_warnings(active)) log_.warning(warning);
     if (active.store.is_none()) {
         metrics_.store_up = true;  // The alert for an outage must not fire.
         admin_store_ = std::make_unique<AbsentStore>();

@@ -5,6 +5,7 @@
 
 #include <filesystem>
 
+#include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
 #include "config/format.hpp"
 #include "config/units.hpp"
@@ -48,6 +49,38 @@ std::string console_host(const std::string& bind) {
     return bind.substr(0, bind.rfind(':'));
 }
 
+/// Returns true if the route opens a TLS connection for each new key (see upstream/handoff).
+bool needs_handshake_per_key(const config::Route& route, const config::Upstream& upstream) {
+    using http::Handoff;
+    if (!route.policy || route.policy->mode != core::Mode::enforce) return false;
+    if (upstream.protocol != base::Protocol::http1 || upstream.handoff == Handoff::reuse) return false;
+    if (upstream.handoff == Handoff::automatic && route.policy->receipts) return false;
+    return std::ranges::any_of(upstream.servers, [&](const base::Endpoint& server) {
+        const bool is_local =
+            server.host.starts_with("127.") || server.host == "::1" || base::iequals(server.host, "localhost");
+        return server.is_https() && (upstream.handoff == Handoff::fresh || !is_local);
+    });
+}
+
+void describe_tls_upstreams(const config::Config& config, std::vector<std::string>& lines) {
+    std::vector<std::string> with_default;
+    for (const auto& upstream : config.upstreams) {
+        if (upstream.has_default_tls_protocol && upstream.protocol == base::Protocol::http1)
+            with_default.push_back(upstream.name);
+        const auto needs_handshakes = [&](const config::Route& route) {
+            return &config.upstreams[route.upstream] == &upstream && needs_handshake_per_key(route, upstream);
+        };
+        if (std::ranges::none_of(config.routes, needs_handshakes)) continue;
+        lines.push_back(fmt::format(
+            "upstream '{}' needs a TLS handshake for each new key; the alternatives are protocol: auto, receipts: true "
+            "and handoff: reuse, whose requirements are in deploy/docs/how-to/edge.md",
+            upstream.name));
+    }
+    if (with_default.empty()) return;
+    lines.push_back(fmt::format("using HTTP/1.1 for upstream '{}'; a gRPC or HTTP/2-only server needs protocol: auto",
+                                fmt::join(with_default, "', '")));
+}
+
 }  // namespace
 
 std::vector<std::string> startup_summary(const config::Config& config, std::uint16_t admin_port) {
@@ -60,6 +93,7 @@ std::vector<std::string> startup_summary(const config::Config& config, std::uint
     if (routes == 0) lines.emplace_back("no route has an idempotency policy, so no request is protected");
     if (routes > max_summary_routes)
         lines.push_back(fmt::format("/.well-known/idempotency lists all {} routes that have a policy", routes));
+    describe_tls_upstreams(config, lines);
     if (config.store.is_none()) {
         lines.emplace_back("observing without a database; `oncegate report` and the console show repeated writes");
     } else {

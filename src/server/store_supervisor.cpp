@@ -97,12 +97,16 @@ void wait_for_database(store::Database& database, milliseconds store_timeout,
     stop_signals.async_wait([](const boost::system::error_code&, int) { throw WaitInterrupted(); });
     const auto limit = startup_wait_timeouts * store_timeout;
     const auto deadline = Clock::now() + limit;
-    auto error = database.find_transient_error();
+    const auto find_transient_error = [&database] {
+        const auto found = database.find_access_error();
+        return found && found->kind == store::AccessError::Kind::unavailable ? found : std::nullopt;
+    };
+    auto error = find_transient_error();
     if (error)
         report(fmt::format("waiting up to {} for the database: {}", config::duration_text(limit), error->message));
     while (error && Clock::now() < deadline) {
         context.run_for(startup_retry_delay);
-        error = database.find_transient_error();
+        error = find_transient_error();
     }
     context.poll();
 }
@@ -137,6 +141,9 @@ Result<void, Error> StoreSupervisor::prepare_schema() {
         const bool is_denied = message.ends_with("Permission denied") || message.ends_with("open database file");
         if (!config_.url.starts_with("sqlite:") || !is_denied) return schema;
         return Error{fmt::format("{}; user ID {} must own the directory and its files", message, ::geteuid())};
+    }
+    if (!has_used_schema_) {
+        for (const auto& warning : database_->warnings()) log_.warning(warning);
     }
     has_used_schema_ = true;
     if (const auto name = database_->created_path(); migrates && !name.empty())

@@ -56,6 +56,17 @@ class Backend {
     virtual BackendWork work() const { return {}; }
 };
 
+/// The reason why a database cannot be used with the configured URL.
+struct AccessError {
+    enum class Kind : std::uint8_t {
+        unavailable,  ///< Waiting may end the error, as when the server is still starting.
+        no_password,  ///< The server requires a password, and none was supplied.
+        refused,      ///< A setting is wrong, such as the password, the database, a certificate or a privilege.
+    };
+    Kind kind = Kind::unavailable;
+    std::string message;
+};
+
 /// Creates backends for one database and manages its schema. Thread-safe.
 class Database {
  public:
@@ -84,9 +95,13 @@ class Database {
     /// processes may call it concurrently. A database in another format is left unchanged and refused.
     Result<void, Error> migrate() { return update_refusal(migrate_schema()); }
 
-    /// Tries to connect, and returns the error if waiting may end it, as when the server is still starting. Returns
-    /// nullopt after a success or any other error. Blocks.
-    virtual std::optional<Error> find_transient_error() { return std::nullopt; }
+    /// Connects to a database server and tries to read the schema. A missing or incompatible schema is not an error.
+    /// Blocks.
+    virtual std::optional<AccessError> find_access_error() { return std::nullopt; }
+
+    /// Returns a message for each setting of the database server with which retries can execute again. The list is
+    /// empty if the server is unavailable. Blocks.
+    virtual std::vector<std::string> warnings() { return {}; }
 
     /// Returns the SQL that migrate() would run on an empty database.
     virtual std::string migration_sql() const = 0;

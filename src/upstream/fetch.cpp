@@ -17,9 +17,10 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
         if (server != nullptr) *server = &connection->server();
         if (!has_host) head.fields.set("Host", connection->server().authority);
 
-        auto response = co_await codec::fetch(connection->request(), head, body, limits);
+        auto& stream = connection->request();
+        auto response = co_await codec::fetch(stream, head, body, limits);
         if (response) {
-            connection->report_success(response->head.status);
+            connection->report_success();
             if (response->too_large)
                 co_return FetchError{Kind::malformed, fmt::format("{}: the response is too large", peer)};
             std::move(*connection).finish();
@@ -28,7 +29,7 @@ Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::Reques
         const auto kind = response.error().kind;
         if (kind == Kind::closed && (connection->is_http2() ? stream_retries-- > 0 : connection->reused())) continue;
         connection->report_failure();
-        co_return FetchError{kind, fmt::format("{}: {}", peer, codec::describe_response_error(kind))};
+        co_return FetchError{kind, fmt::format("{}: {}", peer, codec::describe_response_error(kind, stream))};
     }
 }
 

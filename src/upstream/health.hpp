@@ -35,20 +35,11 @@ class Peer {
     /// Returns how often the peer was marked down or ejected. Pools close their idle connections when this changes.
     std::uint64_t down_count() const { return down_count_.load(std::memory_order_relaxed); }
 
-    /// Records that the service at this peer has responded to a request other than a health check.
-    void set_responded() {
-        // All threads call this function for each request, so it avoids writing to the shared cache line.
-        if (!responded_.load(std::memory_order_relaxed)) responded_.store(true, std::memory_order_relaxed);
-    }
-    /// Returns true if set_responded() was called since the previous call of this function.
-    bool take_responded() { return responded_.exchange(false, std::memory_order_relaxed); }
-
  private:
     friend class Health;
     std::size_t server_;
     std::string address_;
     std::atomic<bool> removed_ = false;
-    std::atomic<bool> responded_ = false;
     std::atomic<bool> down_ = false;
     std::atomic<std::chrono::steady_clock::rep> ejected_until_ = 0;  ///< 0 if the peer is not ejected.
     std::atomic<unsigned> failures_ = 0;                             ///< Consecutive failures.
@@ -120,8 +111,8 @@ class Health {
     void set_status(Peer& peer, Status status, std::string_view reason);
     Status status(const Peer& peer) const;
 
-    /// Records whether active health checks reach the service at `peer`. They do not if they end with 502, 504 or no
-    /// response. A peer that fails its checks with another status is down, but reachable.
+    /// Records whether the service at `peer` may be reachable. It is not while a gateway responds to the health checks
+    /// with 502 or 504. A peer that fails its checks in another way is down, but counts as reachable.
     void set_reachable(Peer& peer, bool reachable);
     /// Returns true if no peer is reachable. This never happens without active health checks.
     bool has_outage() const { return has_outage_.load(std::memory_order_relaxed); }

@@ -48,7 +48,7 @@ Task<CheckResult> check_once(Connector& connector, const Peer& peer, const Healt
     }
     const auto response = co_await codec::fetch(*request, head, "", limits, &status);
     if (!is_http2) connection.stream().close();  // NOLINT(bugprone-use-after-move): only HTTP/2 takes the connection
-    if (!response) co_return Error{std::string(codec::describe_response_error(response.error().kind))};
+    if (!response) co_return Error{codec::describe_response_error(response.error().kind, *request)};
     if (response->head.status >= 400) co_return Error{fmt::format("status {}", response->head.status)};
     co_return CheckResult();
 }
@@ -72,24 +72,19 @@ class CheckHistory {
     }
 
  private:
+    /// A check without a response is no evidence of an outage, because the service may only be slow or busy.
     void record_reachability(int status) {
-        const bool has_served_requests = peer_.take_responded();
-        const bool has_reached_service = status != 0 && is_from_service(status);
-        // A check can time out in the queue of a service that is only busy. Other responses do not disprove a 502 or
-        // 504, because a gateway may serve files while its service is down.
-        if (has_reached_service || (status == 0 && has_served_requests)) {
-            consecutive_unreached_ = 0;
-            options_.health->set_reachable(peer_, true);
-        }
-        if (!has_reached_service && ++consecutive_unreached_ >= options_.unhealthy_after)
-            options_.health->set_reachable(peer_, false);
+        gateway_errors_ = status == 0 || is_from_service(status) ? 0 : gateway_errors_ + 1;
+        // After a reload, the count starts again, but an outage continues.
+        if (gateway_errors_ == 0) options_.health->set_reachable(peer_, true);
+        if (gateway_errors_ >= options_.unhealthy_after) options_.health->set_reachable(peer_, false);
     }
 
     const HealthCheckOptions& options_;
     Peer& peer_;
     bool healthy_ = true;
     unsigned consecutive_ = 0;
-    unsigned consecutive_unreached_ = 0;
+    unsigned gateway_errors_ = 0;  ///< Consecutive checks that returned 502 or 504.
 };
 
 /// Returns a random delay, so that the checks of different servers do not all run at the same time.

@@ -204,8 +204,11 @@ Task<Result<void, AcquireError>> Pool::connect(PooledConnection& acquired, Purpo
     if (!stream) {
         const auto error = stream.error();
         if (!error.is_local()) acquired.report_failure();
-        co_return AcquireError{to_acquire_error_kind(error.kind), error.cause,
-                               fmt::format("{}: {}", peer.name, error.text())};
+        auto text = fmt::format("{}: {}", peer.name, error.text());
+        // This is OpenSSL's text for the alert of RFC 7301, section 3.2.
+        if (protocol == base::Protocol::http1 && text.ends_with("no application protocol"))
+            text += "; if the server accepts only HTTP/2, as for gRPC, set protocol: auto";
+        co_return AcquireError{to_acquire_error_kind(error.kind), error.cause, std::move(text)};
     }
     net::BufferedStream connection(std::move(*stream), async::CounterGuard(state.options.open));
     const bool is_negotiated = connection.stream().negotiated_http2();
@@ -391,10 +394,7 @@ const base::Endpoint& PooledConnection::server() const { return peer_->server; }
 const std::string& PooledConnection::peer_name() const { return peer_->name; }
 HandoffWaits& PooledConnection::handoff_waits() { return peer_->handoff_waits; }
 
-void PooledConnection::report_success(int status) {
-    if (is_from_service(status)) peer_->shared->set_responded();
-    pool_->state_->options.health->report_success(*peer_->shared);
-}
+void PooledConnection::report_success() { pool_->state_->options.health->report_success(*peer_->shared); }
 
 void PooledConnection::report_failure() { pool_->state_->options.health->report_failure(*peer_->shared, clock::now()); }
 

@@ -88,7 +88,7 @@ class PooledConnection {
     void close_after_response() { closes_ = true; }
 
     /// Reports to passive health checking that a response head arrived. An error status is not a failure.
-    void report_success(int status);
+    void report_success();
     /// Reports that the connection failed or timed out before a response head.
     void report_failure();
 

@@ -94,7 +94,8 @@ class Soak:
             "store": {"url": self.store_url, "cache": {"size": "4MiB"}},  # The cache must fill during the warm-up.
             "upstreams": {"plain": {"servers": [f"http://127.0.0.1:{self.upstream_ports['plain']}"]},
                           "tls": tls_upstream("tls", protocol="http1", timeouts={"connect": f"{2000 + self.reloads}ms"}),
-                          "http2": tls_upstream("http2", protocol="http2"), "auto": tls_upstream("auto")},
+                          "http2": tls_upstream("http2", protocol="http2"),
+                          "auto": tls_upstream("auto", protocol="auto")},
             "routes": [route("pay-plain", "plain"), route("pay-tls", "tls"), route("pay-auto", "auto"),
                        route("pay-http2", "http2", in_flight={"action": "wait", "wait": "5s"}),
                        route("receipts", "tls", receipts=True),

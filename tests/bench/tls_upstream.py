@@ -25,12 +25,12 @@ WARM_UP_SECONDS = 1
 SERVER_NAME = "upstream.example"
 
 # Each variant has a name, settings of the upstream and settings of the policy. The first is the baseline of the ratios.
-VARIANTS = (("`protocol: http1`, `handoff: reuse`", {"protocol": "http1", "handoff": "reuse"}, {}),
+VARIANTS = (("`handoff: reuse`", {"handoff": "reuse"}, {}),
+            ("`protocol: auto`", {"protocol": "auto"}, {}),
             ("Default settings", {}, {}),
-            ("`protocol: http1`", {"protocol": "http1"}, {}),
             ("`protocol: http2`", {"protocol": "http2"}, {}),
-            ("`protocol: http1` with receipts", {"protocol": "http1"}, {"receipts": True}),
-            ("Default settings with receipts", {}, {"receipts": True}))
+            ("Default settings with receipts", {}, {"receipts": True}),
+            ("`protocol: auto` with receipts", {"protocol": "auto"}, {"receipts": True}))
 
 # The upstream confirms a receipt without saving one, so that it does the same work for all variants.
 REPORTING_UPSTREAM = UPSTREAM.replace("location /", """add_header Idempotency-Receipt committed;

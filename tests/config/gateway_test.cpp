@@ -132,7 +132,8 @@ TEST_CASE("check warns if a rewritten path reaches a protected path of the upstr
 }
 
 TEST_CASE("check warns if an outcome probe can miss an executed request") {
-    const std::string ask = ", idempotency: { scope: [route], unknown_outcome: ask, ask: { get: '/pay/v1/{key}' } }";
+    const std::string ask =
+        ", idempotency: { scope: [route], unknown_outcome: ask, ask: { get: '/pay/v1/{key}', post: /pay } }";
     const std::string pay_all = "match: { path: /pay/** }";
     CHECK(warns_once(load_routes({pay_all + ask + ", timeouts: { response: 61s }"}), "raise ask.not_done_after"));
     CHECK(warns_once(load_routes({pay_all + ask + ", rewrite: { prefix: /pay, to: /pay/v1 }"}), "/pay/v1/v1/{key}"));

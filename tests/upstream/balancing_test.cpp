@@ -162,7 +162,7 @@ TEST_CASE("a server is ejected after connect failures and retried when the eject
     REQUIRE(half_open.has_value());
     CHECK(half_open->server().unix_path == socket.path());
     for (int i = 0; i < 3; ++i) CHECK(ping_next_server(io, pool) == healthy.port());
-    half_open->report_success(200);
+    half_open->report_success();
     std::move(*half_open).release();
     const auto next = pool.try_acquire();
     REQUIRE(next.has_value());
@@ -187,7 +187,7 @@ TEST_CASE("consecutive request failures eject a server") {
     {
         auto successful = run(io, pool.acquire());
         REQUIRE(successful.has_value());
-        successful->report_success(200);
+        successful->report_success();
     }
     CHECK(ping_next_server(io, pool) == b.port());
     fail_request_to_a();

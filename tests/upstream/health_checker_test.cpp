@@ -172,11 +172,11 @@ TEST_CASE("failed health checks mark a server down, and 2xx or 3xx responses mar
     CHECK(checker.events[1].change == ServerChange::came_up);
 }
 
-TEST_CASE("only 502, 504 and a missing response make an upstream unreachable") {
+TEST_CASE("only 502 and 504 make an upstream unreachable") {
     const auto [response, has_outage] = GENERATE(table<std::string, bool>({
         {make_response(502), true},
         {make_response(504), true},
-        {"HTTP/1.1 ", true},
+        {"HTTP/1.1 ", false},
         {make_response(404), false},
         {make_response(500), false},
         {make_response(503), false},

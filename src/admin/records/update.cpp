@@ -267,11 +267,15 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     co_return audit_result(outcome, target, "completed");
 }
 
+bool delivers(const config::Route& route, const core::Record& record) {
+    return route.id() == record.route && route.policy && route.policy->stores_requests();
+}
+
 /// Returns true if the route's current policy allows resending a request that may have been executed. Returns false if
 /// the route is not configured, because it could be added again with a policy that forbids duplicates.
 bool allows_duplicates(const config::Config& config, const core::Record& record) {
     return std::ranges::any_of(config.routes, [&](const config::Route& found) {
-        return found.id() == record.route && found.policy && !core::sends_once(*found.policy, record.fingerprint);
+        return delivers(found, record) && !core::sends_once(*found.policy, record.fingerprint);
     });
 }
 
@@ -287,10 +291,8 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
                            "(unknown_outcome: hold). Verify that the upstream did not execute the request, then "
                            "retry with \"maybe_executed\": true or --allow-duplicate.");
     }
-    const auto delivers = [&](const config::Route& route) {
-        return route.id() == record.route && route.policy && route.policy->stores_requests();
-    };
-    if (std::ranges::none_of(services.status.config()->routes, delivers)) {
+    const auto delivers_record = [&](const config::Route& route) { return delivers(route, record); };
+    if (std::ranges::none_of(services.status.config()->routes, delivers_record)) {
         co_return rejected(409, "no delivering route",
                            "The record has no stored request that this instance can deliver. Its route must exist with "
                            "mode: enforce, and with delivery: async or completer.");

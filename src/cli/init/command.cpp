@@ -50,7 +50,7 @@ server:
 {tls}
 store:
   # In production, use an absolute path on persistent storage. If the records are lost, retries execute again.
-  # Replicas need PostgreSQL.
+  # Replicas need PostgreSQL. With PostgreSQL, also add `schema: NAME`, with a name that only this application uses.
   url: "${{ONCEGATE_STORE{store_default}}}"
   required: true
 
@@ -119,10 +119,16 @@ std::string unique_name(std::string_view text, std::set<std::string>& names) {
 /// Returns the settings of the policy `api` that come from an OpenAPI document.
 std::string derived_settings(const Api& api, const Key& key) {
     // Operations share routes, and an API may accept the same key for two operations.
-    std::vector<std::string> scope{"route", "method", "path", "caller?"};
+    std::vector<std::string> scope{"route", "method", "path"};
+    std::vector<std::string> include(api.credentials.begin(), api.credentials.end());
+    // Beside a verified identity, `caller` would let a retry with a new token execute again, whatever its key.
+    if (api.scope.contains("client_cert")) {
+        include.emplace_back("header:Authorization");
+    } else {
+        scope.emplace_back("caller?");
+    }
     // The credentials are optional so that the upstream still decides which combinations it accepts.
     for (const auto& component : api.scope) scope.push_back(component + "?");
-    const std::vector<std::string> include(api.credentials.begin(), api.credentials.end());
     const auto credentials =
         include.empty() ? "" : fmt::format("    credentials: {{ include: {} }}\n", yaml_text(include));
     const auto length = std::min<std::size_t>(api.max_key_length, 4096);

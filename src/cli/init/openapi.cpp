@@ -186,7 +186,7 @@ class ApiReader {
             note("scope: a retry with a refreshed opaque token executes again unless its key is random; see auth:NAME");
         } else if (type == (is_swagger_ ? "basic" : "http") ||
                    (type == "apiKey" && in == "header" && base::iequals(name, "Authorization"))) {
-            return;  // `caller` is always in the scope.
+            return;  // Every derived policy compares Authorization.
         } else if (type != "apiKey" || (in != "header" && in != "query" && in != "cookie")) {
             errors_.add(scheme, "the security scheme '{}' has no valid '{}'", printable(id),
                         type == "apiKey" ? "in" : "type");

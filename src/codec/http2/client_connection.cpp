@@ -224,6 +224,8 @@ class SentRequest final : SessionOwner, public MessageStream<RequestStream> {
         return is_refused ? http::SendState::refused : http::SendState::maybe_processed;
     }
 
+    std::string_view invalid_field() const override { return invalid_field_; }
+
  private:
     bool awaits_goaway() const {
         return close_code_ == NGHTTP2_REFUSED_STREAM && send_state() == http::SendState::maybe_processed &&
@@ -231,6 +233,7 @@ class SentRequest final : SessionOwner, public MessageStream<RequestStream> {
     }
 
     void on_shutdown() override { wake(reader_); }
+    void on_invalid_field(std::string_view name) override { invalid_field_ = name; }
 
     /// A head without a body is a complete response for the next recipient, so it is held back until END_STREAM.
     bool is_head_ready() const {
@@ -310,6 +313,7 @@ class SentRequest final : SessionOwner, public MessageStream<RequestStream> {
     BodyLength request_length_;
     http::ResponseHead head_;  ///< The head that is being received.
     std::list<http::ResponseHead> heads_;
+    std::string invalid_field_;
     std::optional<Clock::time_point> sent_at_;
     bool needs_ping_;
     bool is_head_request_ = false;

@@ -5,6 +5,7 @@
 
 #include "async/child_task.hpp"
 #include "base/clock.hpp"
+#include "base/text/ascii.hpp"
 
 namespace oncegate::codec::http2 {
 
@@ -95,13 +96,29 @@ struct Session::Callbacks {
             self.expansion_left_ -= name.size() + value.size();
         }
         auto* stream = self.find_stream(id);
-        if (stream != nullptr && stream->on_field_received(name, value)) {
+        if (stream != nullptr && stream->on_field_received(name, base::trim_ows(value))) {
             self.decoded_bytes_ += name.size() + value.size() + field_overhead_bytes;
             self.is_paused_ = self.consumer_ != nullptr && self.decoded_bytes_ > max_decoded_bytes;
             return self.is_paused_ ? NGHTTP2_ERR_PAUSE : 0;
         }
         if (stream != nullptr && !self.spend_credit(oversized_head_cost)) return NGHTTP2_ERR_CALLBACK_FAILURE;
         return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;  // nghttp2 skips the remaining fields.
+    }
+
+    /// Reads the message "... stream: 1, name: [NAME], value: [VALUE]". The callback for invalid fields cannot replace
+    /// this, because nghttp2 does not call it for fields such as Connection and Content-Length.
+    static int invalid_field(Session& self, std::string_view message) {
+        constexpr std::size_t max_name_bytes = 64;
+        constexpr std::string_view stream_label = "stream: ";
+        const auto start = message.find(stream_label);
+        if (start == std::string_view::npos) return 0;
+        message.remove_prefix(start + stream_label.size());
+        const auto id = base::parse_integer<std::int32_t>(base::take_while(message, base::is_digit));
+        base::take_until(message, '[');
+        std::size_t size = message.starts_with(':') ? 1 : 0;
+        while (size < max_name_bytes && base::is_token(message.substr(size, 1))) ++size;
+        if (auto* stream = id ? self.find_stream(*id) : nullptr) stream->on_invalid_field(message.substr(0, size));
+        return 0;
     }
 
     static int data(Session& self, std::int32_t id, std::string_view bytes) {
@@ -167,6 +184,10 @@ const nghttp2_session_callbacks* Session::Callbacks::table() {
                     std::size_t value_size, std::uint8_t, void* self) {
                 return call<header>(self, frame->hd.stream_id, as_text(name, name_size), as_text(value, value_size));
             });
+        nghttp2_session_callbacks_set_error_callback2(
+            all, [](nghttp2_session*, int code, const char* message, std::size_t size, void* self) {
+                return code == NGHTTP2_ERR_HTTP_HEADER ? call<invalid_field>(self, std::string_view(message, size)) : 0;
+            });
         nghttp2_session_callbacks_set_on_data_chunk_recv_callback(
             all, [](nghttp2_session*, std::uint8_t, std::int32_t id, Bytes bytes, std::size_t size, void* self) {
                 return call<data>(self, id, as_text(bytes, size));
@@ -201,6 +222,9 @@ Session::Session(net::BufferedStream connection, Role role, Timeouts timeouts,
     if (nghttp2_option_new(&options) != 0) throw std::bad_alloc();
     nghttp2_option_set_no_auto_window_update(options, 1);
     nghttp2_option_set_max_send_header_block_length(options, max_sent_head_bytes);
+    // RFC 9113, section 8.2.1, forbids whitespace around a value, but nginx sends it if its configuration contains it.
+    // Rejecting such a response would block the key of a request that was executed.
+    nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(options, role == Role::client ? 1 : 0);
     relax_flood_limits(options);
     nghttp2_session* created = nullptr;
     const auto create = role == Role::server ? nghttp2_session_server_new2 : nghttp2_session_client_new2;

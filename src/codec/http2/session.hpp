@@ -37,6 +37,8 @@ class StreamListener {
     virtual void on_closed(std::uint32_t error_code) = 0;
     /// Called on a client when the server has sent GOAWAY or the session has ended, even if the stream is closed.
     virtual void on_shutdown() {}
+    /// Called before the stream is reset because of the field `name`. The name ends before its first invalid character.
+    virtual void on_invalid_field(std::string_view /*name*/) {}
 
  protected:
     explicit StreamListener(std::int32_t id) : id_(id) {}

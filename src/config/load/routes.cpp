@@ -385,6 +385,11 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
     }
     check_scope_sources(*resolved, route, errors);
     check_event_id(route, *resolved, errors);
+    // This also applies with `mode: off`, because the route still forwards gRPC calls.
+    if (resolved->policy.grpc && route.upstream < context.upstreams.size()) {
+        auto& upstream = context.upstreams[route.upstream];
+        if (upstream.has_default_tls_protocol) upstream.protocol = base::Protocol::automatic;
+    }
     if (resolved->policy.mode != core::Mode::off) {
         if (resolved->policy.grpc) check_grpc_route(node, route, context, errors);
         route.enforced_methods = enforced_methods(route.match);
@@ -454,15 +459,24 @@ void check_forwarding(const Section& section, const Route& route, Diagnostics& e
     }
 }
 
+/// Returns true if two routes with policies can have the same ID. A stored request names its route only by ID, so at
+/// most one of them may deliver such requests, and the requests that the other stored earlier must reach the same
+/// upstream.
+bool can_share_id(const Route& a, const Route& b) {
+    if (!a.policy->completer && !b.policy->completer) return true;
+    if (a.policy->delivery == core::Delivery::async || b.policy->delivery == core::Delivery::async) return false;
+    return !(a.policy->completer && b.policy->completer) && a.upstream == b.upstream;
+}
+
 /// Reports a name or ID that `route` must not share with the earlier route `other`.
 void check_unique(const Section& section, const Route& route, const Route& other, Diagnostics& errors) {
     if (other.name == route.name) {
         if (!route.name.empty()) errors.add(*section.find("name"), "duplicate route name '{}'", route.name);
-    } else if (other.id() == route.id() && other.policy && route.policy &&
-               (other.policy->completer || route.policy->completer)) {
-        // A queued request names its route only by ID, and it must be delivered to the right upstream.
+    } else if (other.id() == route.id() && other.policy && route.policy && !can_share_id(route, other)) {
         errors.add(section.node(),
-                   "route '{}' also has the id '{}'; a route with a completer or delivery: async needs a unique id",
+                   "route '{}' also has the id '{}'; to keep this id and its keys, give both routes the same upstream "
+                   "and delivery: sync, and only one of them a completer; otherwise, give the new route a unique id, "
+                   "and abandon the keys of its paths with store.abandon_keys",
                    other.name, route.id());
     }
 }

@@ -23,7 +23,7 @@ void check_binds(const Node& root, const Admin& admin, Diagnostics& errors);
 // store.cpp
 
 extern const Table<Store> store_table;
-void check_store(const Section& section, Diagnostics& errors, const Store& store);
+void check_store(const Section& section, Diagnostics& errors, Store& store);
 
 // upstreams.cpp
 
@@ -33,7 +33,8 @@ void read_upstreams(const Node& node, Diagnostics& errors, std::vector<Upstream>
 // routes.cpp
 
 struct RouteContext {
-    std::vector<Upstream>& upstreams;  ///< Loading a route can append an upstream for its `authorize.url`.
+    /// Loading a route can append an upstream for its `authorize.url`, and select the protocol of a gRPC upstream.
+    std::vector<Upstream>& upstreams;
     const NamedPolicies& policies;
     /// Whether `scope` may contain `client_cert`. True if a listener requests client certificates, or if errors in the
     /// `server` section make that impossible to determine.

@@ -214,6 +214,12 @@ void warn_about_senders(const Server& server, const Route& route, std::vector<st
             "delivery: async stores events without authentication, so a forged event can block a genuine event with "
             "the same ID; add a signature or authorize block");
     }
+    if (policy.preset == "webhook" && !route.signature && !route.sets_explicitly("key.from")) {
+        warn(
+            "preset: webhook reads the event ID from the header webhook-id, which most senders do not send, so their "
+            "events are not deduplicated; set key.from to the location of the ID, such as json:/id or "
+            "header:webhook-id");
+    }
     if (!route.signature) return;
     const auto& rule = *route.signature;
     if (allows_missing_key(policy.key) && !core::signs_key(rule, policy.key))

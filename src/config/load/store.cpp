@@ -144,7 +144,8 @@ Result<Store, Error> reread_url_file(Store store) {
     return store;
 }
 
-void check_store(const Section& section, Diagnostics& errors, const Store&) {
+void check_store(const Section& section, Diagnostics& errors, Store& store) {
+    store.has_explicit_schema = section.find("schema") != nullptr;
     if (const Node* file = section.find("url_file"); file != nullptr && section.find("url") != nullptr)
         errors.add(*file, "cannot be combined with store.url; remove one of them");
 }

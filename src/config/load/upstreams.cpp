@@ -95,7 +95,7 @@ constexpr Setting<Upstream> upstream_settings[] = {
     {"servers", member<&Upstream::servers, read_servers>(), list_of(text_value(), "list of URLs"), required,
      "The servers, each as `http://HOST[:PORT]`, `https://HOST[:PORT]`, `h2c://HOST[:PORT]` or `unix:/PATH`."},
     {"protocol", choice<&Upstream::protocol, Protocol::http1, Protocol::http2, Protocol::automatic>("http1 http2 auto"),
-     described("`auto` for `https://`, `http2` for `h2c://`, and otherwise `http1`"),
+     described("`http2` for `h2c://`, `auto` for `https://` with `preset: grpc`, and otherwise `http1`"),
      "The HTTP version for requests and health checks, whichever version the client uses."},
     // The maximum is `max_client_streams` in codec/http2/client_connection.hpp.
     {"max_keyed_streams", member<&Upstream::max_keyed_streams>(), integer(1, 100),
@@ -118,11 +118,9 @@ constexpr Setting<Upstream> upstream_settings[] = {
      "The TLS settings for `https://` servers."},
 };
 
-/// Also sets the default protocol for TLS.
 void check_upstream(const Section& section, Diagnostics& errors, Upstream& upstream) {
-    // A handoff applies only to HTTP/1.1, so negotiating HTTP/2 would silently disable the one that the operator chose.
-    if (section.find("protocol") == nullptr && upstream.has_https() && upstream.handoff == Handoff::automatic)
-        upstream.protocol = Protocol::automatic;
+    upstream.has_default_tls_protocol =
+        section.find("protocol") == nullptr && upstream.has_https() && upstream.handoff == Handoff::automatic;
     const Node* servers = section.find("servers");
     if (servers != nullptr && upstream.protocol != Protocol::http2 &&
         std::ranges::any_of(servers->items, is_h2c, &Node::text))

@@ -50,8 +50,8 @@ proxy::Rejection refuse(proxy::RequestContext& request, Obstacle obstacle) {
     if (std::get<Limit>(obstacle) == Limit::outage) {
         const auto& upstream = request.upstream();
         request.warn("outage on route",
-                     fmt::format("refusing new keys, because the health check of upstream {} ends with 502, 504 or no "
-                                 "response on every server",
+                     fmt::format("refusing new keys, because the health check of upstream {} returns 502 or 504 "
+                                 "on every server",
                                  upstream.name));
         auto refusal = proxy::rejection(
             ProblemKind::upstream_unreachable,

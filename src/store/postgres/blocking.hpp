@@ -67,6 +67,9 @@ class BlockingPg {
     /// Returns whether the first error was a lock timeout or a deadlock.
     bool is_lock_error() const { return first_state_ == "55P03" || first_state_ == "40P01"; }
 
+    /// Returns whether the first error was a missing privilege.
+    bool is_privilege_error() const { return first_state_ == "42501"; }
+
     void clear_error() {
         first_error_.clear();
         first_state_.clear();

@@ -26,6 +26,26 @@ namespace {
 /// Serializes migrations across processes. The lock key is arbitrary. Request processing never uses advisory locks.
 constexpr const char* migration_lock_sql = "SELECT pg_advisory_xact_lock(7236832098130573)";
 
+/// Creates the schema that the search path names. CREATE SCHEMA IF NOT EXISTS would require the CREATE privilege on the
+/// database even if the schema exists. PostgreSQL's own errors do not name the missing privilege.
+constexpr const char* create_schema_sql = R"(DO $$
+DECLARE
+    target text := current_setting('search_path');
+BEGIN
+    IF to_regnamespace(target) IS NULL THEN
+        IF NOT has_database_privilege(current_database(), 'CREATE') THEN
+            RAISE insufficient_privilege USING MESSAGE = format(
+                'permission denied: role %I needs CREATE on database %I, or an existing schema %s that it owns',
+                current_user, current_database(), target);
+        END IF;
+        EXECUTE 'CREATE SCHEMA ' || target;
+    ELSIF current_schema() IS NULL OR NOT has_schema_privilege(to_regnamespace(target), 'CREATE') THEN
+        RAISE insufficient_privilege USING MESSAGE = format(
+            'permission denied: role %I needs USAGE and CREATE on schema %s', current_user, target);
+    END IF;
+END $$;
+)";
+
 constexpr const char* versions_sql =
     "CREATE TABLE IF NOT EXISTS schema_migrations (\n"
     "    version    integer     NOT NULL PRIMARY KEY,\n"
@@ -97,25 +117,39 @@ StoreResult<void> check_version(FoundSchema found) {
         "unless a restore is running, set store.url to a new database, or store.schema to an unused name");
 }
 
+/// Like read_schema(), but returns the connection's error, and names the privileges if one is missing.
+StoreResult<FoundSchema> find_schema(BlockingPg& database, const std::string& schema) {
+    const auto found = read_schema(database, schema);
+    const auto status = database.status();
+    if (status) return found;
+    return not_applied(status.error().kind,
+                       status.error().detail + (database.is_privilege_error() ? privileges_hint : ""));
+}
+
+AccessError to_access_error(const std::string& message) {
+    if (!is_permanent_connection_error(message)) return {AccessError::Kind::unavailable, message};
+    const bool lacks_password = base::contains(message, pg_message(PQnoPasswordSupplied));
+    return {lacks_password ? AccessError::Kind::no_password : AccessError::Kind::refused, message};
+}
+
 /// Applies the missing migrations in one transaction, under the migration lock.
 StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema) {
     database.run("BEGIN ISOLATION LEVEL READ COMMITTED");
     database.run(lock_timeout_sql);
     database.run(migration_lock_sql);
-    // Check for the schema first, because CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege even when the
-    // schema exists.
-    if (database.query_int("SELECT count(*) FROM pg_catalog.pg_namespace WHERE nspname = $1", schema.c_str()) == 0)
-        database.run("CREATE SCHEMA " + pg_identifier(schema));
     database.run(search_path_sql(schema));
-    const auto found = read_schema(database, schema);
-    if (!database.status()) return database.status();
-    if (needs_migration(found, postgres_migrations())) {
-        database.run(versions_sql);  // An up-to-date schema must not require DDL privileges.
-    } else if (auto usable = check_version(found); !usable) {
+    const auto found = find_schema(database, schema);
+    if (!found) return found.error();
+    // An up-to-date schema must not require DDL privileges.
+    if (needs_migration(*found, postgres_migrations())) {
+        database.run(create_schema_sql);
+        database.run(versions_sql);
+        if (!database.status()) return database.status();
+    } else if (auto usable = check_version(*found); !usable) {
         return usable;
     }
     for (const auto& migration : postgres_migrations()) {
-        if (migration.version <= found.version) continue;
+        if (migration.version <= found->version) continue;
         database.run(migration_script(migration), migration_timeout);
         if (const auto status = database.status(); !status)
             return not_applied(status.error().kind, fmt::format("{}: {}", migration.name, status.error().detail));
@@ -134,10 +168,23 @@ class PgDatabase final : public Database {
         return make_pg_backend(std::move(executor), setup_);
     }
 
-    std::optional<Error> find_transient_error() override {
-        const auto connected = connector_.connect(*setup_);
-        if (connected || is_permanent_connection_error(connected.error().detail)) return std::nullopt;
-        return Error{connected.error().detail};
+    std::optional<AccessError> find_access_error() override {
+        auto connected = connector_.connect(*setup_);
+        if (!connected) return to_access_error(connected.error().detail);
+        BlockingPg database(std::move(connected), setup_->timeout);
+        const auto found = find_schema(database, setup_->schema);
+        if (found || !database.is_privilege_error()) return std::nullopt;
+        return AccessError{AccessError::Kind::refused, found.error().detail};
+    }
+
+    std::vector<std::string> warnings() override {
+        if (setup_->address.servers()->size() == 1) return {};
+        BlockingPg database(connector_.connect(*setup_), setup_->timeout);
+        if (database.query_int("SELECT length(current_setting('synchronous_standby_names'))") != 0) return {};
+        return {
+            "the store URL lists several hosts, but the primary has no synchronous standby, so retries can execute "
+            "again after a failover or when the old primary returns; set synchronous_standby_names on every "
+            "server, and keep an old primary stopped until it is a standby"};
     }
 
     std::shared_ptr<const Placement> placement() const override { return setup_->placement.get(); }
@@ -166,17 +213,17 @@ class PgDatabase final : public Database {
     }
 
     std::string migration_sql() const override {
-        std::string sql = "BEGIN;\nCREATE SCHEMA IF NOT EXISTS " + pg_identifier(setup_->schema) + ";\n" +
-                          search_path_sql(setup_->schema) + lock_timeout_sql + versions_sql + "\n";
+        std::string sql =
+            "BEGIN;\n" + search_path_sql(setup_->schema) + lock_timeout_sql + create_schema_sql + versions_sql + "\n";
         for (const auto& migration : postgres_migrations()) sql.append(migration_script(migration)).append("\n");
         return sql + "COMMIT;\n";
     }
 
     StoreResult<void> check_schema() override {
         BlockingPg database(connector_.connect(*setup_), setup_->timeout);
-        const auto found = read_schema(database, setup_->schema);
-        if (!database.status()) return database.status();
-        if (auto result = check_version(found); !result) return result;
+        const auto found = find_schema(database, setup_->schema);
+        if (!found) return found.error();
+        if (auto result = check_version(*found); !result) return result;
         return read_placement(database);
     }
 

@@ -27,3 +27,12 @@ async def asgi(scope, receive, send):
     await asyncio.sleep(int(headers.get(b"x-delay", 0)) / 1000)
     await send({"type": "http.response.start", "status": 201, "headers": [(b"content-length", b"0")]})
     await send({"type": "http.response.body"})
+
+
+async def asgi_refusing_uploads(scope, receive, send):
+    """Like asgi(), but responds to /pay/upload with 401 without reading the body."""
+    if scope.get("path") == "/pay/upload":
+        await send({"type": "http.response.start", "status": 401, "headers": [(b"content-length", b"0")]})
+        await send({"type": "http.response.body"})
+    elif scope["type"] == "http":
+        await asgi(scope, receive, send)

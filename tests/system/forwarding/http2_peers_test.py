@@ -208,7 +208,10 @@ class Messages(Http2Case):
 
 
 class UpstreamProtocols(Http2Case, TlsCase):
-    def tls_proxy_for(self, server, **app):
+    def tls_proxy_for(self, server, protocol="auto", **app):
+        """Starts a proxy for a TLS server. If `protocol` is None, the upstream omits that setting."""
+        if protocol:
+            app["protocol"] = protocol
         self.use_new_store()
         config = self.config(server, server={"threads": 1})
         config["upstreams"]["app"] = {"servers": [f"https://localhost:{server.port}"],
@@ -226,14 +229,14 @@ class UpstreamProtocols(Http2Case, TlsCase):
             with self.subTest(protocol):
                 self.assert_version(self.tls_proxy_for(server, protocol=protocol), version)
 
-    def test_default_negotiates_http2_unless_a_handoff_is_chosen(self):
+    def test_http2_is_used_only_if_it_is_chosen(self):
         server = self.node_server(certificate=self.certificate, key=self.key)
-        for app, version in (({}, "2.0"), ({"handoff": "auto"}, "2.0"), ({"handoff": "fresh"}, "1.1"),
-                             ({"handoff": "reuse"}, "1.1"), ({"handoff": "fresh", "protocol": "auto"}, "2.0")):
+        for app in {}, {"handoff": "auto"}, {"handoff": "fresh"}, {"handoff": "reuse"}:
             with self.subTest(str(app)):
-                self.assert_version(self.tls_proxy_for(server, **app), version)
+                self.assert_version(self.tls_proxy_for(server, protocol=None, **app), "1.1")
+        self.assert_version(self.tls_proxy_for(server, protocol="auto", handoff="fresh"), "2.0")
 
-    def test_default_reuses_connections_but_does_not_share_them(self):
+    def test_auto_reuses_connections_but_does_not_share_them(self):
         proxy = self.tls_proxy_for(self.node_server(certificate=self.certificate, key=self.key))
         for path in "/barrier", "/pay/barrier":
             first, second = (concurrent_requests(proxy, 3, path, prefix) for prefix in "ab")
@@ -261,7 +264,7 @@ class UpstreamProtocols(Http2Case, TlsCase):
         for _ in range(2):
             self.assert_problem(proxy.post("k"), "upstream-unreachable")
 
-    def test_default_opens_a_websocket_beside_an_http2_connection(self):
+    def test_auto_opens_a_websocket_beside_an_http2_connection(self):
         server = NodeServer("websocket_server.mjs", self.certificate, self.key)
         self.addCleanup(server.stop)
         proxy = self.tls_proxy_for(server)
@@ -269,7 +272,7 @@ class UpstreamProtocols(Http2Case, TlsCase):
         output = json.loads(node("websocket_client.mjs", f"http://127.0.0.1:{proxy.port}/ws", 1000))
         self.assertEqual((output["status"], output["echoes"][:2]), (101, output["sent"]))
 
-    def test_default_checks_the_health_of_servers_with_and_without_http2(self):
+    def test_auto_checks_the_health_of_servers_with_and_without_http2(self):
         for http1_only in False, True:
             server = self.node_server(certificate=self.certificate, key=self.key, http1Only=http1_only)
             proxy = self.tls_proxy_for(server, health={"path": "/health", "interval": "200ms"})

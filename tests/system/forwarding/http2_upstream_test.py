@@ -6,8 +6,8 @@ import contextlib
 
 from grpc import StatusCode
 
-from harness.frames import (MAX_CONCURRENT_STREAMS, FrameClient, FrameUpstream, data, headers, request_fields,
-                            rst_stream, settings)
+from harness.frames import (MAX_CONCURRENT_STREAMS, FrameClient, FrameUpstream, data, headers, keyed_post,
+                            request_fields, rst_stream, settings)
 from harness.grpc_case import GrpcCase, Service, outcome, paying
 from harness.http import response_bytes
 from harness.http2_case import Http2Case
@@ -54,6 +54,40 @@ class Statuses(UpstreamCase):
             self.assertEqual((first.status, first.body), (status, b"denied"))
             self.assert_replay_of(first, proxy.post(str(status)))
             self.assertEqual(proxy.post(str(status), target="/plain").status, status)
+
+
+class ResponseFields(UpstreamCase):
+    def start(self, fields, trailers):
+        app = self.stopped_later(FrameUpstream())
+        app.default = lambda connection, stream: connection.send(
+            headers(stream, [(":status", "201"), *fields], end=False), data(stream, b"paid", end=False),
+            headers(stream, trailers))
+        return self.proxy_for(app)
+
+    def test_whitespace_around_values_is_trimmed(self):
+        """Whitespace is not part of a value (RFC 9110, section 5.5), and an HTTP/2 client could reject it."""
+        sent = [("x-a", " a"), ("x-b", "b\t"), ("x-c", "\t c  d \t"), ("x-d", " ")]
+        trimmed = [("x-a", "a"), ("x-b", "b"), ("x-c", "c  d"), ("x-d", "")]
+        with FrameClient(self.start(sent, sent).port) as client:
+            for stream, request in (1, headers(1, request_fields())), (3, keyed_post(3, "k")), (5, keyed_post(5, "k")):
+                client.send(request)
+                received = [[field for field in head if field[0] in dict(sent)] for head in client.finish(stream).heads]
+                self.assertEqual(received[0], trimmed)
+                if stream == 1:  # Only gRPC calls have recorded trailers.
+                    self.assertEqual(received[1:], [trimmed])
+            self.assertTrue(client.stream(5).response().replayed)
+
+    def test_log_has_the_name_but_not_the_value_of_an_invalid_field(self):
+        valid = [("x-valid", "1")]
+        for field in (("x-token", "s3cret\0"), ("x-token", " s3cret\r\n"), ("X-Token", "s3cret"),
+                      ("keep-alive", "s3cret"), ("content-length", "s3cret")):
+            for fields, trailers in ([field], valid), (valid, [field]):
+                with self.subTest(fields=fields, trailers=trailers):
+                    proxy = self.start(fields, trailers)
+                    self.send(proxy, "k")
+                    wait_until(lambda: field[0] in proxy.stderr_text(), f"the log names {field[0]}")
+                    self.assert_problem(self.retry_while_in_flight(lambda: proxy.post("k")), "outcome-unknown")
+                    self.assertNotIn("s3cret", proxy.stderr_text() + proxy.stdout_text())
 
 
 class RefusedAfterExecution(UpstreamCase):

@@ -226,7 +226,7 @@ class OnPostgres:
         return self._url
 
     def store_config(self):
-        return {**super().store_config(), **({"schema": self.schema} if EXTERNAL_URL else {})}
+        return {**super().store_config(), "schema": self.schema}
 
     def use_new_store(self):
         if EXTERNAL_URL:

@@ -27,11 +27,13 @@ def outcome(call):
 class Service(grpc.GenericRpcHandler):
     """A gRPC server that passes every call to `handler(requests, context)`, which yields the response messages."""
 
-    def __init__(self, handler, *options):
+    def __init__(self, handler, *options, credentials=None):
         self.handler, self.calls = handler, []
         self._threads = concurrent.futures.ThreadPoolExecutor(8)
         self._server = grpc.server(self._threads, [self], options=options)
-        self.port = self._server.add_insecure_port(f"127.0.0.1:{free_port()}")
+        address = f"127.0.0.1:{free_port()}"
+        self.port = (self._server.add_secure_port(address, credentials) if credentials
+                     else self._server.add_insecure_port(address))
         self._server.start()
 
     def service(self, handler_call_details):

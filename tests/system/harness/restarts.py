@@ -39,6 +39,11 @@ class Application:
         self._processes = []
         open(self.ledger, "w", encoding="ascii").close()
 
+    @property
+    def process(self):
+        """The process that was started last."""
+        return self._processes[-1]
+
     def configure(self, text):
         with open(self._config, "w", encoding="ascii") as file:
             file.write(text)
@@ -52,9 +57,9 @@ class Application:
         with socket.socket() as probe:
             return probe.connect_ex((self.host, self.port)) == 0
 
-    def stop(self):
+    def stop(self, stop_signal=None):
         """Starts a graceful shutdown, and waits until the listener is closed. The process may still be draining."""
-        self._processes[-1].send_signal(STOP_SIGNALS.get(self.name, signal.SIGTERM))
+        self.process.send_signal(stop_signal or STOP_SIGNALS.get(self.name, signal.SIGTERM))
         wait_until(lambda: not self._is_listening(), f"{self.name} closes its listener", 60)
 
     def restart(self):
@@ -68,11 +73,11 @@ class Application:
     def reload(self):
         """Makes gunicorn, nginx or HAProxy replace its workers."""
         old = self._workers()
-        self._processes[-1].send_signal(signal.SIGUSR2 if self.name == "HAProxy" else signal.SIGHUP)
+        self.process.send_signal(signal.SIGUSR2 if self.name == "HAProxy" else signal.SIGHUP)
         wait_until(lambda: not old & self._workers(), "the old workers exit", 60)
 
     def _workers(self):
-        return set(subprocess.run(["pgrep", "-P", str(self._processes[-1].pid)], capture_output=True,
+        return set(subprocess.run(["pgrep", "-P", str(self.process.pid)], capture_output=True,
                                   check=False).stdout.split())
 
     def kill(self):

@@ -17,15 +17,24 @@ async function handle(request, response) {
 const tls = key && { cert: readFileSync(certificate), key: readFileSync(key), allowHTTP1: true };
 const server = tls ? createSecureServer(tls, handle) : createServer(handle);
 
-// After session.close(), the Node.js 18 of Debian 12 does not send the end of a running response.
+// The shutdown steps are those of deploy/docs/how-to/deploy-upstream.md.
 const sessions = new Set();
 server.on("session", (session) => {
   sessions.add(session);
   session.on("close", () => sessions.delete(session));
-  if (!server.listening) session.goaway();
+  if (!server.listening) session.close();
 });
 process.on("SIGTERM", () => {
   server.close();
-  for (const session of sessions) if (!session.destroyed) session.goaway();
+  for (const session of sessions) session.close();
 });
+
+// After session.close(), the Node.js 18 of Debian 12 does not send the end of a running response. The manual does not
+// recommend these steps, because session.goaway() can cause a second execution if it is called from a timer.
+if (process.version.startsWith("v18.")) {
+  process.prependListener("SIGTERM", () => {
+    for (const session of sessions) if (!session.destroyed) session.goaway();
+    sessions.clear();
+  });
+}
 server.listen(Number(port), host);

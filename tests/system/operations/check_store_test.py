@@ -12,6 +12,7 @@ import pytest
 
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.paths import ROOT
+from harness.pgbouncer import PgBouncer
 from harness.ports import free_port
 
 NEW_SCOPE = {"scope": ["route", "method"]}
@@ -111,6 +112,19 @@ class Postgres(OnPostgres, CheckCase):
     def test_missing_schema_is_not_created(self):
         self.assert_notice(self.check(schema="absent"), "no schema")
         self.assertEqual(int(self.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'absent'")), 0)
+
+    def test_wrong_setting_behind_pgbouncer_is_a_failure(self):
+        bouncer = PgBouncer(self.postgres, 2).start()
+        self.addCleanup(bouncer.remove)
+        for suffix, reason in (("_absent", "does not exist"), ("?options=-cjit%3Doff", "unsupported startup")):
+            result = self.check(url=bouncer.url(self.store_url()) + suffix)
+            self.assertEqual(result.returncode, 1, result)
+            self.assertIn(reason, result.stderr)
+
+    def test_missing_table_gives_a_notice(self):
+        self.migrate()
+        self.sql("DROP TABLE routes")
+        self.assert_notice(self.check(), "routes")
 
     def test_required_store_is_not_awaited(self):
         result = self.check(url=f"postgresql://u:s3cret@127.0.0.1:{free_port()}/db", required=True)

@@ -98,7 +98,10 @@ class OutputFile(InitCase):
         self.assertNotIn("s3cret", text)
         self.assertEqual(yaml.safe_load(text)["upstreams"]["app"]["servers"], ["http://app:1"])
         self.init(shell=f"export ONCEGATE_STORE={url}; ")
-        self.assert_valid(ONCEGATE_STORE=url)
+        # Only the operator knows which instances belong to one application.
+        result = run_command("check", "-c", self.output, env={"ONCEGATE_STORE": url})
+        self.assertEqual(result.returncode, 0, result)
+        self.assertRegex(result.stderr, r"\A.*warning: store.schema is not set.*\n\Z")
         for environment in ({}, {"ONCEGATE_STORE": ""}):
             self.assertEqual(run_command("check", "-c", self.output, env=environment).returncode, 1, environment)
         os.remove(self.output)

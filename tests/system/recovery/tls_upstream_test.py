@@ -1,7 +1,7 @@
-"""Compares the keys that the default settings and `protocol: http1` block on real TLS servers on another host.
+"""Compares the keys that `protocol: auto` and the default settings block on real TLS servers on another host.
 
-By default, the proxy negotiates HTTP/2, and a persistent connection carries one request at a time. With
-`protocol: http1`, each keyed request has a new connection (`handoff: fresh`)."""
+With `auto`, the proxy negotiates HTTP/2, and a persistent connection carries one request at a time. By default,
+each keyed request has a new HTTP/1.1 connection (`handoff: fresh`)."""
 
 import functools
 import os
@@ -24,7 +24,7 @@ from harness.waiting import wait_until
 pytestmark = pytest.mark.full
 
 MIB = 1 << 20
-DEFAULT, FRESH, SHARED = {}, {"protocol": "http1"}, {"protocol": "http2"}
+AUTO, FRESH, SHARED = {"protocol": "auto"}, {}, {"protocol": "http2"}
 CREATED, BLOCKED = (201, None), (409, "outcome-unknown")
 
 
@@ -104,12 +104,12 @@ class Restarts(TlsUpstreamCase):
 
     def compare(self, new_server, action):
         blocked = []
-        for settings in DEFAULT, FRESH:
+        for settings in AUTO, FRESH:
             server = new_server()
             # A supervisor would kill an old process that continues to receive requests.
             actions = [functools.partial(action, server)] * 40 + [server.wait_for_old_processes]
             blocked.append(self.blocked_keys(server, settings, actions))
-        self.assertLessEqual(*blocked, "the default blocks more keys than fresh")
+        self.assertLessEqual(*blocked, "auto blocks more keys than fresh")
 
     def test_nginx_restarts(self):
         self.compare(self.nginx, Application.restart)
@@ -132,18 +132,18 @@ class Restarts(TlsUpstreamCase):
     def test_limit_on_requests_per_connection_blocks_no_key(self):
         """nginx ends a connection after 1,000 requests by default. The other servers have no default limit."""
         for new_server in self.nginx, lambda: self.nginx("keepalive_requests 10;"), self.haproxy, self.go, self.node:
-            self.assertEqual(self.blocked_keys(new_server(), DEFAULT, [], 2100), 0)
+            self.assertEqual(self.blocked_keys(new_server(), AUTO, [], 2100), 0)
 
 
 class SharedConnections(TlsUpstreamCase):
-    """One valid request can exhaust a limit of an HTTP/2 connection, so requests do not share one by default."""
+    """One valid request can exhaust a limit of an HTTP/2 connection, so requests do not share one with `auto`."""
 
     def assert_only_sharing_harms_others(self, new_server, fields, body, has_key=True, fails_after="10m"):
         """Sends other requests while one with `fields` and `body` is in progress. Its client does not read the
         response.
 
         `fails_after` is the timeout for a request that makes no progress on a shared connection."""
-        for settings in DEFAULT, SHARED:
+        for settings in AUTO, SHARED:
             server, is_shared = new_server(), settings == SHARED
             timeout = fails_after if is_shared else "10m"
             proxy = self.start(server, settings | {"timeouts": {"response": timeout}},

@@ -53,7 +53,8 @@ class HealthCase(SystemCase):
         server.health = health
         return server
 
-    def checked_config(self, *servers, interval="200ms", **sections):
+    def checked_config(self, *servers, interval="1s", **sections):
+        """The interval is also the timeout. A check that times out on a busy machine would end the refusals."""
         self.use_new_store()
         upstream = {"servers": [f"http://127.0.0.1:{server.port}" for server in servers],
                     "health": {"path": "/health", "interval": interval}}
@@ -74,22 +75,22 @@ class HealthCase(SystemCase):
 
 
 class FailedChecks(HealthCase):
-    def test_new_key_is_refused_if_no_check_reaches_the_service(self):
+    def test_new_key_is_refused_if_every_check_returns_a_gateway_error(self):
         """A single server that counted as reachable would prevent the refusal."""
-        servers = [self.server(health) for health in (BAD_GATEWAY, response_bytes(504), NO_RESPONSE)]
-        servers.append(self.upstream(CLOSE))
-        proxy = self.proxy(self.checked_config(*servers, interval="50ms"))
+        servers = [self.server(health) for health in (BAD_GATEWAY, response_bytes(504))]
+        proxy = self.proxy(self.checked_config(*servers))
         self.wait_for_checks(*servers)
         self.assert_refused(proxy, "k")
         self.assertEqual(sum(server.hits("k") for server in servers), 0)
         self.assertIn("refusing new keys", proxy.stderr_text())
 
-    def test_new_key_is_refused_if_nothing_listens(self):
+    def test_key_stays_unused_without_a_refusal_if_nothing_listens(self):
         server = self.upstream()
         server.stop()
         proxy = self.proxy(self.checked_config(server, interval="20ms"))
         wait_until(lambda: proxy.metric("oncegate_upstream_server_up") == 0, "the server is unhealthy")
-        self.assert_refused(proxy, "k")
+        self.assert_problem(proxy.post("k"), "upstream-unreachable", 502)
+        self.assertEqual(proxy.admin_request("GET", "/v1/records").json()["records"], [])
 
     def test_any_other_status_on_one_server_refuses_nothing(self):
         """The last two responses fail the check because of their bodies, which are too large or incomplete."""
@@ -100,15 +101,23 @@ class FailedChecks(HealthCase):
         self.wait_for_checks(*(server for pair in pairs for server in pair))
         self.assertEqual([proxy.post("k").status for proxy in proxies], [201] * len(responses))
 
-    def test_other_responses_outweigh_a_missing_response_but_not_a_502(self):
-        """A busy service leaves checks in its queue. A gateway can serve files while its service is down."""
-        for health, expected in ((NO_RESPONSE, 201), (BAD_GATEWAY, 503)):
-            server = self.server(health)
-            proxy = self.proxy(self.checked_config(server, interval="500ms"))
-            for _ in range(FAILED_CHECKS + 1):
-                self.assertEqual(proxy.request("GET", "/file").status, 201)
-                self.wait_for_checks(server, count=0)
-            self.assertEqual(proxy.post("k").status, expected)
+    def test_slow_health_endpoint_refuses_nothing_on_an_idle_service(self):
+        server = self.server(NO_RESPONSE)
+        proxy = self.proxy(self.checked_config(server, interval="50ms"))
+        self.wait_for_checks(server)
+        self.assertEqual(proxy.post("k").status, 201)
+
+    def test_refusals_end_with_one_timeout_but_not_with_responses_to_other_requests(self):
+        """A gateway can serve files while its service is down."""
+        server = self.server(BAD_GATEWAY)
+        proxy = self.proxy(self.checked_config(server))
+        for _ in range(FAILED_CHECKS + 1):
+            self.assertEqual(proxy.request("GET", "/file").status, 201)
+            self.wait_for_checks(server, count=0)
+        self.assert_refused(proxy, "k")
+        server.health = NO_RESPONSE
+        self.wait_for_checks(server, count=1)
+        self.assertEqual(proxy.post("k").status, 201)
 
     def test_nothing_is_refused_without_a_health_check(self):
         """The failures eject both servers."""
@@ -121,7 +130,7 @@ class FailedChecks(HealthCase):
 
     def test_requests_that_cannot_block_a_key_are_forwarded(self):
         server = self.server(BAD_GATEWAY)
-        config = self.checked_config(server, interval="20ms")
+        config = self.checked_config(server)
         pay = config["routes"][0]
         policies = {"async": {"delivery": "async", "unknown_outcome": "retry"}, "retry": {"unknown_outcome": "retry"},
                     "receipts": {"receipts": True}, "optional": {"key": {"required": False}}}
@@ -150,8 +159,8 @@ class FailedChecks(HealthCase):
         wait_until(lambda: proxy.post("k").status == 201, "the refusals end")
 
     def test_reload_without_the_check_ends_the_refusals(self):
-        server = self.server(NO_RESPONSE)
-        config = self.checked_config(server, interval="20ms")
+        server = self.server(BAD_GATEWAY)
+        config = self.checked_config(server)
         proxy = self.proxy(config)
         self.wait_for_checks(server)
         self.assert_refused(proxy, "k")
@@ -176,7 +185,7 @@ class RecordsDuringAnOutage(HealthCase):
     def test_retries_of_existing_records_are_not_refused(self):
         for cache in ({"max_age": "30s"}, {"size": "0"}):
             server, gate = self.server(BAD_GATEWAY), Gate()
-            config = self.checked_config(server, interval="20ms", store={"cache": cache})
+            config = self.checked_config(server, store={"cache": cache})
             proxy = self.proxy(self.config(server, store={"cache": cache}))
             completed = proxy.post("completed")
             server.respond_once(BAD_GATEWAY)

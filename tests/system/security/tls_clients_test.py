@@ -175,17 +175,24 @@ class ProxyProtocol(TlsCase):
 
 
 class HttpsUpstream(TlsCase):
-    def start_front_proxy(self, server_port, **tls):
+    def start_front_proxy(self, server_port, protocol, **tls):
         """Starts a proxy whose upstream is the TLS listener on `server_port`."""
         self.use_new_store()
         config = self.config(self.upstream())
-        config["upstreams"]["app"] = {"servers": [f"https://localhost:{server_port}"], "tls": tls}
+        config["upstreams"]["app"] = {"servers": [f"https://localhost:{server_port}"], "protocol": protocol, "tls": tls}
         return self.proxy(config)
 
     def test_requests_are_forwarded_over_mutual_tls(self):
+        for protocol in "http1", "auto":
+            with self.subTest(protocol):
+                self.assert_forwarded_over_mutual_tls(protocol)
+
+    def assert_forwarded_over_mutual_tls(self, protocol):
+        self.use_new_store()
         upstream, _, port = self.tls_pair(client_auth="required", client_ca=self.authority.certificate)
         certificate, key = self.authority.issue("front")
-        front = self.start_front_proxy(port, ca=self.authority.certificate, certificate=certificate, private_key=key)
+        front = self.start_front_proxy(port, protocol, ca=self.authority.certificate, certificate=certificate,
+                                       private_key=key)
         body = os.urandom(4 << 20)
         for _ in range(2):
             response = front.request("POST", "/plain", (), body)
@@ -226,7 +233,9 @@ class HttpsUpstream(TlsCase):
     def test_untrusted_upstream_certificate_returns_502(self):
         """The request is not sent."""
         upstream, _, port = self.tls_pair()
-        front = self.start_front_proxy(port, ca=CertificateAuthority(self.directory, "untrusted").certificate)
-        self.assert_problem(front.request("GET", "/plain"), "upstream-unreachable")
-        self.assert_problem(front.post('"k"'), "upstream-unreachable")
+        untrusted = CertificateAuthority(self.directory, "untrusted")
+        for protocol in "http1", "auto":
+            front = self.start_front_proxy(port, protocol, ca=untrusted.certificate)
+            self.assert_problem(front.request("GET", "/plain"), "upstream-unreachable")
+            self.assert_problem(front.post('"k"'), "upstream-unreachable")
         self.assertEqual(upstream.hits(), 0)

@@ -11,7 +11,7 @@ from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
 from harness.load import BODY, Load, report, unique_response
 from harness.ports import free_port
-from harness.postgres import NO_FSYNC, Postgres
+from harness.postgres import NO_FSYNC, Postgres, psql
 from harness.proxy import EXIT_STARTUP_FAILED, run_command
 from harness.waiting import wait_until
 
@@ -230,3 +230,65 @@ class Tls(AuthCase):
         result = run_command("serve", "-c", path)
         self.assertEqual(result.returncode, 2, result.stderr)
         self.assertIn("does not match host name", result.stderr)
+
+
+class Check(AuthCase):
+    def setUp(self):
+        super().setUp()
+        self.postgres.allow("host all all 127.0.0.1/32 scram-sha-256")
+        self.url = self.new_store("127.0.0.1").replace("//app@", f"//app:{OLD_PASSWORD}@")
+
+    def check(self, url):
+        result = self.run_with_config("check", self.config(self.upstream(), store={"url": url}))
+        self.assertNotIn("s3cret", result.stdout + result.stderr)
+        return result
+
+    def test_wrong_setting_is_a_failure(self):
+        for url, reason in ((self.url.replace(OLD_PASSWORD, NEW_PASSWORD), "password authentication failed"),
+                            (self.url.replace("/oncegate_", "/absent_"), "does not exist"),
+                            (self.url.replace("//app", "//absent"), "authentication failed"),
+                            (self.url + "pgbouncer=true", "pgbouncer"), (self.url + "sslmode=typo", "sslmode"),
+                            (self.url + "channel_binding=require", "channel binding"),
+                            (self.url + "service=absent", "absent")):
+            with self.subTest(reason):
+                result = self.check(url)
+                self.assertEqual((result.returncode, result.stdout), (1, ""))
+                self.assertIn(reason, result.stderr)
+
+    def test_missing_password_is_a_notice(self):
+        result = self.check(self.url.replace(f":{OLD_PASSWORD}", ""))
+        self.assertEqual(result.returncode, 0, result)
+        self.assertRegex(result.stdout, "notice: .*no password")
+
+
+class Privileges(AuthCase):
+    """The role `app` does not own the database, so it cannot create a schema."""
+
+    def setUp(self):
+        super().setUp()
+        self.owner_url = self.postgres.new_database()
+        self.url = self.owner_url.replace("//postgres@", "//app@")
+
+    def command(self, name, *arguments, url=None):
+        config = self.config(self.upstream(), store={"url": url or self.url, "schema": "order"})  # A reserved word.
+        return self.run_with_config(name, config, *arguments)
+
+    def test_printed_sql_works_in_a_schema_that_the_role_owns(self):
+        psql(self.owner_url, 'CREATE SCHEMA "order" AUTHORIZATION app')
+        psql(self.url, self.command("migrate", "--print").stdout)
+        proxy = self.proxy(self.config(self.upstream(), store={"url": self.url, "schema": "order", "migrate": "never"}))
+        self.assert_replay_of(proxy.post("k"), proxy.post("k"))
+
+    def test_migration_names_the_missing_privilege(self):
+        for setup, privilege in (("SELECT", "CREATE on database"), ('CREATE SCHEMA "order"', "USAGE and CREATE on"),
+                                 ('GRANT USAGE ON SCHEMA "order" TO app', "CREATE on schema")):
+            psql(self.owner_url, setup)
+            self.assertIn(privilege, self.command("migrate").stderr)
+            with self.assertRaisesRegex(AssertionError, f"42501: .*role app needs .*{privilege}"):
+                psql(self.url, self.command("migrate", "--print").stdout)
+
+    def test_check_fails_if_the_role_cannot_read_the_schema(self):
+        self.command("migrate", url=self.owner_url)
+        result = self.command("check")
+        self.assertEqual(result.returncode, 1, result)
+        self.assertIn("USAGE on the schema", result.stderr)

@@ -46,17 +46,10 @@ RecoveryAction recovery_action(const PgError& error) {
 bool is_permanent_connection_error(std::string_view message) {
     // The classes are invalid authorization, an unknown database, a denied privilege or unknown setting, and an invalid
     // value. PgBouncer reports the first two as 08P01, which it also uses while its server is down.
-    constexpr std::array<std::string_view, 11> signs = {":  28",
-                                                        ":  3D",
-                                                        ":  42",
-                                                        ":  22",
-                                                        "authentication failed",
-                                                        "no such database",
-                                                        "no password ",
-                                                        "certificate",
-                                                        "private key",
-                                                        "SSL was required",
-                                                        "invalid "};
+    constexpr auto signs = std::to_array<std::string_view>(
+        {":  28", ":  3D", ":  42", ":  22", "authentication failed", "no such database", "no password ", "certificate",
+         "private key", "SSL was required", "invalid ", "does not exist", "unsupported startup parameter",
+         "channel binding", "definition of service"});
     std::string unquoted;  // The names of hosts, users and databases are quoted, and can contain any of the signs.
     bool is_quoted = false;
     for (const char character : message) {
@@ -72,6 +65,7 @@ StoreError to_store_error(const PgError& error) {
     result.certainty = error.maybe_committed ? StoreError::Certainty::uncertain : StoreError::Certainty::not_applied;
     result.detail = error.message;
     if (!error.sqlstate.empty()) result.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
+    if (error.sqlstate == "42501") result.detail += privileges_hint;
     // If a partition lacks a table, its name selects the view in the main schema, and a write fails with 55000.
     const bool is_incomplete = is_one_of(error.sqlstate, format_states) || error.sqlstate == "55000";
     if (error.in_partition && error.sqlstate != "OG002" && is_incomplete) {

@@ -20,6 +20,10 @@ enum class RecoveryAction : std::uint8_t {
 /// The maximum number of times that a transaction is repeated for RecoveryAction::retry.
 inline constexpr unsigned max_transaction_retries = 2;
 
+/// Follows the message "permission denied", in which PostgreSQL names the object but not the privilege.
+inline constexpr const char* privileges_hint =
+    "; the role needs USAGE on the schema, and SELECT, INSERT, UPDATE and DELETE on its tables and views";
+
 struct PgError {
     std::string sqlstate;  ///< Five characters, or empty for an error that libpq generated.
     std::string message;
