@@ -18,7 +18,8 @@ def example_configurations(path):
     """Yields each YAML example on a page, extended to a complete configuration."""
     for block in re.findall(r"^```yaml\n(.*?)^```", read_text(path), re.M | re.S):
         keys = set(yaml.safe_load(block))
-        if keys & {"scrape_configs", "synchronous_mode", "apiVersion", "extraVolumes"}:
+        if keys & {"scrape_configs", "synchronous_mode", "apiVersion", "extraVolumes", "initContainers",
+                   "fullnameOverride"}:
             continue  # This is a Prometheus, Patroni, Kubernetes or Helm configuration.
         if keys <= ROUTE_KEYS:
             route = {name: value for name, value in DEFAULT_ROUTE.items() if name not in keys}

@@ -1,10 +1,16 @@
 # Default values. Before installing the chart, create the Secret named by `secretName` with the keys admin-token and
 # store-url (see deploy/docs/how-to/kubernetes.md).
 
+# The name of the Deployment, the Service and the other objects. The default is the release name. This value does not
+# affect `schema`.
+fullnameOverride: ""
+
 image:
   repository: oncegate
   # Defaults to the chart's appVersion. Quote numeric tags, because YAML reads 1.10 as 1.1.
   tag: ""
+  # Pins the image, in the form sha256:HEX. If it is set, the tag is ignored.
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -51,6 +57,10 @@ service:
   annotations: {}
 
 serviceAccount:
+  # Set this value to false to use an existing service account.
+  create: true
+  # Defaults to the name of the Deployment, or to "default" if create is false.
+  name: ""
   annotations: {}
 
 autoscaling:
@@ -94,6 +104,11 @@ extraVolumeMounts: []
 extraEnv: []
 extraEnvFrom: []
 
+# Additional containers, which the chart copies into the pod unchanged. If Oncegate depends on a container, such as a
+# database proxy, list it in initContainers with restartPolicy: Always, so that it runs until Oncegate has drained.
+initContainers: []
+extraContainers: []
+
 # The chart adds commonLabels to every object, including the pods. Neither value can replace the chart's own labels.
 commonLabels: {}
 podLabels: {}
@@ -103,3 +118,6 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# A constraint without a labelSelector applies to the pods of this release.
+topologySpreadConstraints: []
+priorityClassName: ""

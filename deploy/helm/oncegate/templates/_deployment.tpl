@@ -1,5 +1,14 @@
 {{- define "oncegate.preStopSeconds" }}5{{ end }}
 
+{{- define "oncegate.image" -}}
+{{- include "oncegate.text" .Values.image.repository }}
+{{- if .Values.image.digest -}}
+  @{{ .Values.image.digest }}
+{{- else -}}
+  :{{ include "oncegate.text" .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+{{- end }}
+
 {{/* Returns a duration in seconds, rounded up. The argument is a list of the value and its default. */}}
 {{- define "oncegate.seconds" -}}
 {{- /* The search also finds the default in ${NAME:-60s}. */}}
@@ -49,14 +58,15 @@ identifies the manager. With client-side apply, an annotation records that the p
 {{- if not .Values.autoscaling.enabled }}
   {{- int64 .Values.replicas }}
 {{- else }}
-  {{- with lookup "apps/v1" "Deployment" .Release.Namespace .Release.Name }}
+  {{- $name := include "oncegate.fullname" . }}
+  {{- with lookup "apps/v1" "Deployment" .Release.Namespace $name }}
     {{- $managed := dig "metadata" "annotations" "oncegate/manages-replicas" "" . }}
     {{- range .metadata.managedFields }}
       {{- if and (eq .operation "Apply") (hasPrefix "helm" .manager) }}
         {{- $managed = hasKey (dig "fieldsV1" "f:spec" dict .) "f:replicas" }}
       {{- end }}
     {{- end }}
-    {{- if not (lookup "autoscaling/v2" "HorizontalPodAutoscaler" $.Release.Namespace $.Release.Name) }}
+    {{- if not (lookup "autoscaling/v2" "HorizontalPodAutoscaler" $.Release.Namespace $name) }}
       {{- /* This upgrade enables autoscaling. An autoscaler ignores a Deployment that has no replicas. */}}
       {{- .spec.replicas | default $.Values.autoscaling.minReplicas | int64 }}
     {{- else if $managed }}

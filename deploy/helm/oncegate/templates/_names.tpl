@@ -1,3 +1,21 @@
+{{/* Returns the name of the objects. The selector and the schema must not depend on it, because it can change. */}}
+{{- define "oncegate.fullname" -}}
+{{- include "oncegate.text" .Values.fullnameOverride | default .Release.Name | trunc 63 | trimAll "-" }}
+{{- end }}
+
+{{/* Returns "true" or an empty string. After `helm upgrade --reuse-values`, serviceAccount.create can be missing. */}}
+{{- define "oncegate.createsServiceAccount" -}}
+{{- if dig "create" true (.Values.serviceAccount | default dict) }}true{{ end }}
+{{- end }}
+
+{{- define "oncegate.serviceAccountName" -}}
+{{- $default := "default" }}
+{{- if include "oncegate.createsServiceAccount" . }}
+  {{- $default = include "oncegate.fullname" . }}
+{{- end }}
+{{- include "oncegate.text" (.Values.serviceAccount).name | default $default }}
+{{- end }}
+
 {{- define "oncegate.selector" -}}
 app.kubernetes.io/name: oncegate
 app.kubernetes.io/instance: {{ .Release.Name | quote }}

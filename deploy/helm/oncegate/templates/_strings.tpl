@@ -15,17 +15,18 @@
 {{- end }}
 
 {{/*
-Renders affinity, tolerations, imagePullSecrets, env or envFrom as JSON. Kubernetes requires every scalar in these
-fields to be a string, except weight, tolerationSeconds and optional.
+Renders affinity, tolerations, topologySpreadConstraints, imagePullSecrets, env or envFrom as JSON. Kubernetes requires
+every scalar in these fields to be a string, except those in $nonStrings.
 */}}
 {{- define "oncegate.podField" -}}
+{{- $nonStrings := list "weight" "tolerationSeconds" "optional" "maxSkew" "minDomains" }}
 {{- $items := list }}
 {{- if kindIs "map" . }}
   {{- range $key, $value := . }}
     {{- $json := toJson $value }}
     {{- if eq $key "matchLabels" }}
       {{- $json = include "oncegate.stringMap" $value }}
-    {{- else if not (or (has $key (list "weight" "tolerationSeconds" "optional")) (kindIs "invalid" $value)) }}
+    {{- else if not (or (has $key $nonStrings) (kindIs "invalid" $value)) }}
       {{- $json = include "oncegate.podField" $value }}
     {{- end }}
     {{- $items = append $items (printf "%s: %s" (toJson $key) $json) }}

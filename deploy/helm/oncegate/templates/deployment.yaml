@@ -1,11 +1,10 @@
 {{- $replicas := include "oncegate.replicas" . -}}
-{{- $tag := include "oncegate.text" .Values.image.tag | default .Chart.AppVersion -}}
 {{- $annotations := include "oncegate.stringMap" .Values.deploymentAnnotations | fromJson -}}
 {{- if $replicas }}{{ $_ := set $annotations "oncegate/manages-replicas" "true" }}{{ end -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
-  name: {{ .Release.Name | quote }}
+  name: {{ include "oncegate.fullname" . | quote }}
   labels:
     {{- include "oncegate.labels" . | nindent 4 }}
   {{- with $annotations }}
@@ -33,7 +32,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      serviceAccountName: {{ .Release.Name | quote }}
+      serviceAccountName: {{ include "oncegate.serviceAccountName" . | quote }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ include "oncegate.gracePeriod" . }}
@@ -41,9 +40,12 @@ spec:
       imagePullSecrets: {{ include "oncegate.podField" . }}
       {{- end }}
       securityContext: {{ toJson .Values.podSecurityContext }}
+      {{- with .Values.initContainers }}
+      initContainers: {{ toJson . }}
+      {{- end }}
       containers:
         - name: oncegate
-          image: {{ printf "%s:%s" (include "oncegate.text" .Values.image.repository) $tag | quote }}
+          image: {{ include "oncegate.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve, -c, /etc/oncegate/oncegate.yaml]
           env:
@@ -108,6 +110,12 @@ spec:
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
+        {{- range .Values.extraContainers }}
+        - {{ toJson . }}
+        {{- end }}
+      {{- with include "oncegate.text" .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{ include "oncegate.stringMap" . }}
       {{- end }}
@@ -117,10 +125,17 @@ spec:
       {{- with .Values.affinity }}
       affinity: {{ include "oncegate.podField" . }}
       {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      {{- $ownPods := dict "matchLabels" (include "oncegate.selector" $ | fromYaml) }}
+      topologySpreadConstraints:
+        {{- range . }}
+        - {{ include "oncegate.podField" (set (deepCopy .) "labelSelector" (dig "labelSelector" $ownPods .)) }}
+        {{- end }}
+      {{- end }}
       volumes:
         - name: config
           configMap:
-            name: {{ .Release.Name | quote }}
+            name: {{ include "oncegate.fullname" . | quote }}
         - name: secrets
           secret:
             secretName: {{ include "oncegate.text" .Values.secretName | quote }}

@@ -1,7 +1,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name | quote }}
+  name: {{ include "oncegate.fullname" . | quote }}
   labels:
     {{- include "oncegate.labels" . | nindent 4 }}
 spec:

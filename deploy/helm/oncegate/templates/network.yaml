@@ -3,7 +3,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name | quote }}
+  name: {{ include "oncegate.fullname" . | quote }}
   labels:
     {{- include "oncegate.labels" . | nindent 4 }}
 spec:

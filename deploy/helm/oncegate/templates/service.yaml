@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name | quote }}
+  name: {{ include "oncegate.fullname" . | quote }}
   labels:
     {{- include "oncegate.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
