@@ -1,8 +1,10 @@
 # Builds Oncegate from source on the Debian 12 slim image. The container runs as a non-root user, needs no shell, and
 # supports a read-only root file system. The build does not require BuildKit.
 #
-# The program is built with profile-guided optimization. Pass --build-arg OPTIMIZE=no for a faster, reproducible build:
-# given the same sources, base image and packages, the files and their timestamps (SOURCE_DATE_EPOCH) are then the same.
+# Pass --build-arg OPTIMIZE=yes for profile-guided optimization, which compiles the program twice.
+#
+# The default build compiles the program once and is reproducible: given the same sources, base image and packages, the
+# files and their timestamps (SOURCE_DATE_EPOCH) are the same.
 # To fix the timestamps of directories and of the image as well, use rewrite-timestamp=true (BuildKit) or --timestamp
 # (buildah). To pin the base image, pass --build-arg BASE=debian@sha256:...
 # To reuse compiler output across builds, mount a directory at /ccache (buildah build --volume DIR:/ccache).
@@ -15,7 +17,7 @@ ENV LANG=C.UTF-8 CCACHE_DIR=/ccache CCACHE_BASEDIR=/src CCACHE_NOHASHDIR=1 CCACH
 WORKDIR /src
 COPY deploy/debian.sh deploy/debian.sh
 RUN bash -euc 'source deploy/debian.sh; install_build_packages ccache'
-ARG OPTIMIZE=yes
+ARG OPTIMIZE=no
 RUN bash -euc 'source deploy/debian.sh; if [ "$OPTIMIZE" != no ]; then install_training_packages; fi'
 COPY CMakeLists.txt CMakePresets.json ./
 COPY deploy/package/optimize.sh deploy/package/optimize.sh

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds and tests the container image without a container engine, using buildah and a base image from debootstrap.
+# Builds and tests the optimized image without a container engine, using buildah and a base image from debootstrap.
 # The test starts the image with hardened settings and checks that a retry is replayed. It compiles the program
 # twice, so it is slow.
 set -euo pipefail
@@ -40,7 +40,8 @@ build() {
     local cache=${ONCEGATE_CCACHE:-$(ccache --get-config cache_dir 2>/dev/null || true)} mounts=()
     if [ -n "$cache" ]; then mkdir -p "$cache" && mounts=(--volume "$cache:/ccache"); fi
     # The OCI image format does not support HEALTHCHECK.
-    buildah build --pull-never --layers --format docker "${mounts[@]}" --build-arg BASE="$base" -t "$image" .
+    buildah build --pull-never --layers --format docker "${mounts[@]}" --build-arg BASE="$base" \
+        --build-arg OPTIMIZE=yes -t "$image" .
 }
 
 # Prints the size of a root file system in MiB. Excludes apt data and logs, which the official base image omits.

@@ -51,8 +51,7 @@ services:
   # To use your API instead of this one, add it as another service and update `upstreams` in compose/oncegate.yaml.
   demo:
     <<: *hardened
-    # Without profile-guided optimization, the build compiles the program once and needs no training run.
-    build: { context: .., dockerfile: Dockerfile, args: { OPTIMIZE: "no" } }
+    build: { context: .., dockerfile: Dockerfile }
     image: oncegate:demo
     pull_policy: never
     command: [demo-upstream, --bind, "0.0.0.0:9000"]

@@ -5,7 +5,7 @@
 say() { printf '\n\033[1m==> %s\033[0m\n' "$*"; }
 fail() { printf '\nerror: %s\n' "$*" >&2; exit 1; }
 
-# The functions in this file install nothing if ONCEGATE_NO_INSTALL is set, as it is by tests/run.sh --no-install.
+# The functions in this file install nothing if ONCEGATE_NO_INSTALL is set, as it is by the option --no-install.
 may_install() { [ -z "${ONCEGATE_NO_INSTALL-}" ]; }
 
 # Runs a command as root, with sudo if necessary.
@@ -27,44 +27,89 @@ missing_packages() {
 # Downloads the package lists, at most once per script.
 update_package_lists() {
     command -v apt-get >/dev/null ||
-        fail "apt-get was not found. See \"Build without apt or root\" in deploy/docs/how-to/install.md."
-    if [ -z "${package_lists_updated-}" ]; then as_root apt-get update -q </dev/null; fi
+        fail "apt-get was not found. On macOS or Windows, use the Docker command in README.md." \
+            "On Linux, see \"Build without apt or root\" in deploy/docs/how-to/install.md."
+    if [ -n "${package_lists_updated-}" ]; then return 0; fi
+    say "Updating apt's package lists, which requires root"
+    as_root apt-get update -q </dev/null
     package_lists_updated=yes
 }
 
-# Installs the named packages without prompting. Needs neither root nor the network if all of them are installed.
-install_missing() {
-    may_install || return 0
-    local missing
-    mapfile -t missing < <(missing_packages "$@")
-    if [ ${#missing[@]} -eq 0 ]; then return 0; fi
-    say "Installing ${#missing[@]} packages: ${missing[*]}"
-    update_package_lists
-    # sudo does not preserve the environment.
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}" </dev/null
+# Prints the links that enable systemd units, SysV services, and the modules and sites of web servers.
+service_links() {
+    find /etc/systemd/{system,user} /etc/rc[2-5S].d/S* /etc/{nginx,apache2}/*-enabled -type l ! -lname /dev/null \
+        2>/dev/null || true
 }
 
-# Like install_missing, but does not start the packages' services. See invoke-rc.d(8).
-install_unstarted() (
-    may_install || return 0
-    policy=/usr/sbin/policy-rc.d
-    if [ -n "$(missing_packages "$@")" ] && [ ! -e "$policy" ]; then
-        as_root sh -c "printf '#!/bin/sh\nexit 101\n' >$policy && chmod +x $policy"
-        trap 'as_root rm -f "$policy"' EXIT
-    fi
-    install_missing "$@"
-)
+# Disables everything that is not listed in the file $1, which holds earlier output of service_links.
+disable_new_services() {
+    local link
+    service_links | grep -vxFf "$1" | while read -r link; do
+        echo "Disabling $link"
+        case $link in
+            /etc/rc?.d/S*) mv "$link" "${link/.d\/S/.d/K}" ;;  # Without a K link, an upgrade could enable it again.
+            *) rm "$link" ;;
+        esac
+    done
+}
 
-# The tests and the training run start their own servers, so Debian's default cluster is not created.
-install_postgresql() {
+# The part of install_missing that runs as root. It runs in one shell, so the cleanup needs no second sudo password.
+run_apt_install() {
+    local program install=(apt-get install -y -q --no-install-recommends --no-remove "$@")
+    "${install[@]}" --download-only && scratch=$(mktemp -d) && service_links >"$scratch/links" || return
+    trap 'trap "" HUP INT TERM PIPE; disable_new_services "$scratch/links"; rm -r "$scratch"' EXIT
+    trap 'exit 130' HUP INT TERM
+    # Package scripts find these programs on PATH. Overriding them there affects only this run of apt, whereas
+    # policy-rc.d and createcluster.conf apply to the whole host and would have to be restored.
+    for program in invoke-rc.d deb-systemd-invoke pg_createcluster; do
+        ln -s /bin/true "$scratch/$program" || return
+    done
+    # setsid lets dpkg finish after Ctrl-C. Otherwise, the user's next apt command would finish and start the services.
+    DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 setsid --wait "${install[@]}" -qq \
+        -o DPkg::Path="$scratch:/usr/sbin:/usr/bin:/sbin:/bin"
+}
+
+# Succeeds if the host already has a service of the package $1, which may be left from a removed version.
+has_service() {
+    if [ "$1" = postgresql ]; then return 1; fi  # Its service does nothing without a cluster.
+    dpkg-query --listfiles "$1" 2>/dev/null | grep -E '^/etc/init\.d/.|/systemd/system/[^/]+\.service$' >/dev/null ||
+        compgen -G "/etc/systemd/system/*.wants/$1.service" >/dev/null
+}
+
+# Installs the named packages without prompting, and leaves their services stopped and disabled. Exits before installing
+# anything if apt would remove a package or replace an existing service. Needs neither root nor the network if all of
+# the packages are installed.
+install_missing() {
     may_install || return 0
-    if compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then return 0; fi
-    if [ -n "$(missing_packages postgresql-common)" ]; then
-        install_unstarted postgresql-common
-        as_root sed -i -E 's/^#?create_main_cluster.*/create_main_cluster = false/' \
-            /etc/postgresql-common/createcluster.conf
-    fi
-    install_unstarted postgresql
+    local missing plan removed upgraded dependencies package
+    mapfile -t missing < <(missing_packages "$@")
+    if [ ${#missing[@]} -eq 0 ]; then return 0; fi
+    say "These packages are missing: ${missing[*]}"
+    update_package_lists
+    plan=$(apt-get install --simulate --no-install-recommends "${missing[@]}") ||
+        fail "apt cannot install the packages:"$'\n'"$plan"
+
+    # The plan has the lines "Remv NAME [OLD]" (or "Purg"), "Inst NAME [OLD] (NEW)" and "Inst NAME (NEW)".
+    removed=$(awk '/^(Remv|Purg) / { printf " %s", $2 }' <<<"$plan")
+    [ -z "$removed" ] || fail "the installation would remove:$removed." \
+        "To accept that, run this command and try again:"$'\n'"    sudo apt-get remove$removed"
+    while read -r package; do
+        ! has_service "$package" || fail "the installation would change the existing service of $package." \
+            "To accept that, run this command and try again:"$'\n'"    sudo apt-get install $package"
+    done < <(awk '/^Inst / { print $2 }' <<<"$plan")
+    upgraded=$(awk '/^Inst [^ ]+ \[/ { printf " %s", $2 }' <<<"$plan")
+    dependencies=$(awk '/^Inst [^ ]+ \(/ { print $2 }' <<<"$plan" |
+        grep -cvxFf <(printf '%s\n' "${missing[@]%:*}")) || true
+
+    say "Installing ${missing[*]} (dependencies: $dependencies)${upgraded:+ and upgrading$upgraded}"
+    as_root bash -c "$(declare -f service_links disable_new_services run_apt_install)"'; run_apt_install "$@"' \
+        install "${missing[@]}" </dev/null ||
+        fail "apt failed or was interrupted. Run this script again; apt alone would start the new services."
+}
+
+# Installs PostgreSQL unless a version is present. No cluster is created, because the callers start their own servers.
+install_postgresql() {
+    compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || install_missing postgresql
 }
 
 # Takes PROGRAM:PACKAGE pairs and installs the package of each missing program. A program that is already installed is
@@ -74,7 +119,7 @@ install_programs() {
     for pair in "$@"; do
         PATH=$PATH:/usr/sbin command -v "${pair%:*}" >/dev/null || packages+=("${pair#*:}")
     done
-    install_unstarted "${packages[@]}"
+    install_missing "${packages[@]}"
 }
 
 # Installs the programs that tests/bench/train.py runs.
@@ -94,19 +139,23 @@ library_packages=(libssl-dev libpq-dev libsqlite3-dev libre2-dev libjemalloc-dev
     libfmt-dev libcli11-dev prometheus-cpp-dev libcivetweb-dev libcurl4-openssl-dev zlib1g-dev libnghttp2-dev
     libjs-chart.js)
 
+build_tool_packages=(build-essential cmake ninja-build pkgconf)
+
+# Prints the installed version of Boost if it is supported.
+installed_boost() { dpkg-query --search /usr/include/boost/version.hpp 2>/dev/null | oldest_supported_boost || true; }
+
 # Installs the compiler, the libraries that the build needs, and any packages given as arguments.
 install_build_packages() {
     may_install || return 0
     local boost
     # The development packages of different Boost versions conflict, so a suitable installed version is kept.
-    boost=$(dpkg-query --search /usr/include/boost/version.hpp 2>/dev/null | oldest_supported_boost) || true
+    boost=$(installed_boost)
     if [ -z "$boost" ]; then
         update_package_lists
         boost=$(apt-cache search --names-only '^libboost1' | oldest_supported_boost)
     fi
     [ -n "$boost" ] || fail "apt does not offer Boost 1.81 or later. Use Debian 12 or later, or build the Dockerfile."
-    install_missing build-essential cmake ninja-build pkgconf libboost{,-url,-json}"$boost"-dev \
-        "${library_packages[@]}" "$@"
+    install_missing "${build_tool_packages[@]}" libboost{,-url,-json}"$boost"-dev "${library_packages[@]}" "$@"
 }
 
 # Prints the packages that contain the shared libraries of the program $1, one per line, such as libpq5:amd64.

@@ -8,10 +8,11 @@ source deploy/debian.sh
 
 usage() {
     cat <<'TEXT'
-usage: deploy/quickstart.sh [--once]
+usage: deploy/quickstart.sh [--once] [--no-install]
 
-  --once   Exit after the demo instead of running until Ctrl-C.
-           The script fails unless the payment was executed exactly once.
+  --once        Exit after the demo instead of running until Ctrl-C.
+                The script fails unless the payment was executed exactly once.
+  --no-install  Do not install packages. The script fails if one is missing.
 TEXT
 }
 
@@ -19,6 +20,7 @@ once=no
 for argument in "$@"; do
     case $argument in
         --once) once=yes ;;
+        --no-install) export ONCEGATE_NO_INSTALL=1 ;;
         -h | --help) usage; exit 0 ;;
         *) usage >&2; exit 1 ;;
     esac
@@ -41,6 +43,20 @@ clean_up() {
 trap clean_up EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
+
+# Fails if a dependency is missing. Without dpkg, only the programs are checked, and CMake reports missing libraries.
+check_dependencies() {
+    local missing=() boost program
+    if command -v dpkg-query >/dev/null; then
+        boost=$(installed_boost)
+        mapfile -t missing < <(missing_packages "${build_tool_packages[@]}" "${library_packages[@]}" curl \
+            ${boost:+"libboost-url$boost-dev" "libboost-json$boost-dev"})
+        [ -n "$boost" ] || missing+=("Boost (1.81 or later, with URL and JSON)")
+    else
+        for program in cmake ninja curl; do command -v "$program" >/dev/null || missing+=("$program"); done
+    fi
+    [ ${#missing[@]} -eq 0 ] || fail "missing dependencies: ${missing[*]}. Install them, or omit --no-install."
+}
 
 build() {
     # Reuse an existing build directory, because reconfiguring it could invalidate the build of tests/run.sh.
@@ -84,12 +100,13 @@ wait_until_ready() {
 
 pay() {
     curl -sS -i --max-time 30 -X POST "http://$listener/v1/payments" \
-        -H "Idempotency-Key: $key" -H 'Content-Type: application/json' -d '{"amount": 1200, "currency": "eur"}' | tr -d '\r'
+        -H "Idempotency-Key: $key" -H 'Content-Type: application/json' -d '{"amount": 1200, "currency": "eur"}' |
+        tr -d '\r'
 }
 
 show() { sed -e 's/^/    /' -e 's/^\( *idempotent-replayed:.*\)$/\1     <-- replayed response/I' "$1"; echo; }
 
-install_build_packages curl
+if may_install; then install_build_packages curl; else check_dependencies; fi
 build
 
 upstream=127.0.0.1:$(free_port 9000)

@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import gc
+import importlib.util
 import os
 import signal
 import sys
@@ -13,15 +14,17 @@ from xml.etree import ElementTree
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
-from harness import time_limits
+from harness import processes, time_limits
 from harness.cases import OnPostgres
 from harness.mounts import enter_mount_namespace
 from harness.paths import ROOT
 from harness.ports import release_ports
 from harness.postgres import remove_shared_postgres
-from harness.processes import spawn, stop_children
+from harness.processes import require_program, spawn, stop_children
+from harness.programs import NODE
 
 IS_ISOLATED = "ONCEGATE_TEST_ISOLATED" in os.environ
+declared_programs = set()  # The programs in the markers `needs` of all collected tests.
 
 
 @contextlib.contextmanager
@@ -48,6 +51,17 @@ def uses_postgres(item):
     return item.cls is not None and issubclass(item.cls, OnPostgres)
 
 
+def needed_programs(item):
+    return {program for marker in item.iter_markers("needs") for program in marker.args}
+
+
+def is_in_default_tier(item):
+    markers = {marker.name for marker in item.iter_markers()}
+    if markers & {"needs", "full", "manual"}:
+        return False
+    return "default" in markers or not ("ci" in markers or ("ci_on_postgres" in markers and uses_postgres(item)))
+
+
 @pytest.hookimpl(tryfirst=True)  # The markers must exist before -m is evaluated.
 def pytest_collection_modifyitems(config, items):
     postgres_files = {item.path for item in items if uses_postgres(item)}
@@ -58,12 +72,15 @@ def pytest_collection_modifyitems(config, items):
         item.add_marker(folder)
         if item.get_closest_marker("full_on_postgres") and uses_postgres(item):
             item.add_marker("full")
+        if is_in_default_tier(item):
+            item.add_marker("default")
         if folder == "system" and not item.get_closest_marker("full"):
             item.add_marker("every_build")
             if item.path in postgres_files:
                 item.add_marker("postgres")
         if item.get_closest_marker("isolated") and not IS_ISOLATED:
             item.runtest = functools.partial(run_isolated, item)
+    declared_programs.update(*map(needed_programs, items))
     items.sort(key=lambda item: not item.get_closest_marker("early"))
     gc.freeze()  # Otherwise each garbage collection would traverse all test modules and pause the running test.
 
@@ -80,7 +97,22 @@ def run_isolated(item):
             pytest.skip(skipped.get("message"))
 
 
+def check_needs(item):
+    """Fails the test if a program or module that it declares is missing."""
+    # CI has all programs, so it would not notice that a test of the default tier has started to use one.
+    processes.forbidden_programs = declared_programs if item.get_closest_marker("default") else set()
+    for program in sorted(needed_programs(item)):
+        require_program(program)
+    missing = [f"the Python module {name}" for marker in item.iter_markers("needs")
+               for name in marker.kwargs.get("modules", ()) if not importlib.util.find_spec(name)]
+    if "node" in needed_programs(item) and not os.path.isdir(f"{NODE}/node_modules"):
+        missing.append("the npm packages")
+    if missing:
+        pytest.fail(f"this test needs {' and '.join(missing)}; {processes.INSTALL_HINT}", pytrace=False)
+
+
 def pytest_runtest_setup(item):
+    check_needs(item)
     time_limits.marker_is_missing = not item.get_closest_marker("timed")
     # Repeat the signal of pytest-timeout, because a test can block again while it handles the first one.
     signal.setitimer(signal.ITIMER_REAL, signal.getitimer(signal.ITIMER_REAL)[0], 60)

@@ -1,6 +1,9 @@
 # The C++ test programs, one for each folder of src. store_tests needs PostgreSQL. Each test file has its own namespace,
 # because a unity build compiles several files together.
-find_package(Catch2 REQUIRED)
+find_package(Catch2 QUIET)
+if(NOT Catch2_FOUND)
+  message(FATAL_ERROR "The tests need Catch2. Run tests/run.sh --install-only, or pass -DBUILD_TESTING=OFF.")
+endif()
 include(Catch)
 
 # Test code is not optimized, because that would multiply the build time. The code under test keeps its own flags.
@@ -66,6 +69,9 @@ if(store_tests_TESTS)
 endif()
 ]])
 set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES ${CMAKE_CURRENT_BINARY_DIR}/store_labels.cmake)
+add_test(NAME "store_tests: the SQL is unchanged since it was verified on Citus" CONFIGURATIONS citus-verified
+    COMMAND store_tests citus-verified)
+set_tests_properties("store_tests: the SQL is unchanged since it was verified on Citus" PROPERTIES LABELS citus-verified)
 oncegate_test(telemetry proxy_support)
 oncegate_test(proxy proxy_support)
 oncegate_test(idempotency proxy_support)

@@ -9,58 +9,87 @@ source tests/deploy/tools.sh
 
 usage() {
     cat <<'TEXT'
-usage: tests/run.sh [--sanitize | --full | --step NAME...] [--no-install] [-k EXPR] [-R REGEX] [-E REGEX] [-L LABEL]
+usage: tests/run.sh [--ci | --full | --group NAME... | --step NAME...] [--no-install | --install-only]
+                    [-k EXPR] [-R REGEX] [-E REGEX] [-L LABEL]
 
-Without options, the script tests every feature on the release build.
+Without options, the script runs the default tier: the C++ unit tests, a short simulation and chaos run, and system tests
+of every feature on PostgreSQL and SQLite. It lists the missing packages and installs them first.
 
-  --sanitize    Also run the C++ tests under ASan and UBSan. CI uses this option.
-  --full        Run all steps.
+  --ci          Also run the slower tests, those with a browser or third-party servers, and the C++ tests under ASan
+                and UBSan. This tier installs several hundred more packages, and uses npm.
+  --full        Run all groups. This takes several hours on two cores.
+  --group NAME  Run only this group of --full. The option can be repeated.
   --step NAME   Run only this step. The option can be repeated.
-  --no-install  Do not install packages or tools.
+  --no-install  Do not install packages or tools. A test fails if a program that it needs is missing.
+  --install-only
+                Install the packages and tools, and exit.
   -k EXPR       Run only the Python tests that match this pytest expression.
   -R REGEX      Run only the C++ tests whose names match.
   -E REGEX      Skip the C++ tests whose names match.
   -L LABEL      Run only the tests in this folder of tests, such as core, store, system, deploy or tidy. The label
                 postgres selects the tests that can use the external database in ONCEGATE_TEST_STORE_URL.
 
-Steps:
-  default        The C++ and Python tests on the release build
-  asan           The C++ tests under ASan and UBSan
-  ruff           Static analysis of the Python code
-  long           The tests that are marked full, except those of the next two steps
-  receipts       All receipt middleware, with faults
-  serial         Time limits, the container image, instruction counts and 100 upstream restarts, one at a time
-  protocols      System tests with HTTP/2 on either or both sides
-  postgres18     System tests on PostgreSQL 18
-  asan-system    The system tests under ASan and UBSan
-  tsan           The C++ tests under TSan
-  fuzz           The fuzzers
-  debug          A build that compiles each file separately, to detect missing includes
-  optimized      The system tests on the packaged program, the Debian package and the archive
-  analysis       tests/analysis.sh
-  coverage-core  tests/coverage.sh core
-  coverage-all   tests/coverage.sh all
+Groups and their steps:
+  system      ci              The tests of --ci on the release build
+              long            The tests that are marked full, except those of the next two steps
+              receipts        All receipt middleware, with faults
+              serial          Time limits, the container image, instruction counts and upstream restarts, one at a time
+              protocols       System tests with HTTP/2 on either or both sides
+              postgres18      System tests on PostgreSQL 18
+  sanitizers  asan            The C++ tests under ASan and UBSan
+              asan-system     The system tests under ASan and UBSan
+              tsan            The C++ tests under TSan
+              fuzz            The fuzzers
+  package     optimized       The system tests on the packaged program, the Debian package and the archive
+  analysis    ruff            Static analysis of the Python code
+              debug           A build that compiles each file separately, to detect missing includes
+              analysis        tests/analysis.sh
+  coverage    coverage-core   tests/coverage.sh core
+              coverage-all    tests/coverage.sh all
+
+Other steps:
+  default         The default tier
+  fresh-seeds     Ten minutes of simulation with seeds from the clock; a scheduled job runs it
+  citus-verified  Fails if the SQL has changed since it passed the tests on Citus; a release requires it
+
+Each step keeps its output and its JUnit reports in build/reports/STEP until it runs again.
 TEXT
 }
 
-all_steps=(default asan ruff long receipts serial protocols postgres18 asan-system tsan fuzz debug optimized analysis
-    coverage-core coverage-all)
+all_groups=(system sanitizers package analysis coverage)
+declare -A group_steps=(
+    [system]='ci long receipts serial protocols postgres18'
+    [sanitizers]='asan asan-system tsan fuzz'
+    [package]='optimized'
+    [analysis]='ruff debug analysis'
+    [coverage]='coverage-core coverage-all'
+)
+all_steps="default fresh-seeds citus-verified ${group_steps[*]}"
+
+add_group() {
+    local members
+    read -ra members <<<"${group_steps[$1]-}"
+    [ ${#members[@]} -gt 0 ] || fail "unknown group $1; see tests/run.sh --help"
+    steps+=("${members[@]}")
+}
+
 # Many tests mostly wait, so several run per core. More than 16 jobs do not help, because the longest test dominates.
 jobs=${ONCEGATE_TEST_JOBS:-$(($(nproc) < 8 ? 2 * $(nproc) + 1 : 16))}
 python=${ONCEGATE_TEST_PYTHON:-/usr/bin/python3}  # The tests import modules that apt installs.
-reports=$PWD/build/reports
-steps=() ctest_selection=() keywords='' names='' label=''
+steps=() ctest_selection=() keywords='' names='' label='' install_only=''
 while [ $# -gt 0 ]; do
-    case $1 in --step | -k | -R | -E | -L) [ $# -ge 2 ] || fail "$1 requires a value; see tests/run.sh --help" ;; esac
+    case $1 in --group | --step | -[kREL]) [ -n "${2-}" ] || fail "$1 requires a value; see tests/run.sh --help" ;; esac
     case $1 in
-        --sanitize) tier_steps=(default asan) ;;
-        --full) tier_steps=("${all_steps[@]}") ;;
+        --ci) steps+=(ci asan) ;;
+        --full) for group in "${all_groups[@]}"; do add_group "$group"; done ;;
+        --group) add_group "$2"; shift ;;
         --step)
-            [[ " ${all_steps[*]} " == *" $2 "* ]] || fail "unknown step $2; see tests/run.sh --help"
+            [[ " $all_steps " == *" $2 "* ]] || fail "unknown step $2; see tests/run.sh --help"
             steps+=("$2")
             shift
             ;;
         --no-install) export ONCEGATE_NO_INSTALL=1 ;;
+        --install-only) install_only=yes ;;
         -k) keywords=$2; shift ;;
         -R) names=$2; ctest_selection+=(-R "$2"); shift ;;
         -E) ctest_selection+=(-E "$2"); shift ;;
@@ -70,12 +99,15 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-if [ ${#steps[@]} = 0 ]; then steps=("${tier_steps[@]-default}"); fi
-case ${steps[*]} in
-    default) tier=default ;;
-    asan | "default asan") tier=sanitize ;;
-    *) tier=full ;;
-esac
+if [ ${#steps[@]} = 0 ]; then steps=(default); fi
+tier=default  # The tier whose dependencies the steps need.
+for step in "${steps[@]}"; do
+    case $step in
+        default | fresh-seeds | citus-verified) ;;
+        ci | asan) tier=ci ;;
+        *) tier=full; break ;;
+    esac
+done
 selection=$keywords$names$label
 
 apt_offers() { [ -n "$(apt-cache search --names-only "^$1\$")" ]; }
@@ -97,24 +129,24 @@ install_node_modules() {
 }
 
 install_dependencies() {
+    install_build_packages catch2 curl ca-certificates openssl sqlite3 iproute2 procps python3 python3-grpcio \
+        python3-psycopg python3-yaml python3-h2 gunicorn python3-django python3-pytest{,-xdist,-timeout}
+    install_postgresql
+    if [ "$tier" = default ]; then return 0; fi
+
+    install_missing clang-19 libclang-rt-19-dev wrk nghttp2-client shellcheck python3-uvicorn python3-flask \
+        python3-django-cors-headers
+    install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm \
+        haproxy:haproxy varnishd:varnish go:golang-go
     if [ "$tier" = full ]; then
         install_deploy_tools
         install_postgresql_18
         install_missing systemd man-db adduser file valgrind strace gnuplot-nox
-    fi
-    install_build_packages catch2 curl ca-certificates openssl wrk nghttp2-client sqlite3 iproute2 procps shellcheck \
-        python3 python3-grpcio python3-psycopg python3-yaml python3-h2 gunicorn python3-uvicorn python3-django \
-        python3-flask python3-django-cors-headers python3-pytest python3-pytest-xdist python3-pytest-timeout
-    if [ "$tier" != default ]; then install_missing clang-19 libclang-rt-19-dev; fi
-    if [ "$tier" = full ]; then install_missing libhttp-parser-dev default-jdk-headless libjetty9-java; fi
-    install_postgresql
-    install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm \
-        haproxy:haproxy varnishd:varnish go:golang-go
-    if [ "$tier" = full ]; then
-        install_unstarted redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
-        install_unstarted patroni python3-etcd caddy git apache2-bin litmus docker-registry skopeo
+        install_missing libhttp-parser-dev default-jdk-headless libjetty9-java
+        install_missing redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
+        install_missing patroni python3-etcd caddy git apache2-bin litmus docker-registry skopeo
         install_missing python3-fastapi python3-psycopg2 python3-sqlalchemy python3-asyncpg python3-djangorestframework
-        install_unstarted mariadb-{server,client}-core nats-server golang-github-{lib-pq,mattn-go-sqlite3}-dev
+        install_missing mariadb-{server,client}-core nats-server golang-github-{lib-pq,mattn-go-sqlite3}-dev
         install_missing puma ruby-railties ruby-activerecord ruby-pg
     fi
     install_programs promtool:promtool  # a separate package since Debian 13
@@ -130,7 +162,7 @@ build() {
     local preset=$1
     shift
     say "Building $preset"
-    cmake --preset "$preset" -DONCEGATE_TESTS=ON
+    cmake --preset "$preset" -DBUILD_TESTING=ON
     cmake --build "build/$preset" -j "$(build_jobs)" --target "$@" </dev/null
 }
 
@@ -173,7 +205,7 @@ cpp_tests() {
     if [ -n "$selection" ]; then no_tests=ignore; fi
     # Bash makes a background command ignore these signals.
     attempt "$1" env --default-signal=INT,QUIT ctest --test-dir "build/$2" --output-on-failure --no-tests="$no_tests" \
-        -j "$jobs" --output-junit "$reports/$1.xml" "${ctest_selection[@]}" "${@:3}"
+        -j "$jobs" -LE python --output-junit "$reports/$1.xml" "${ctest_selection[@]}" "${@:3}"
 }
 
 # pytest exits with status 5 if no test matches.
@@ -196,31 +228,44 @@ protocol_tests() {
     done
 }
 
-# Runs the C++ tests beside the Python tests, so that the long simulation does not leave the other cores idle.
+# The system tests need only the program, so their results appear before the C++ tests are compiled.
 default_tests() {
+    build release oncegate
+    python_tests default-python release default
+    if [ -n "$keywords" ] && [ -z "$names" ]; then return 0; fi
+    build release all
+    cpp_tests default-c++ release
+}
+
+# Runs the C++ tests beside the Python tests, so that the long simulation does not leave the other cores idle.
+ci_tests() {
     touch "$reports/background.log"  # tail may start before the background job.
     {
-        jobs=$((jobs > 1 ? jobs / 2 : 1)) cpp_tests default-c++ release -LE full
-        jobs=0 ONCEGATE_TEST_PROTOCOLS=http2-http2 python_tests default-http2 release protocols \
+        jobs=$((jobs > 1 ? jobs / 2 : 1)) cpp_tests ci-c++ release -C ci
+        jobs=0 ONCEGATE_TEST_PROTOCOLS=http2-http2 python_tests ci-http2 release protocols \
             tests/system/replay/byte_exact_test.py
     } >"$reports/background.log" 2>&1 &
-    python_tests default-python release "not full"
+    python_tests ci-python release "not full"
     tail -n +1 -f --pid=$! "$reports/background.log"
     wait $!
 }
 
 run_step() {
     case $1 in
-        default | long | receipts | serial | protocols | postgres18) build release all ;;
+        ci | long | receipts | serial | protocols | postgres18) build release all ;;
+        fresh-seeds) build release simulation_tests ;;
+        citus-verified) build release store_tests ;;
         asan | asan-system | tsan | fuzz) build "${1%-system}" all ;;
         ruff | debug | analysis | coverage-*) if [ -n "$selection" ]; then return 0; fi ;;
     esac
     case $1 in
         default) default_tests ;;
+        ci) ci_tests ;;
+        fresh-seeds | citus-verified) cpp_tests "$1" release -C "$1" -L "$1" ;;
         asan | tsan | fuzz) cpp_tests "$1" "$1" ;;
         ruff) ruff check ;;
         long)
-            cpp_tests long-c++ release -L full
+            cpp_tests long-c++ release -C full -L full
             python_tests long-python release "full and not (receipts or serial or packaging)"
             ;;
         receipts) jobs=$((jobs / 2)) python_tests receipts release full tests/receipts ;;
@@ -247,6 +292,7 @@ run_step() {
 }
 
 if may_install; then install_dependencies; fi
+if [ -n "$install_only" ]; then exit 0; fi
 if [ "$tier" = full ]; then export PATH=$PATH:$PWD/build/tools/bin; fi
 
 TMPDIR=$(mktemp -d -p "${TMPDIR:-$(scratch_root)}")
@@ -257,11 +303,19 @@ create_template_cluster
 
 export UBSAN_OPTIONS=print_stacktrace=1
 export TSAN_OPTIONS="suppressions='$PWD/tests/suppressions/threads.txt' halt_on_error=1 second_deadlock_stack=1"
-rm -rf "$reports"
-mkdir -p "$reports"
 for step in "${steps[@]}"; do
     say "Step $step"
-    attempt "$step" run_step "$step" </dev/null
+    reports=$PWD/build/reports/$step
+    rm -rf "$reports"
+    mkdir -p "$reports"
+    # tee outlasts Ctrl-C, so that the tests can still write while they stop their servers.
+    attempt "$step" run_step "$step" </dev/null 2>&1 | tee --ignore-interrupts "$reports/output.log"
 done
 say Summary
-"$python" -B tests/summary.py "$reports" ${selection:+--require-tests}
+if [ "${steps[*]}" = default ]; then
+    echo "tests/run.sh --ci adds slower tests, a browser, Node.js clients, servers such as nginx, and the sanitizers."
+fi
+if [ "$tier" != full ]; then
+    echo "tests/run.sh --full adds long fault runs, fuzzers, packages, Kubernetes, static analysis and coverage."
+fi
+"$python" -B tests/summary.py "${steps[@]/#/build/reports/}" ${selection:+--require-tests}

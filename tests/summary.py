@@ -25,16 +25,16 @@ def read_cases(path):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("reports", type=pathlib.Path, help="folder with JUnit reports and the list of failed steps")
+    parser.add_argument("reports", type=pathlib.Path, nargs="+", help="folders with JUnit reports and failed steps")
     parser.add_argument("--require-tests", action="store_true", help="fail if the reports contain no test")
     options = parser.parse_args()
-    cases = [(f"{path.stem}: {name}", outcome, text)
-             for path in sorted(options.reports.glob("*.xml")) for name, outcome, text in read_cases(path)]
+    cases = [(f"{path.stem}: {name}", outcome, text) for folder in options.reports
+             for path in sorted(folder.glob("*.xml")) for name, outcome, text in read_cases(path)]
     failures = {name: text for name, outcome, text in cases if outcome == "failed"}
-    failed_file = options.reports / "failed"
-    problems = [f"step {line}" for line in failed_file.read_text().splitlines()] if failed_file.exists() else []
+    problems = [f"step {line}" for folder in options.reports for path in folder.glob("failed")
+                for line in path.read_text().splitlines()]
     if options.require_tests and not cases:
-        problems.append("no test matches the selection")
+        problems.append("no test of this tier matches the selection")
 
     # A CI service may keep only the end of the output.
     for name, text in list(failures.items())[:5]:

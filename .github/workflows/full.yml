@@ -42,19 +42,20 @@ jobs:
       - run: tests/platforms/conda.sh
 
   test:
-    name: Run ${{ matrix.steps }} on Debian 12
+    name: Run ${{ matrix.options }} on Debian 12
     runs-on: ubuntu-24.04
     timeout-minutes: 360
-    # One job could exceed the time limit. Together, these are the steps of tests/run.sh --full.
+    # One job could exceed the time limit. Together, the groups are tests/run.sh --full.
     strategy:
       fail-fast: false
       matrix:
-        steps:
-          - default long receipts serial protocols postgres18
-          - asan asan-system tsan fuzz
-          - optimized
-          - ruff debug analysis
-          - coverage-core coverage-all
+        options:
+          - --group system
+          - --group sanitizers
+          - --group package
+          - --group analysis
+          - --group coverage
+          - --step fresh-seeds
     container:
       image: debian:12
       # Some tests create namespaces and mount file systems. Others kill servers, whose children --init then reaps.
@@ -73,10 +74,9 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
-      - name: Run the steps
-        env:
-          STEPS: ${{ matrix.steps }}
-        run: |
-          options=()
-          for step in $STEPS; do options+=(--step "$step"); done
-          tests/run.sh "${options[@]}"
+      - run: tests/run.sh ${{ matrix.options }}
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: reports ${{ matrix.options }}
+          path: build/reports

@@ -29,8 +29,21 @@ jobs:
       - id: name
         run: echo "image=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
 
-  test:
+  citus:
+    name: Check that the SQL was verified on Citus
     needs: version
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container:
+      image: debian:12
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: tests/run.sh --step citus-verified
+
+  test:
+    needs: [version, citus]
     uses: ./.github/workflows/ci.yml
 
   package:
@@ -123,7 +136,8 @@ jobs:
         id: build
         run: |
           version=${GITHUB_REF_NAME#v}
-          docker build --build-arg "VERSION=$version" --build-arg "REVISION=$GITHUB_SHA" -t "oncegate:$version" .
+          docker build --build-arg OPTIMIZE=yes --build-arg "VERSION=$version" --build-arg "REVISION=$GITHUB_SHA" \
+              -t "oncegate:$version" .
           docker run --rm "oncegate:$version" --version
           docker run --rm --entrypoint cat "oncegate:$version" /usr/local/bin/oncegate >"$RUNNER_TEMP/oncegate"
           deploy/check-hardening.sh "$RUNNER_TEMP/oncegate"

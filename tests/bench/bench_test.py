@@ -5,7 +5,7 @@ import pytest
 from harness.proxy import binary
 from harness.scripts import run_script
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.needs("nginx", "wrk")]
 
 
 @pytest.mark.every_build

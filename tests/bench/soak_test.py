@@ -7,7 +7,7 @@ import pytest
 from harness.proxy import binary
 from harness.scripts import run_script
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.needs("node")]
 
 STEADY = {"anonymous_mib": 50, "descriptors": 50, "store_mib": 50, "p99_ms": 50, "requests": 1000, "succeeded": 1000,
           "failed_in_fault": 0, "failed": 0, "violations": 0, "events": ""}

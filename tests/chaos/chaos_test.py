@@ -17,15 +17,18 @@ def test_short_run():
 
 
 @pytest.mark.postgres
+@pytest.mark.ci
 def test_short_run_with_http2():
     run_chaos("--seconds 5 --seed 1 --protocols http2-http2")
 
 
 @pytest.mark.postgres
+@pytest.mark.ci
 def test_outcome_probes():
     run_chaos("--seconds 10 --seed 1 --mode ask")
 
 
+@pytest.mark.ci
 def test_upstream_restarts():
     run_chaos("--seconds 4 --seed 1 --mode deploy")
 

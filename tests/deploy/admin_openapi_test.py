@@ -6,6 +6,8 @@ import subprocess
 import unittest
 from urllib.parse import quote, urlencode
 
+import pytest
+
 from documents import load_document, read_text, repo_path
 
 from harness.cases import SystemCase
@@ -39,6 +41,7 @@ class Description(unittest.TestCase):
         routes = re.findall(r'Endpoint\{"(\w+)", "([^"]+)"', read_text("src/admin/routes.cpp"))
         self.assertCountEqual([(method, re.sub(r"\{\w+\}", "{}", path)) for method, path in OPERATIONS], routes)
 
+    @pytest.mark.needs("node")
     def test_validator_reports_errors(self):
         schema, problem = "/components/schemas/Problem", {"title": "Gone", "status": 410, "detail": "text"}
         values = (problem, {**problem, "undeclared": 1}, {**problem, "status": "410"}, {})
@@ -47,6 +50,7 @@ class Description(unittest.TestCase):
         self.assertEqual([bool(found) for found in errors], [False, True, True, True])
 
 
+@pytest.mark.needs("node")
 class Responses(SystemCase):
     def test_real_requests_and_responses_match_the_description(self):
         with open(f"{self.directory}/token", "w", encoding="ascii") as file:

@@ -19,7 +19,7 @@ from harness.programs import Nginx, find_program, run
 from harness.proxy import Oncegate, binary
 from harness.waiting import wait_until
 
-pytestmark = [pytest.mark.full, pytest.mark.packaging]
+pytestmark = [pytest.mark.full, pytest.mark.packaging, pytest.mark.needs("dnsmasq", "nginx")]
 
 USER = 12345  # The root has no /etc/passwd.
 INSTALLED = "/opt/with space:and colon"
@@ -124,7 +124,6 @@ class EmptyRoot(ArchiveCase):
         # resolv.conf cannot name a port, so each test process uses its own loopback address.
         address = "127." + ".".join(map(str, (os.getpid() | 0x800000).to_bytes(3, "big")))
         log = f"{self.directory}/dnsmasq.log"
-        self.assertTrue(find_program("dnsmasq"), "dnsmasq is not installed. Run tests/run.sh --full.")
         with open(log, "wb") as output:
             server = spawn([find_program("dnsmasq"), "--no-daemon", "--conf-file=/dev/null", "--no-resolv",
                             "--no-hosts", "--bind-interfaces", f"--listen-address={address}", "--local=/test/",

@@ -54,6 +54,7 @@ class Advice(SystemCase):
 
 
 @pytest.mark.full
+@pytest.mark.needs("node")
 class Example(SystemCase):
     def call(self, proxy, attempts=8):
         """Runs the documented function with a new key. Returns its result, or {"thrown": CAUSE}."""

@@ -11,6 +11,8 @@ import shlex
 import subprocess
 import unittest
 
+import pytest
+
 from documents import ROOT, load_document, parse_documents, repo_path, project_version, read_text
 from snippets import read_commands
 
@@ -19,6 +21,8 @@ from harness.http import response_bytes
 from harness.proxy import binary, run_command
 from harness.upstream import CLOSE
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
+
+pytestmark = pytest.mark.ci
 
 PAGES = ["README.md", *sorted(glob.glob("deploy/docs/**/*.md", root_dir=ROOT, recursive=True))]
 TUTORIAL = "deploy/docs/tutorial.md"  # pages_test.py runs its commands.

@@ -4,6 +4,8 @@ import os
 import subprocess
 import unittest
 
+import pytest
+
 from documents import compose_schema_errors, check_configuration, load_document, repo_path, read_text
 
 from harness.cases import SystemCase
@@ -23,6 +25,7 @@ class ComposeFile(unittest.TestCase):
         cls.services = cls.file["services"]
         cls.configuration = load_document("deploy/compose/oncegate.yaml")
 
+    @pytest.mark.needs("node")
     def test_file_conforms_to_the_compose_schema(self):
         # The published schema predates the top-level `name` key.
         document = {key: value for key, value in self.file.items() if key != "name"}
@@ -42,7 +45,7 @@ class ComposeFile(unittest.TestCase):
 
     def test_one_service_builds_the_image_without_a_training_run(self):
         (builder,) = (service for service in self.services.values() if "build" in service)
-        self.assertEqual(builder["build"]["args"], {"OPTIMIZE": "no"})
+        self.assertNotIn("args", builder["build"])  # image_test.py checks the Dockerfile's default.
         for service in (builder, *(self.services[name] for name in PROXIES)):
             self.assertEqual((service["image"], service["pull_policy"]), (builder["image"], "never"))
 

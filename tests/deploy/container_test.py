@@ -1,4 +1,4 @@
-"""Builds the image with Podman, and runs the manual's `docker run` and `docker exec` commands unchanged.
+"""Builds the image with Podman, and runs the `docker run` and `docker exec` commands of the README and the manual.
 
 The base image comes from debootstrap, so the test needs no registry. The containers use temporary storage and a private
 network namespace. The test is skipped if Podman cannot run a container with a published port.
@@ -8,6 +8,7 @@ import json
 import os
 import resource
 import shutil
+import signal
 import subprocess
 import tempfile
 import unittest
@@ -96,8 +97,8 @@ class Podman:
         return result.stdout
 
     def start(self, command):
-        """Starts `command` and returns its Popen."""
-        return spawn(self._arguments(command), env=self.environment, stdin=subprocess.DEVNULL)
+        """Starts `command` in its own process group, and returns its Popen."""
+        return spawn(self._arguments(command), env=self.environment, stdin=subprocess.DEVNULL, start_new_session=True)
 
     def close(self):
         self.attempt("docker rm --all --force --time 0")
@@ -105,39 +106,46 @@ class Podman:
         self._holder.communicate()
 
 
-def documented(prefix):
-    return [command for command in read_commands(MANUAL) if command.startswith(prefix)]
+def documented(prefix, page=MANUAL):
+    return [command for command in read_commands(page) if command.startswith(prefix)]
 
 
 @unittest.skipIf(os.geteuid() != 0, "debootstrap and Podman's bridge network need root")
 @unittest.skipUnless(shutil.which("podman") and find_program("debootstrap"), "Podman or debootstrap is not installed")
 class Container(unittest.TestCase):
-    def setUp(self):
+    @classmethod
+    def setUpClass(cls):
         # The default temporary directory may be in memory, and the images need more than 1 GB.
         os.makedirs(repo_path("build"), exist_ok=True)
         directory = tempfile.mkdtemp(prefix="podman-", dir=repo_path("build"))
-        self.addCleanup(shutil.rmtree, directory)
-        self.podman = Podman(directory)
-        self.addCleanup(self.podman.close)
-        self.require("docker info")
-        self.import_base_image()
-        self.require(f"docker run --rm -p 8080:8080 {BASE} true")
-        self.build_image()
+        cls.addClassCleanup(shutil.rmtree, directory)
+        cls.podman = Podman(directory)
+        cls.addClassCleanup(cls.podman.close)
+        cls.require("docker info")
+        cls.import_base_image()
+        cls.require(f"docker run --rm -p 8080:8080 {BASE} true")
+        cls.build_image()
 
-    def require(self, command):
-        result = self.podman.attempt(command)
+    @classmethod
+    def require(cls, command):
+        result = cls.podman.attempt(command)
         if result.returncode != 0:
-            self.skipTest(f"Podman cannot run here: {command}: {' '.join(result.stderr.split())[-300:]}")
+            raise unittest.SkipTest(f"Podman cannot run here: {command}: {' '.join(result.stderr.split())[-300:]}")
 
-    def import_base_image(self):
-        self.podman.run(f"debootstrap --variant=minbase bookworm base && tar -C base -c . | docker import - {BASE}",
-                        seconds=BUILD_SECONDS, host_network=True)
+    @classmethod
+    def import_base_image(cls):
+        cls.podman.run(f"debootstrap --variant=minbase bookworm base && tar -C base -c . | docker import - {BASE}",
+                       seconds=BUILD_SECONDS, host_network=True)
 
-    def build_image(self):
+    @classmethod
+    def build_image(cls):
         (command,) = documented("docker build")
-        # The OCI format does not support HEALTHCHECK. The suite tests the optimized program separately.
-        self.podman.run(f"cd '{ROOT}' && {command} --pull=never --network host --format docker --build-arg OPTIMIZE=no",
-                        seconds=BUILD_SECONDS, host_network=True)
+        # The OCI format does not support HEALTHCHECK.
+        cls.podman.run(f"cd '{ROOT}' && {command} --pull=never --network host --format docker",
+                       seconds=BUILD_SECONDS, host_network=True)
+
+    def tearDown(self):
+        self.podman.run("docker rm --all --force --time 0")
 
     def start_proxy(self, command):
         """Runs a `docker run` command, and returns (Popen, container ID) once the proxy is ready."""
@@ -160,6 +168,30 @@ class Container(unittest.TestCase):
         replay = self.podman.run(PAYMENT)
         self.assertIn("\nIdempotent-Replayed: true\n", replay)
         self.assertEqual(replay.partition("\n\n")[2], first.partition("\n\n")[2])
+
+    def test_readme_demo_replays_a_retry_on_loopback_and_stops_on_ctrl_c(self):
+        def demo_is_ready():
+            self.assertIsNone(process.poll(), run)
+            container = self.podman.run("docker ps --quiet").strip()
+            health = f"docker exec {container} oncegate health"
+            return container and self.podman.attempt(f"{health} && {health} --live --admin 127.0.0.1:9000") \
+                .returncode == 0 and container
+
+        (command,) = documented("docker", "README.md")
+        build, run = command.split(" && ")
+        self.assertEqual([build], documented("docker build"))  # build_image has run this command.
+        process = self.podman.start(run)
+        container = wait_until(demo_is_ready, "the demo is ready", 3 * DEFAULT_TIMEOUT, pause_seconds=0.2)
+        self.assertEqual(self.podman.run(f"docker port {container}"), "8080/tcp -> 127.0.0.1:8080\n")
+
+        first = self.podman.run(PAYMENT)
+        self.assertRegex(first, r"^HTTP/1.1 201 ")
+        self.assertNotIn("Idempotent-Replayed", first)
+        self.assert_replay_of(first)
+
+        os.killpg(process.pid, signal.SIGINT)  # A terminal sends Ctrl-C to the whole process group.
+        self.assertEqual(process.wait(3 * DEFAULT_TIMEOUT), 0)
+        self.assertEqual(self.podman.run("docker ps --all --quiet"), "")
 
     def test_documented_commands_replay_a_retry_and_keep_records_in_the_volume(self):
         with_variables, with_file = documented("docker run")

@@ -2,12 +2,16 @@
 
 import glob
 
+import pytest
+
 from documents import ROOT, read_text, yaml
 
 from harness.cases import SystemCase
 from harness.http import response_bytes
 from harness.proxy import run_command
 from harness.tokens import HmacSigner, bearer
+
+pytestmark = pytest.mark.ci
 
 CREDENTIAL_HEADERS = ("Cookie", "X-Api-Key", "Api-Key", "ApiKey", "X-Auth-Token", "X-Access-Token")
 

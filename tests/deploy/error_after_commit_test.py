@@ -3,6 +3,8 @@
 import itertools
 import uuid
 
+import pytest
+
 from documents import read_text, yaml
 from snippets import BLOCK
 
@@ -11,6 +13,8 @@ from harness.client import Connection, keyed
 from harness.http import response_bytes
 from harness.programs import NodeServer
 from harness.waiting import wait_until
+
+pytestmark = pytest.mark.needs("node")
 
 STATUSES = (429, 503, 409, 401, 403)
 LIBRARIES = ("axios", "stripe")  # Their errors have the properties `status` and `statusCode`, respectively.

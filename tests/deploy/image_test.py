@@ -6,6 +6,7 @@ import re
 import unittest
 
 from documents import repo_path, project_version, read_text
+from snippets import parse_commands
 
 from harness.proxy import run_command
 
@@ -45,6 +46,15 @@ class Dockerfile(unittest.TestCase):
         for function in ("install_build_packages", "runtime_packages", "install_missing", "build_jobs"):
             self.assertIn(function, read_text("Dockerfile"))
             self.assertIn(f"\n{function}() {{", script)
+
+    def test_default_build_has_no_training_run(self):
+        self.assertIn(("ARG", "OPTIMIZE=no"), self.all)
+
+    def test_release_and_image_check_build_the_optimized_program(self):
+        for path in (".github/workflows/release.yml", "deploy/check-image.sh"):
+            (build,) = (command for command in parse_commands(read_text(path))
+                        if command.startswith(("docker build ", "buildah build ")))
+            self.assertIn(" --build-arg OPTIMIZE=yes ", build, path)
 
     def test_commands_use_exec_form_and_valid_options(self):
         (entry,), (command,), (check,) = self.values("ENTRYPOINT"), self.values("CMD"), self.values("HEALTHCHECK")

@@ -24,7 +24,8 @@ from harness.postgres import NO_FSYNC, Postgres
 from harness.tls_case import TlsCase
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full,
+              pytest.mark.needs("etcd", "helm", "kube-apiserver", "kube-controller-manager", "kubectl")]
 
 CHART = "deploy/helm/oncegate"
 EDGE, SIDECAR = OVERLAYS = ("deploy/kubernetes/edge", "deploy/kubernetes/sidecar")
@@ -37,6 +38,7 @@ CHART_VARIANTS = {
     "chart with all options": {"podAnnotations": {"a": "b"}, "nodeSelector": {"disk": "ssd"},
                                "imagePullSecrets": [{"name": "pull"}], "tolerations": [{"operator": "Exists"}],
                                "affinity": {"nodeAffinity": {}}},
+    "chart with other names": {"fullnameOverride": "gateway", "serviceAccount": {"name": "payments"}},
 }
 
 # Each mistake consists of a field path, an incorrect value and part of the expected error message.
@@ -280,6 +282,50 @@ class Values(unittest.TestCase):
         self.assertEqual(pod["containers"][0]["securityContext"], {
             "allowPrivilegeEscalation": False, "readOnlyRootFilesystem": False, "capabilities": {"drop": ["ALL"]}})
 
+    def test_additional_containers_reach_the_pod(self):
+        namespace = cluster.create_namespace()
+        values = manual_example("initContainers")
+        extra = {"name": "agent", "image": "agent:1", "ports": [{"containerPort": 4318, "protocol": "TCP"}],
+                 "securityContext": values["initContainers"][0]["securityContext"] | {"runAsUser": 1000660000}}
+        install(namespace, values=values | {"extraContainers": [extra]})
+        pod = admitted_pod(namespace)["spec"]
+        # kubectl exec and kubectl logs use the first container by default.
+        self.assertEqual([container["name"] for container in pod["containers"]], ["oncegate", "agent"])
+        self.assertLessEqual(extra.items(), pod["containers"][1].items())
+        self.assertLessEqual(values["initContainers"][0].items(), pod["initContainers"][0].items())
+
+    def test_existing_account_priority_and_spread_constraints_reach_the_pod(self):
+        namespace = cluster.create_namespace()
+        cluster.run("kubectl", "create", "serviceaccount", "payments", "-n", namespace)
+        cluster.run("kubectl", "create", "priorityclass", "high-priority", "--value=1000")
+        values = manual_example("topologySpreadConstraints")
+        zones, = values["topologySpreadConstraints"]
+        racks = {"maxSkew": 2, "minDomains": 3, "topologyKey": "rack", "whenUnsatisfiable": "DoNotSchedule",
+                 "labelSelector": {"matchLabels": {"team": "a"}}}
+        install(namespace, values=values | {"topologySpreadConstraints": [zones, racks]})
+        pod = admitted_pod(namespace)["spec"]
+        self.assertEqual((pod["serviceAccountName"], pod["priority"]), ("payments", 1000))
+        selector = cluster.get(namespace, "deployments")[0]["spec"]["selector"]
+        self.assertEqual(pod["topologySpreadConstraints"], [zones | {"labelSelector": selector}, racks])
+
+    def test_service_account_is_created_unless_disabled(self):
+        for account, used, created in (({"name": "a"}, "a", ["a"]), ({"create": False, "name": "a"}, "a", []),
+                                       ({"create": False}, "default", []), ({"create": None}, "oncegate", ["oncegate"]),
+                                       (None, "oncegate", ["oncegate"])):
+            with self.subTest(account):
+                manifests = ManifestSet(render(values={"serviceAccount": account}))
+                self.assertEqual(manifests.pod["serviceAccountName"], used)
+                self.assertEqual([item["metadata"]["name"] for item in manifests.find_all("ServiceAccount")], created)
+
+    def test_digest_replaces_the_tag(self):
+        namespace, digest = cluster.create_namespace(), "sha256:" + "0123456789abcdef" * 4
+        install(namespace, f"--set=image.tag=next,image.digest={digest}")
+        self.assertEqual(admitted_pod(namespace)["spec"]["containers"][0]["image"], f"oncegate@{digest}")
+
+    def test_long_name_is_shortened_to_a_dns_label(self):
+        objects = render(values={"fullnameOverride": "a" * 62 + "-b"})
+        self.assertEqual({item["metadata"]["name"] for item in objects}, {"a" * 62})
+
     def test_tls_port_requires_a_tls_listener(self):
         for listener in ("{ bind: 0.0.0.0:8443 }", "{ bind: 127.0.0.1:8443, tls: { certificate: a, private_key: b } }"):
             values = {"config": DEFAULT_CONFIG.replace("listeners:", f"listeners:\n    - {listener}")}
@@ -303,8 +349,11 @@ class Values(unittest.TestCase):
                         "networkPolicy.enable=false", "resources.limit.cpu=1", "service.port=65536", "service.type=x",
                         "autoscaling.enabled=no", "autoscaling.minReplicas=11", "image.pullPolicy=x", "secretName=",
                         "schema=1team", "schema=Team", "schema=pg_a", "schema=" + "s" * 64, "podAnnotations.a.b=c",
-                        "service.tlsPort=0", "serviceAccount.name=a", "extraVolumes.name=a", "podLabels.a.b=c",
-                        "extraEnv[0].name=ONCEGATE_SCHEMA", "podSecurityContext=null", "securityContext=null"):
+                        "service.tlsPort=0", "serviceAccount.nmae=a", "extraVolumes.name=a", "podLabels.a.b=c",
+                        "extraEnv[0].name=ONCEGATE_SCHEMA", "podSecurityContext=null", "securityContext=null",
+                        "image.digest=sha256:abc", "fullnameOverride=A.b", "serviceAccount.create=no",
+                        "extraContainers[0].name=oncegate", "initContainers[0].image=a", "priorityClassName.a=b",
+                        "topologySpreadConstraints.maxSkew=1"):
             with self.subTest(setting), self.assertRaisesRegex(CommandError, re.match(r"\w+", setting).group()):
                 render("--set", setting)
 
@@ -432,6 +481,16 @@ class Releases(unittest.TestCase):
         cluster.run("helm", "uninstall", "oncegate", "-n", self.namespace)
         self.assertEqual(cluster.get(self.namespace, "deployments"), [])
 
+    def test_renaming_the_objects_keeps_the_schema(self):
+        kinds = "deploy,service,serviceaccount,configmap,hpa,pdb,networkpolicy"
+        for name, values in (("oncegate", {}), ("gateway", {"fullnameOverride": "gateway"})):
+            install(self.namespace, values=values)
+            manifests = ManifestSet(cluster.get(self.namespace, kinds))
+            self.assertEqual([item["metadata"]["name"] for item in manifests.objects], [name] * 7)
+            self.assertEqual(store_schema(manifests), f"{self.namespace.replace('-', '_')}__oncegate")
+            notes = cluster.run("helm", "get", "notes", "oncegate", "-n", self.namespace)
+            self.assertRegex(notes, rf"(?s)http://{name}\..* deploy/{name} ")
+
     def test_rolling_update_doubles_the_pods_while_the_old_ones_drain(self):
         def make_ready(tag):
             pods = [pod for pod in cluster.get(self.namespace, "pods")
@@ -450,17 +509,17 @@ class Releases(unittest.TestCase):
         cluster.run("kubectl", "rollout", "status", "deployment/oncegate", "-n", self.namespace)
         self.assertEqual(len(cluster.get(self.namespace, "pods")), 2 * 4)
 
-    def check_switch_to_autoscaling(self, apply_mode):
+    def check_switch_to_autoscaling(self, option):
         # An upgrade must not reset the replica count. The test uses a count above minReplicas, because otherwise the
         # autoscaler would restore the count and hide the reset.
-        install(self.namespace, apply_mode, "--set=autoscaling.enabled=false,replicas=3")
+        install(self.namespace, option, "--set=autoscaling.enabled=false,replicas=3")
         for _ in range(2):
-            install(self.namespace, apply_mode)
+            install(self.namespace, option)
             self.assertEqual(self.replicas(), 3)
-        install(self.namespace, apply_mode, "--set=autoscaling.minReplicas=4")
+        install(self.namespace, option, "--set=autoscaling.minReplicas=4")
         cluster.wait_until(lambda: self.replicas() == 4, "the autoscaler applies minReplicas")
         for _ in range(2):
-            install(self.namespace, apply_mode)
+            install(self.namespace, option)
             self.assertEqual(self.replicas(), 4)
 
     def test_enabling_autoscaling_keeps_replicas_with_client_side_apply(self):
@@ -474,6 +533,11 @@ class Releases(unittest.TestCase):
             install(self.namespace, "--set=autoscaling.enabled=false,replicas=3")
         install(self.namespace, "--set=autoscaling.enabled=false,replicas=3", "--force-conflicts")
         self.assertEqual(self.replicas(), 3)
+
+    def test_enabling_autoscaling_keeps_replicas_with_another_name(self):
+        self.check_switch_to_autoscaling("--set=fullnameOverride=gateway")
+        manifest = parse_documents(cluster.run("helm", "get", "manifest", "oncegate", "-n", self.namespace))
+        self.assertNotIn("replicas", ManifestSet(manifest).workload["spec"])
 
     def test_enabling_autoscaling_starts_a_release_with_no_replicas(self):
         install(self.namespace, "--set=autoscaling.enabled=false,replicas=0")

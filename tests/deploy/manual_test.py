@@ -7,6 +7,8 @@ import subprocess
 import tempfile
 import unittest
 
+import pytest
+
 from documents import ROOT, check_configuration, read_text
 from harness.cases import OnPostgres, SystemCase
 from harness.certificates import CertificateAuthority
@@ -20,6 +22,7 @@ def section_commands(title, path="deploy/docs/how-to/store.md"):
     return re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S)
 
 
+@pytest.mark.ci
 class Configurations(unittest.TestCase):
     def test_every_example_is_valid(self):
         count = 0

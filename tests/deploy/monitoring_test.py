@@ -7,6 +7,8 @@ import tempfile
 import unittest
 import urllib.parse
 
+import pytest
+
 from documents import load_document, repo_path, read_text
 
 from harness.cases import OnPostgres, SystemCase
@@ -16,6 +18,8 @@ from harness.processes import spawn
 from harness.programs import run
 from harness.upstream import CLOSE
 from harness.waiting import wait_until
+
+pytestmark = pytest.mark.ci
 
 SELECTOR = re.compile(r"\b(oncegate_\w+)(\{[^}]*\})?")
 MATCHER = re.compile(r'(\w+)\s*(=~|!=|!~|=)\s*"([^"]*)"')
@@ -88,10 +92,12 @@ def dashboard_queries():
 
 
 class Rules(unittest.TestCase):
+    @pytest.mark.needs("promtool")
     def test_promtool_accepts_the_rules_and_configuration(self):
         run("promtool", "check", "rules", repo_path("deploy/monitoring/alerts.yaml"))
         run("promtool", "check", "config", "--syntax-only", repo_path("deploy/monitoring/prometheus.yaml"))
 
+    @pytest.mark.needs("promtool")
     def test_each_alert_fires_only_for_unhealthy_series(self):
         self.assertEqual(list(ALERT_SERIES), [rule["alert"] for rule in alerts()])
         others = [("OncegateStoreDown", PARTIAL_OUTAGE), ("OncegateQueueNotDraining", ORPHANED_QUEUE), ("OncegateQueueNotDraining", STALLED_ROUTE),
@@ -168,6 +174,7 @@ class Prometheus:
         self._process.wait()
 
 
+@pytest.mark.needs("prometheus")
 class Queries(OnPostgres, SystemCase):
     """Runs the queries against real metrics. Uses both stores, because neither reports every metric."""
 

@@ -126,6 +126,7 @@ class WalkthroughCase(SystemCase):
 
 
 @pytest.mark.full
+@pytest.mark.needs("chromium", "node")
 class Tutorial(WalkthroughCase):
     PAGE = "deploy/docs/tutorial.md"
 
@@ -194,8 +195,9 @@ class PageCase(WalkthroughCase):
         return [text for language, text in read_blocks(self.PAGE) if language in languages]
 
     def command(self, part):
-        """Returns the only documented command that contains `part`."""
-        command, = (command for text in self.blocks("", "sh") for command in parse_commands(text) if part in command)
+        """Returns the only documented command that contains `part`. container_test.py runs the Docker commands."""
+        command, = (command for text in self.blocks("", "sh") for command in parse_commands(text)
+                    if part in command and not command.startswith("docker "))
         return command
 
     def start_demo(self):
@@ -244,6 +246,7 @@ class Readme(OnPostgres, PageCase):
                          "5|201\n")
 
 
+@pytest.mark.needs("node")
 class CustomerReport(PageCase):
     PAGE = "deploy/docs/how-to/resolve.md"
 

@@ -7,6 +7,8 @@ import subprocess
 import tempfile
 import unittest
 
+import pytest
+
 from documents import ROOT, check_configuration, load_document, read_text, repo_path, yaml
 from manual_examples import DEFAULT_ROUTE, DEFAULT_SECTIONS, example_configurations
 from reference import PAGES, load_schema, missing_headings, update_page, walk_settings
@@ -63,6 +65,7 @@ def loader_tests():
         yield path, document, errors
 
 
+@pytest.mark.needs("node")
 class ValidConfigurations(unittest.TestCase):
     def assert_accepted(self, cases):
         for (name, _), errors in zip(cases, schema_errors([document for _, document in cases])):
@@ -81,6 +84,7 @@ class ValidConfigurations(unittest.TestCase):
         self.assert_accepted(cases)
 
 
+@pytest.mark.needs("node")
 class AgreementWithCheck(unittest.TestCase):
     def assert_verdict(self, is_valid, cases):
         documents = [with_setting(path, value) for path, value in cases]
@@ -149,6 +153,7 @@ class Annotations(unittest.TestCase):
                             (POLICY + "record.unknown_statuses", [502, 504])]:
             self.assertEqual(json.dumps(SETTINGS[path]["default"]), json.dumps(value), path)
 
+    @pytest.mark.needs("node")
     def test_every_default_is_accepted(self):
         cases = [(path, setting["default"]) for path, setting in SETTINGS.items()
                  if "default" in setting and not path.startswith(POLICY + "errors.")]

@@ -1,7 +1,6 @@
 """Checks the GitHub Actions workflows with actionlint, which must be on PATH (see tools.sh)."""
 
 import glob
-import shutil
 import subprocess
 import unittest
 
@@ -9,7 +8,7 @@ import pytest
 
 from documents import ROOT, read_text
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.needs("actionlint")]
 
 
 def actionlint(*files, stdin=""):
@@ -18,9 +17,6 @@ def actionlint(*files, stdin=""):
 
 
 class Workflows(unittest.TestCase):
-    def setUp(self):
-        self.assertTrue(shutil.which("actionlint"), "actionlint is not on PATH. Run tests/run.sh --full.")
-
     def test_workflows_are_valid(self):
         workflows = glob.glob(".github/workflows/*.y*ml", root_dir=ROOT)
         self.assertTrue(workflows)

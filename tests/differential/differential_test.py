@@ -21,6 +21,8 @@ from harness.processes import spawn
 from harness.waiting import let_time_pass, wait_until
 from proxies import NginxProxy, oncegates
 
+pytestmark = pytest.mark.needs("nginx")
+
 PROTECTED = "/v1/payments"  # Every configuration has a policy for this path.
 
 # With 444, nginx closes the connection without a response.

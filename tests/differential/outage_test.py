@@ -21,7 +21,7 @@ from harness.waiting import let_time_pass, wait_until
 from proxies import ROOT, SHORTEST, NginxProxy
 from snippets import read_blocks
 
-pytestmark = [pytest.mark.full, pytest.mark.serial]
+pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.needs("nginx")]
 
 WORKERS = 8  # The production checklist divides this number between two instances.
 GUNICORN = [sys.executable, "-B", "-m", "gunicorn", "-b", "{host}:{port}", "-w", str(WORKERS), "ledger:wsgi"]

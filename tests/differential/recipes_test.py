@@ -14,7 +14,7 @@ from harness.proxy_command import ProxyCommandCase
 from proxies import ROOT
 from services import Apache, ClientError, NodeService, run
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.needs("nginx")]
 
 PAGE = (ROOT / "deploy/docs/concepts/compatibility.md").read_text()
 KEY = str(uuid.uuid4())

@@ -15,7 +15,7 @@ def missing_packages(peer_class):
 
 
 def install_debian(packages):
-    script = 'source deploy/debian.sh && install_unstarted "$@"'
+    script = 'source deploy/debian.sh && install_missing "$@"'
     subprocess.run(["bash", "-euo", "pipefail", "-c", script, "install", *packages], check=True, cwd=ROOT)
 
 

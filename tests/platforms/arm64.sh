@@ -27,7 +27,7 @@ step_build() {
     install_build_packages python3 openssl ca-certificates
     install_postgresql
     deploy/arm64/setup.sh
-    cmake --preset arm64 -DONCEGATE_TESTS=ON
+    cmake --preset arm64 -DBUILD_TESTING=ON
     cmake --build --preset arm64 -j "$(build_jobs)" </dev/null
     deploy/check-hardening.sh build/arm64/src/oncegate
 }

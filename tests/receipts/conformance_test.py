@@ -661,28 +661,33 @@ class DjangoSqlite(WithDeferredConstraints, Django, unittest.TestCase):
 
 
 @pytest.mark.full
+@pytest.mark.needs(modules=["psycopg2"])
 class DjangoPostgres(OnPostgres, WithNestedHandlers, Django, unittest.TestCase):
     pass
 
 
 @pytest.mark.full
+@pytest.mark.needs(modules=["psycopg2"])
 class DjangoClassWithAtomicRequests(OnPostgres, Django, unittest.TestCase):
     stack, environment = "DjangoPostgres", {"PROBE_VIEW": "class", "PROBE_ATOMIC_REQUESTS": "1"}
 
 
 @pytest.mark.full
+@pytest.mark.needs(modules=["rest_framework"])
 class DjangoRestFramework(WithDeferredConstraints, Django, unittest.TestCase):
     stack, environment = "DjangoSqlite", {"PROBE_VIEW": "rest"}
     after_exception = ("rolled-back",)
 
 
 @pytest.mark.full
+@pytest.mark.needs(modules=["psycopg2", "rest_framework"])
 class DjangoRestFrameworkWithAtomicRequests(OnPostgres, Django, unittest.TestCase):
     stack, environment = "DjangoPostgres", {"PROBE_VIEW": "rest", "PROBE_ATOMIC_REQUESTS": "1"}
     after_exception = ("rolled-back",)
 
 
 @pytest.mark.full
+@pytest.mark.needs(modules=["fastapi", "uvicorn"])
 class FastapiPostgres(OnPostgres, WithInnerTransactions, WithHooks, WithNestedHandlers, FromExample, unittest.TestCase):
     after_invalid_payment = None  # FastAPI validates the request before it calls the endpoint.
 
@@ -725,26 +730,31 @@ class Express(WithInnerTransactions, WithHooks, WithNestedHandlers, FromExample)
 
 
 @pytest.mark.full
+@pytest.mark.needs("mariadbd", "node")
 class ExpressMariadb(OnMariadb, Express, unittest.TestCase):
     pass
 
 
 @pytest.mark.full
+@pytest.mark.needs("node")
 class ExpressPostgres(OnPostgres, Express, unittest.TestCase):
     pass
 
 
 @pytest.mark.full
+@pytest.mark.needs("go")
 class GoSqlite(WithDeferredConstraints, FromExample, unittest.TestCase):
     pass
 
 
 @pytest.mark.full
+@pytest.mark.needs("go")
 class GoPostgres(OnPostgres, FromExample, unittest.TestCase):
     pass
 
 
 @pytest.mark.full
+@pytest.mark.needs("puma")
 class RailsPostgres(OnPostgres, WithInnerTransactions, WithHooks, FromExample, unittest.TestCase):
     """The member `scenario` names a method in probes/rails_probe.ru."""
 

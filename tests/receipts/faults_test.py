@@ -11,7 +11,7 @@ from harness.waiting import wait_until
 from stacks import HERE, RECOVERY_SECONDS, STACKS, TOKEN, Postgresql, Program, Sqlite, temporary_directory
 from workload import RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = [pytest.mark.timeout(1800), pytest.mark.needs("nginx")]
 
 OPERATIONS, FAULTS = 5000, 30
 COMPLETER = {"after": "1s", "attempts": 100, "backoff": "500ms..2s"}

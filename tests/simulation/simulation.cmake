@@ -14,10 +14,13 @@ endforeach()
 set(seeds 40)
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT ONCEGATE_SANITIZE AND NOT CMAKE_CROSSCOMPILING)
   set(seeds 500)
-  add_test(NAME "simulation: deliberate bugs are found" COMMAND simulation_tests faults)
-  add_test(NAME "simulation: fresh seeds for ten minutes" COMMAND simulation_tests campaign)
-  set_tests_properties("simulation: deliberate bugs are found" "simulation: fresh seeds for ten minutes"
-      PROPERTIES LABELS "simulation;full" COST 600 TIMEOUT 900)
+  set(name "simulation: deliberate bugs are found")
+  add_test(NAME ${name} CONFIGURATIONS full COMMAND simulation_tests faults)
+  set_tests_properties(${name} PROPERTIES LABELS "simulation;full" COST 600 TIMEOUT 900)
+  # These seeds come from the clock, so only the scheduled job runs them.
+  set(name "simulation: fresh seeds for ten minutes")
+  add_test(NAME ${name} CONFIGURATIONS fresh-seeds COMMAND simulation_tests campaign)
+  set_tests_properties(${name} PROPERTIES LABELS "simulation;fresh-seeds" TIMEOUT 900)
 endif()
 
 # The fixed seeds run as 20 tests. Some situations are too rare to occur in each part, so a last test adds their counts.
@@ -27,10 +30,13 @@ target_compile_definitions(simulation_tests PRIVATE
 foreach(first RANGE 1 ${seeds} ${part_size})
   math(EXPR last "${first} + ${part_size} - 1")
   set(name "simulation_tests: seeds ${first} to ${last} satisfy the invariants")
-  add_test(NAME ${name} COMMAND simulation_tests fixed-seeds)
+  if(first GREATER 40)
+    set(tier CONFIGURATIONS ci)
+  endif()
+  add_test(NAME ${name} ${tier} COMMAND simulation_tests fixed-seeds)
   set_tests_properties(${name} PROPERTIES
       ENVIRONMENT ONCEGATE_SEED=${first} FIXTURES_SETUP fixed_seeds LABELS simulation TIMEOUT 300)
 endforeach()
 set(name "simulation_tests: the fixed seeds reach all required situations")
-add_test(NAME ${name} COMMAND simulation_tests fixed-situations)
+add_test(NAME ${name} ${tier} COMMAND simulation_tests fixed-situations)
 set_tests_properties(${name} PROPERTIES FIXTURES_REQUIRED fixed_seeds LABELS simulation TIMEOUT 300)

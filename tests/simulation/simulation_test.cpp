@@ -99,7 +99,7 @@ TEST_CASE("faults", "[.]") {
     }
 }
 
-// Counts the deliberate bugs that the default suite finds. To save time, only the seeds of each bug's kind are run.
+// Counts the deliberate bugs that the fixed seeds find. To save time, only the seeds of each bug's kind are run.
 TEST_CASE("default-faults", "[.]") {
     int found = 0;
     for (const auto& fault : faults) {

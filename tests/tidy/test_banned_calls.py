@@ -3,8 +3,12 @@
 import re
 import unittest
 
+import pytest
+
 from cpp_tokens import tokenize
 from source_tree import CPP, Finding, files, report, read_text
+
+pytestmark = pytest.mark.ci
 
 EVERYWHERE = r"(src|tests)/"
 

@@ -15,8 +15,12 @@ import re
 import unittest
 from typing import Iterator
 
+import pytest
+
 from cpp_tokens import Token, brace_kind, find_closing, tokenize
 from source_tree import CPP, Finding, files, report, read_text
+
+pytestmark = pytest.mark.ci
 
 CONTROL = {"if", "while", "for", "switch"}
 # These standard library types are not aggregates, so braces call a constructor.

@@ -5,7 +5,11 @@ import shutil
 import subprocess
 import unittest
 
+import pytest
+
 from source_tree import CPP, ROOT, files
+
+pytestmark = pytest.mark.ci
 
 
 def formatter() -> str | None:

@@ -3,7 +3,11 @@
 import re
 import unittest
 
+import pytest
+
 from source_tree import CPP, Finding, files, report, read_text
+
+pytestmark = pytest.mark.ci
 
 # The literals are split so that the pattern does not match this file.
 REMINDER = re.compile(r"\b(TO" r"DO|FIX" r"ME|X" r"XX|HA" r"CK)\b")

@@ -3,9 +3,10 @@
 import json
 import os
 import re
-import shutil
 import subprocess
 import unittest
+
+import pytest
 
 from source_tree import ROOT, files, read_text
 
@@ -39,17 +40,20 @@ class Tree(unittest.TestCase):
     def test_ci_runs_the_same_command_as_a_developer(self):
         self.assertIn("tests/run.sh", read_text(".ci/run"))
 
-    def test_weekly_workflow_runs_every_step(self):
-        steps = re.search(r"^all_steps=\((.*?)\)", read_text("tests/run.sh"), re.M | re.S)[1]
-        matrix = re.search(r"matrix:\n +steps:\n((?: +- .*\n)+)", read_text(".github/workflows/full.yml"))[1]
-        self.assertCountEqual(matrix.replace(" - ", " ").split(), steps.split())
+    def test_weekly_workflow_runs_every_group(self):
+        groups = re.search(r"^all_groups=\((.*?)\)", read_text("tests/run.sh"), re.M)[1]
+        self.assertCountEqual(re.findall(r"--group (\w+)", read_text(".github/workflows/full.yml")), groups.split())
+
+    def test_workflows_run_the_steps_that_belong_to_no_tier(self):
+        self.assertIn("--step fresh-seeds", read_text(".github/workflows/full.yml"))
+        self.assertIn("--step citus-verified", read_text(".github/workflows/release.yml"))
 
     def test_scripts_have_valid_syntax(self):
         for path in SCRIPTS:
             result = subprocess.run(["bash", "-n", str(ROOT / path)], capture_output=True, text=True, check=False)
             self.assertEqual(result.returncode, 0, result.stderr)
 
-    @unittest.skipUnless(shutil.which("shellcheck"), "shellcheck is not installed")
+    @pytest.mark.needs("shellcheck")
     def test_scripts_pass_shellcheck(self):
         result = subprocess.run(["shellcheck", "-x", *SCRIPTS], cwd=ROOT, capture_output=True, text=True, check=False)
         self.assertEqual(result.returncode, 0, result.stdout)

@@ -87,7 +87,8 @@ TEST_CASE("the Citus snapshot comparison names changed, added and removed files 
     CHECK(without_comment_lines("-- one\nSELECT\n    -- two\n\n    '--';") == "SELECT\n    '--';\n");
 }
 
-TEST_CASE("the SQL is unchanged since it was verified on Citus") {
+// Only a release requires this test, because most contributors have no Citus cluster.
+TEST_CASE("citus-verified", "[.]") {
     if (std::getenv(update_variable) != nullptr) write_snapshot();
     auto verified = read_snapshot();
     const auto version = verified.extract(version_key);
@@ -95,7 +96,7 @@ TEST_CASE("the SQL is unchanged since it was verified on Citus") {
     INFO("The SQL differs from tests/data/citus-verified.txt:\n" << changes);
     INFO("Run the test suites on a Citus cluster, as described in tests/README.md.");
     INFO("If no other test fails, keep ONCEGATE_TEST_STORE_URL set and regenerate the file:");
-    INFO(update_variable << "=1 tests/run.sh -R 'verified on Citus'");
+    INFO(update_variable << "=1 tests/run.sh --step citus-verified");
     CHECK((version && changes.empty()));
 }
 

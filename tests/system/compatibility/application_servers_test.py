@@ -17,6 +17,7 @@ JETTY_JARS = ":".join(f"/usr/share/java/{name}.jar" for name in (
     "jetty9-server", "jetty9-http", "jetty9-io", "jetty9-util", "servlet-api"))
 
 
+@pytest.mark.needs("java")
 class Jetty(SystemCase):
     def test_a_crash_during_the_response_is_an_unknown_outcome(self):
         """If a request has `Connection: close`, Jetty ends the body by closing the connection."""
@@ -34,6 +35,7 @@ class Jetty(SystemCase):
         self.assert_problem(retry, "outcome-unknown")
 
 
+@pytest.mark.needs("go")
 class Go(SystemCase):
     def test_no_key_is_blocked_when_requests_arrive_at_the_idle_timeout(self):
         """Each client has its own pool, and pauses for about as long as the server keeps an idle connection."""

@@ -5,6 +5,8 @@ import os
 import unittest
 import uuid
 
+import pytest
+
 from harness.browser import Browser
 from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
@@ -12,6 +14,8 @@ from harness.ports import free_port
 from harness.programs import Gunicorn, Nginx
 from harness.proxy_command import ProxyCommand
 from harness.waiting import wait_until
+
+pytestmark = pytest.mark.needs("chromium", "nginx", "node", modules=["corsheaders"])
 
 # nginx sends its default Host, so Django depends on both forwarding headers. Other names serve an empty page.
 NGINX = """

@@ -10,7 +10,7 @@ from harness.programs import run
 from harness.proxy_command import ProxyCommandCase
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.needs("etcd", "etcdctl")]
 
 
 def etcdctl(port, *arguments):

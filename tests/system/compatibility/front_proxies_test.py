@@ -109,6 +109,7 @@ class FrontProxyCases(OnPostgres):
             self.assertEqual((self.post_with_failover(key).status, self.app.hits(key)), (201, 1))
             self.assertEqual(self.app.requests[-1].body, b'{"amount":100}')
 
+    @pytest.mark.needs("node")
     def test_forwarding(self):
         echo = NodeServer("websocket_server.mjs")
         self.addCleanup(echo.stop)
@@ -183,15 +184,18 @@ class FrontProxyCases(OnPostgres):
         self.assertEqual(self.app.hits("killed"), 1)
 
 
+@pytest.mark.needs("nginx")
 class WithNginx(FrontProxyCases, SystemCase):
     program = Nginx
 
 
+@pytest.mark.needs("haproxy")
 class WithHaproxy(FrontProxyCases, SystemCase):
     program = Haproxy
 
 
 @pytest.mark.full
+@pytest.mark.needs("caddy")
 class WithCaddy(FrontProxyCases, SystemCase):
     program = Caddy
 
@@ -201,6 +205,7 @@ class WithCaddy(FrontProxyCases, SystemCase):
 
 
 @pytest.mark.full
+@pytest.mark.needs("traefik")
 class WithTraefik(FrontProxyCases, SystemCase):
     program = Traefik
 

@@ -5,9 +5,7 @@ import http.client
 import itertools
 import json
 import os
-import shutil
 import subprocess
-import unittest
 
 import pytest
 
@@ -78,6 +76,7 @@ class RealClients(SystemCase):
         self.assertEqual(output, b"201")
         self.assertEqual(upstream.requests[0].body, bytes(range(256)) * 12_000)
 
+    @pytest.mark.needs("node")
     def test_node_fetch_gets_replay_and_mismatch_error(self):
         """A Node.js fetch client gets a replay for a retry and 422 for key reuse with a different body."""
         upstream, proxy = self.setup_pair()
@@ -98,6 +97,7 @@ class RealClients(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.needs("node")
 class Stripe(SystemCase):
     """Tests the proxy with the Stripe library, which sends unquoted keys, form bodies, and telemetry headers that
     vary between calls. The library treats any response body without an `error` member as a success."""
@@ -210,6 +210,7 @@ class PassThroughClients(SystemCase):
                            "-w", "%{num_connects}")
         self.assertEqual(output, b"100")
 
+    @pytest.mark.needs("node")
     def test_node_concurrent_requests_over_keep_alive_connections(self):
         upstream, proxy = self.echo_pair()
         output = json.loads(node("keep_alive_client.mjs", f"http://127.0.0.1:{proxy.port}/plain", 40))
@@ -230,7 +231,7 @@ class PassThroughClients(SystemCase):
             self.assertEqual((response.status, response.read()), (200, expected))
             self.assertIs(connection.sock, sock)
 
-    @unittest.skipUnless(shutil.which("wrk"), "wrk is not installed")
+    @pytest.mark.needs("wrk")
     def test_wrk_reports_no_errors(self):
         _, proxy = self.echo_pair()
         output = run("wrk", "-t1", "-c16", "-d1s", f"http://127.0.0.1:{proxy.port}/plain").decode()
@@ -238,13 +239,14 @@ class PassThroughClients(SystemCase):
         self.assertNotIn("Non-2xx", output)
         self.assertIn("requests in", output)
 
-    @unittest.skipUnless(shutil.which("h2load"), "h2load is not installed")
+    @pytest.mark.needs("h2load")
     def test_h2load_over_http1_reports_no_errors(self):
         _, proxy = self.echo_pair()
         output = run("h2load", "--h1", "-n", "500", "-c", "8", f"http://127.0.0.1:{proxy.port}/plain").decode()
         self.assertIn("500 succeeded, 0 failed, 0 errored", output)
 
 
+@pytest.mark.needs("node")
 class RealClientsOnTwoInstances(OnPostgres, SystemCase):
     def test_response_is_replayed_by_second_instance(self):
         """Both instances use the same database."""

@@ -12,7 +12,7 @@ from harness.paths import ROOT
 from harness.programs import run
 from harness.proxy_command import ProxyCommandCase
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.needs("node")]
 
 SDKS = os.path.join(ROOT, "tests/system/sdks")
 

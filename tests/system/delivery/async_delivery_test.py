@@ -65,7 +65,9 @@ def delivery_count(proxies, result):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class AsyncDelivery(SystemCase):
+    @pytest.mark.default
     def test_message_is_acknowledged_before_delivery(self):
         """The sender gets 202 once the message is stored. A duplicate also gets 202, and a different body gets 422."""
         gate = Gate()
@@ -143,6 +145,7 @@ class AsyncDelivery(SystemCase):
         self.assertEqual(forced.returncode, 0, forced)
         self.assert_metric(proxy, 2, "oncegate_deliveries_total", route="pay", result="delivered")
 
+    @pytest.mark.ci
     def test_message_survives_temporarily_missing_route(self):
         """If a reload misspells the route name, the message is rescheduled, even after many failed attempts."""
         completer = {"after": "1s", "attempts": 1000, "backoff": "1ms..20ms"}

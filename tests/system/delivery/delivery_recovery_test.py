@@ -35,7 +35,9 @@ class DeliveryCase(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Recovery(DeliveryCase):
+    @pytest.mark.default
     def test_resent_dead_letter_is_delivered_with_its_new_headers(self):
         """The new copy is also used for later attempts, because the first signature may have expired."""
         for policy, failure in ((RETRY, CLOSE), (HOLD, response_bytes(503, b"", [("Retry-After", "0")]))):
@@ -135,7 +137,9 @@ class EqualValuesCase(DeliveryCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class EqualValues(EqualValuesCase):
+    @pytest.mark.default
     def test_later_event_waits_for_a_retry(self):
         """With `hold`, the first event is marked as a dead letter during its attempt."""
         upstreams = []
@@ -182,6 +186,7 @@ class EqualValues(EqualValuesCase):
         self.assert_received(upstream, ["open", "paid", "refunded"])
 
 
+@pytest.mark.ci
 class EqualValuesOnTwoInstances(OnPostgres, EqualValuesCase):
     def test_order_survives_a_crash(self):
         upstream = self.upstream()
@@ -196,6 +201,7 @@ class EqualValuesOnTwoInstances(OnPostgres, EqualValuesCase):
         self.assert_received(upstream, names[:1] + names)
 
 
+@pytest.mark.ci
 class TwoInstances(OnPostgres, DeliveryCase):
     def test_older_message_does_not_follow_a_delivery_interrupted_by_a_crash(self):
         upstream = self.upstream(Gate())
@@ -225,6 +231,7 @@ class TwoInstances(OnPostgres, DeliveryCase):
         self.assertEqual(upstream.hits(), 2)
 
 
+@pytest.mark.ci
 class EntityLock(OnPostgres, DeliveryCase):
     def test_waiting_message_that_holds_the_lock_does_not_block_its_entity(self):
         """A superseded attempt can acquire the lock for a message that waits behind another one on this instance."""
@@ -257,6 +264,7 @@ class EntityLock(OnPostgres, DeliveryCase):
         self.assertEqual(versions(upstream), [1, 2, 3])
 
 
+@pytest.mark.ci
 class QueuedRows(OnPostgres, DeliveryCase):
     """Changes the row of a message that waits for its second attempt, and makes it due."""
 
@@ -282,6 +290,7 @@ class QueuedRows(OnPostgres, DeliveryCase):
         self.assertIn("status|503", self.sql("SELECT cause, cause_status FROM requests"))
 
 
+@pytest.mark.ci
 class QueueWithoutRoute(OnPostgres, DeliveryCase):
     POLICY = {**RETRY, "completer": {"backoff": "30m..30m"}}
 
@@ -324,6 +333,7 @@ class QueueWithoutRoute(OnPostgres, DeliveryCase):
         self.assert_deliveries(self.proxy(self.config(self.receiver, self.POLICY)), "delivered")
 
 
+@pytest.mark.ci
 class SlowDatabaseLink(OnPostgres, DeliveryCase):
     def test_large_message_is_delivered_from_the_queue(self):
         """The first attempt fails, so the second must read the message from the database."""

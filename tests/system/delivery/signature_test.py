@@ -17,7 +17,7 @@ from harness.programs import NodeServer
 from harness.proxy import run_command
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.early
+pytestmark = [pytest.mark.early, pytest.mark.needs("node")]
 
 OLD, NEW = ("whsec_" + base64.b64encode(letter * 24).decode() for letter in (b"o", b"n"))
 SCHEMES = ("standard-webhooks", "svix", "stripe", "paddle", "github", "shopify", "hmac")

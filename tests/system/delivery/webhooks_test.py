@@ -6,6 +6,7 @@ import os
 import re
 import time
 
+import pytest
 import yaml
 
 from harness.cases import SystemCase
@@ -365,6 +366,7 @@ class QueueRecipes(RecipeCase):
                          {name: remedy for name, (_, _, remedy) in cases.items() if remedy})
 
 
+@pytest.mark.needs("node")
 class PolarRecipe(RecipeCase):
     SECRET = "whsec_" + base64.b64encode(b"p" * 32).decode()
     OLD_KEY = base64.b64encode(SECRET.encode()).decode()  # Polar's key if the secret predates 8 September 2026.

@@ -5,7 +5,6 @@ import concurrent.futures
 import os
 import pathlib
 import re
-import shutil
 import signal
 
 import grpc
@@ -78,12 +77,15 @@ class NodeShutdown(ProtocolCase):
                 self.assertEqual(payment.result().summary(), CREATED)
             yield server.executions()[f"during-{number}"]
 
+    @pytest.mark.needs("node")
     def test_goaway_repeats_no_payment_by_default(self):
         self.assertEqual(set(self.executions_during_restarts("goaway")), {1})
 
+    @pytest.mark.needs("node")
     def test_goaway_repeats_a_payment_with_auto(self):
         self.assertIn(2, self.executions_during_restarts("goaway", restarts=20, protocol="auto"))
 
+    @pytest.mark.needs("node")
     def test_close_repeats_no_payment_with_auto(self):
         self.assertEqual(set(self.executions_during_restarts("close", protocol="auto")), {1})
 
@@ -94,6 +96,7 @@ class NodeShutdown(ProtocolCase):
         self.assertIn(recipe, pathlib.Path(NODE, "http2_ledger_server.mjs").read_text())
 
 
+@pytest.mark.needs("nginx")
 class NginxFields(ProtocolCase):
     def assert_trailing_space_is_trimmed(self, version, **settings):
         server = self.nginx("""add_header Content-Security-Policy "default-src 'self'; ";""")
@@ -111,9 +114,9 @@ class NginxFields(ProtocolCase):
 
 
 @pytest.mark.full
+@pytest.mark.needs("hypercorn")
 class Hypercorn(ProtocolCase):
     def start(self, **settings):
-        self.assertTrue(shutil.which("hypercorn"), "hypercorn is not on PATH. Run tests/run.sh --full.")
         self.server = self.application("Hypercorn", "env", "PYTHONDONTWRITEBYTECODE=1", "hypercorn", "-b",
                                        "{host}:{port}", "--certfile", self.certificate, "--keyfile", self.key,
                                        "ledger:asgi_refusing_uploads")
@@ -185,6 +188,7 @@ class Grpc(ProtocolCase, GrpcCase):
                 self.assert_paid(self.call(None, method="/test.Service/Get"))
                 self.assertEqual(log_lines(self.oncegate, "protocol: auto"), [])
 
+    @pytest.mark.needs("nginx")
     def test_preset_does_not_change_another_upstream(self):
         config = self.tls_config(self.nginx())
         config["upstreams"]["calls"] = config["upstreams"]["app"]
@@ -202,6 +206,7 @@ class Grpc(ProtocolCase, GrpcCase):
         self.assert_paid(self.call(None))
         self.assertEqual(self.warnings(), [])
 
+    @pytest.mark.needs("nginx")
     def test_calls_to_an_http1_upstream_log_a_rate_limited_warning(self):
         for name, server in ("grpcio", None), ("nginx", self.nginx()):
             with self.subTest(name):

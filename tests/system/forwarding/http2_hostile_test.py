@@ -4,6 +4,7 @@ disturb other clients."""
 import itertools
 import socket
 
+import pytest
 import h2.config
 import h2.connection
 import h2.events
@@ -105,6 +106,7 @@ class HostileCase(SystemCase):
         super().tearDown()
 
 
+@pytest.mark.ci
 class Floods(HostileCase):
     def assert_flood_ends_connection(self, chunks):
         client = self.connect()
@@ -207,6 +209,7 @@ class Floods(HostileCase):
         self.assert_unharmed()
 
 
+@pytest.mark.ci
 class StalledClients(HostileCase):
     def test_streams_with_a_zero_window_are_reset(self):
         self.start(self.upstream(response_bytes(200, bytes(2 * MIB))), timeouts={"body_idle": "1s"})

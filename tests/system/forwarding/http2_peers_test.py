@@ -107,6 +107,7 @@ class Listeners(TlsCase):
         self.assertEqual((received.get("Host"), received.get("X-Forwarded-Proto")), (f"127.0.0.1:{tls}", "https"))
         self.assertRegex(received.get("Via"), r"^2(\.0)? ")
 
+    @pytest.mark.needs("nghttp")
     def test_nghttp_with_small_windows_padding_and_continuation_frames(self):
         upstream, plain, tls = self.start()
         body = os.urandom(200_000)
@@ -116,6 +117,7 @@ class Listeners(TlsCase):
             self.assertTrue(output == body)
             self.assertEqual(upstream.wait_for(number).trailers, [b"x-sum: 7"])
 
+    @pytest.mark.needs("h2load")
     def test_concurrent_duplicates_from_h2load_are_executed_once(self):
         upstream, _, tls = self.start()
         path = os.path.join(self.directory, "body")
@@ -128,10 +130,10 @@ class Listeners(TlsCase):
         self.assertIn(" 0 5xx", output)
         self.assertEqual(upstream.hits(), 1)
 
+    @pytest.mark.needs("chromium", "node")
     def test_chromium_gets_a_replay_and_its_cookies_are_joined(self):
         """Chromium sends each cookie as a separate field (RFC 9113, section 8.2.3)."""
         chromium = shutil.which("chromium")
-        self.assertIsNotNone(chromium, "chromium is not installed: tests/run.sh installs it")
         upstream, _, tls = self.start()
         upstream.respond_once(response_bytes(200, b"<p>Shop", [
             ("Content-Type", "text/html"), ("Set-Cookie", "a=1"), ("Set-Cookie", "b=2"), ("Keep-Alive", "timeout=5")]))
@@ -144,6 +146,7 @@ class Listeners(TlsCase):
 
 
 class Messages(Http2Case):
+    @pytest.mark.needs("node")
     def test_node_client_receives_every_kind_of_response(self):
         for script, protocol in (("http_server.mjs", "http1"), ("http2_server.mjs", "http2")):
             proxy = self.proxy_for(self.node_server(script), protocol=protocol)
@@ -166,6 +169,7 @@ class Messages(Http2Case):
                 self.assertEqual(hints["interim"][0]["link"], "</style.css>; rel=preload")
                 self.assertEqual(trailers["trailers"], {"x-sum": "7"})
 
+    @pytest.mark.needs("node")
     def test_http1_client_receives_every_kind_of_response_from_node(self):
         with self.proxy_for(self.node_server()).connect() as connection:
             for method, path, status, body in (("GET", "/length", 200, b"hello"), ("GET", "/chunked", 200, b"hello"),
@@ -181,6 +185,7 @@ class Messages(Http2Case):
             connection.send(b"body")
             self.assertEqual(connection.receive().body, b"body")
 
+    @pytest.mark.needs("node")
     def test_http1_request_is_translated_for_node(self):
         """Host becomes :authority, and connection-specific fields are removed (RFC 9113, sections 8.2.2 and 8.3.1)."""
         fields = [("Connection", "keep-alive, X-Hop"), ("X-Hop", "1"), ("Keep-Alive", "timeout=5"), ("TE", "gzip"),
@@ -194,6 +199,7 @@ class Messages(Http2Case):
         self.assertEqual({name: seen["headers"].get(name) for name in expected}, expected)
         self.assertEqual((seen["version"], seen["trailers"]), ("2.0", {"x-sum": "7"}))
 
+    @pytest.mark.needs("node")
     def test_request_trailers_pass_from_node_to_node(self):
         proxy = self.proxy_for(self.node_server())
         response, = node_client(proxy.port, request("POST", "/inspect", body="hi", trailers={"x-sum": "7"}))
@@ -223,12 +229,14 @@ class UpstreamProtocols(Http2Case, TlsCase):
             self.assertEqual(response.status, 200, response)
             self.assertEqual(response.json()["version"], version)
 
+    @pytest.mark.needs("node")
     def test_server_that_offers_both_protocols(self):
         server = self.node_server(certificate=self.certificate, key=self.key)
         for protocol, version in (("auto", "2.0"), ("http2", "2.0"), ("http1", "1.1")):
             with self.subTest(protocol):
                 self.assert_version(self.tls_proxy_for(server, protocol=protocol), version)
 
+    @pytest.mark.needs("node")
     def test_http2_is_used_only_if_it_is_chosen(self):
         server = self.node_server(certificate=self.certificate, key=self.key)
         for app in {}, {"handoff": "auto"}, {"handoff": "fresh"}, {"handoff": "reuse"}:
@@ -236,6 +244,7 @@ class UpstreamProtocols(Http2Case, TlsCase):
                 self.assert_version(self.tls_proxy_for(server, protocol=None, **app), "1.1")
         self.assert_version(self.tls_proxy_for(server, protocol="auto", handoff="fresh"), "2.0")
 
+    @pytest.mark.needs("node")
     def test_auto_reuses_connections_but_does_not_share_them(self):
         proxy = self.tls_proxy_for(self.node_server(certificate=self.certificate, key=self.key))
         for path in "/barrier", "/pay/barrier":
@@ -243,11 +252,13 @@ class UpstreamProtocols(Http2Case, TlsCase):
             self.assertEqual(list(first.values()), [1, 1, 1])
             self.assertEqual(second, first)
 
+    @pytest.mark.needs("node")
     def test_log_explains_a_stop_without_goaway(self):
         proxy = self.tls_proxy_for(self.node_server(certificate=self.certificate, key=self.key))
         self.assert_problem(proxy.request("POST", "/pay/exit", keyed("k")), "upstream-failed")
         wait_until(lambda: "send GOAWAY, or set protocol: http1" in proxy.stderr_text(), "the log has the remedy")
 
+    @pytest.mark.needs("node")
     def test_idle_connections_count_towards_the_pool(self):
         """Keyed and other requests use separate connections."""
         server = self.node_server(certificate=self.certificate, key=self.key)
@@ -256,6 +267,7 @@ class UpstreamProtocols(Http2Case, TlsCase):
         concurrent_requests(proxy, 3, "/pay/barrier")
         self.assertEqual(len(first & concurrent_requests(proxy, 8, "/barrier")), 8 - 3)
 
+    @pytest.mark.needs("node")
     def test_server_that_offers_only_http1(self):
         """With `protocol: http2`, the handshake fails before the request is sent, so the key is not blocked."""
         server = self.node_server(certificate=self.certificate, key=self.key, http1Only=True)
@@ -264,6 +276,7 @@ class UpstreamProtocols(Http2Case, TlsCase):
         for _ in range(2):
             self.assert_problem(proxy.post("k"), "upstream-unreachable")
 
+    @pytest.mark.needs("node")
     def test_auto_opens_a_websocket_beside_an_http2_connection(self):
         server = NodeServer("websocket_server.mjs", self.certificate, self.key)
         self.addCleanup(server.stop)
@@ -272,6 +285,7 @@ class UpstreamProtocols(Http2Case, TlsCase):
         output = json.loads(node("websocket_client.mjs", f"http://127.0.0.1:{proxy.port}/ws", 1000))
         self.assertEqual((output["status"], output["echoes"][:2]), (101, output["sent"]))
 
+    @pytest.mark.needs("node")
     def test_auto_checks_the_health_of_servers_with_and_without_http2(self):
         for http1_only in False, True:
             server = self.node_server(certificate=self.certificate, key=self.key, http1Only=http1_only)
@@ -285,6 +299,7 @@ class UpstreamProtocols(Http2Case, TlsCase):
         self.assertEqual(self.proxy_for(upstream, protocol="auto").post("k").status, 201)
         self.assertEqual(upstream.wait_for(1).version, "HTTP/1.1")
 
+    @pytest.mark.needs("h2load", "nginx")
     def test_nginx(self):
         """nginx sends GOAWAY after `keepalive_requests` requests and ignores the streams that follow them."""
         content = os.urandom(1 << 20)
@@ -314,13 +329,16 @@ class Pools(Http2Case):
     def streams_per_connection(self, proxy, count, path="/barrier"):
         return sorted(concurrent_requests(proxy, count, path).values())
 
+    @pytest.mark.needs("node")
     def test_concurrent_requests_share_one_connection(self):
         self.assertEqual(self.streams_per_connection(self.proxy_for(self.node_server()), 40), [40])
 
+    @pytest.mark.needs("node")
     def test_stream_limit_of_the_server_opens_more_connections(self):
         proxy = self.proxy_for(self.node_server(maxStreams=5))
         self.assertEqual(self.streams_per_connection(proxy, 15, "/pay/barrier"), [5, 5, 5])
 
+    @pytest.mark.needs("node")
     def test_keyed_streams_per_connection_are_limited(self):
         server = self.node_server()
         self.assertEqual(self.streams_per_connection(self.proxy_for(server), 32, "/pay/barrier"), [16, 16])
@@ -340,6 +358,7 @@ class Pools(Http2Case):
             upstream.created(upstream.connections[0], stream.id)
         self.assertEqual([connection.receive().status for connection in held], [201, 201])
 
+    @pytest.mark.needs("node")
     def test_health_checks_use_http2(self):
         """The servers do not accept HTTP/1.1, so a server becomes healthy again only after an HTTP/2 check."""
         first, second = self.node_server(), self.node_server()

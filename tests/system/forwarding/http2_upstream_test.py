@@ -4,6 +4,8 @@ upstreams are HAProxy, nginx, Node.js and grpcio."""
 import concurrent.futures
 import contextlib
 
+import pytest
+
 from grpc import StatusCode
 
 from harness.frames import (MAX_CONCURRENT_STREAMS, FrameClient, FrameUpstream, data, headers, keyed_post,
@@ -45,6 +47,7 @@ class UpstreamCase(Http2Case):
             location / {{ proxy_pass http://127.0.0.1:{backend.port}; proxy_ignore_client_abort on; }} }}"""))
 
 
+@pytest.mark.needs("nginx")
 class Statuses(UpstreamCase):
     def test_status_above_599_is_forwarded_and_replayed(self):
         app = self.upstream(lambda request: response_bytes(int(request.key), b"denied"))
@@ -90,6 +93,7 @@ class ResponseFields(UpstreamCase):
                     self.assertNotIn("s3cret", proxy.stderr_text() + proxy.stdout_text())
 
 
+@pytest.mark.needs("haproxy")
 class RefusedAfterExecution(UpstreamCase):
     """HAProxy sends REFUSED_STREAM if its server closes a reused connection, even after it has read the request."""
 
@@ -137,6 +141,7 @@ class RefusedAfterExecution(UpstreamCase):
 
 
 class StreamLimits(UpstreamCase):
+    @pytest.mark.needs("haproxy", "nginx", "node")
     def test_burst_against_a_limit_of_one_blocks_no_key(self):
         servers = {"HAProxy": self.haproxy(self.upstream(response_bytes(200, b"")), streams=1),
                    "nginx": self.nginx(self.upstream(response_bytes(200, b"")), streams=1),
@@ -151,6 +156,7 @@ class StreamLimits(UpstreamCase):
                     [f"k{number}" for number in range(36)])
                 self.assertEqual([(each.status, each.get("grpc-status")) for each in responses], [(200, None)] * 36)
 
+    @pytest.mark.needs("nginx")
     def test_cancelled_stream_still_counts(self):
         """The second request takes the only permit from the late response, which nginx continues to wait for."""
         app = self.upstream()
@@ -223,6 +229,7 @@ class OffendingRequests(UpstreamCase):
             app.respond_once(gate, response_bytes(200, b"paid"))
         return start(app), app.hits
 
+    @pytest.mark.needs("haproxy", "nginx")
     def test_only_the_sender_fails(self):
         servers = {"grpcio": self.grpc_server, "nginx": lambda gate: self.gateway(self.nginx, gate),
                    "HAProxy": lambda gate: self.gateway(self.haproxy, gate)}
@@ -283,6 +290,7 @@ class SilentConnections(GrpcCase):
         self.link.release()
         self.assert_paid(outcome(in_flight))
 
+    @pytest.mark.needs("node")
     def test_request_waits_for_a_busy_server_beyond_the_connect_timeout(self):
         server = NodeServer("http2_server.mjs")
         self.addCleanup(server.stop)

@@ -11,7 +11,7 @@ from harness.ports import listen
 from harness.proxy import is_sanitized_build
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
-pytestmark = pytest.mark.protocols
+pytestmark = [pytest.mark.protocols, pytest.mark.ci]
 
 MIB = 1 << 20
 BLOCK = memoryview(bytes(MIB))

@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.http import request_bytes
 from harness.programs import NodeServer, node
@@ -24,6 +26,7 @@ class Upgrade(SystemCase):
         self.addCleanup(server.stop)
         return server, self.proxy(self.config_for(server))
 
+    @pytest.mark.needs("node")
     def test_websocket_echo(self):
         """Covers text and binary frames, all three payload length encodings, and the closing handshake."""
         _, proxy = self.echo_pair()
@@ -47,6 +50,7 @@ class Upgrade(SystemCase):
                 proxy.request(method, path, [("Connection", "Upgrade"), ("Upgrade", offered)])
                 self.assertEqual(upstream.requests[-1].get("Upgrade"), forwarded)
 
+    @pytest.mark.needs("node")
     def test_default_depends_on_the_rules_of_the_routes(self):
         """The upstream responds to an ordinary request with 426."""
         server, _ = self.echo_pair()

@@ -2,14 +2,16 @@
 
 import gzip
 import os
-import unittest
+
+import pytest
 
 from harness.cases import SystemCase
-from harness.programs import NGINX, Nginx, NodeServer
+from harness.programs import Nginx, NodeServer
 
 TEXT = b"a line of text\n" * 1000
 
 
+@pytest.mark.needs("node")
 class NodeUpstream(SystemCase):
     def setUp(self):
         super().setUp()
@@ -57,7 +59,7 @@ class NodeUpstream(SystemCase):
                 self.assertEqual((response.body, response.get("Connection")), (b"bye", None))
 
 
-@unittest.skipUnless(NGINX, "nginx is not installed")
+@pytest.mark.needs("nginx")
 class NginxUpstream(SystemCase):
     def setUp(self):
         super().setUp()

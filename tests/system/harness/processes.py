@@ -1,9 +1,28 @@
 """Starts child processes that do not outlive the test process."""
 
+import os
+import shutil
 import signal
 import subprocess
 
+INSTALL_HINT = "run the test's tier of tests/run.sh without --no-install, or with --install-only"
+
+forbidden_programs = set()  # The current test would have to declare these programs. conftest.py sets the value.
 _children = []
+
+
+def find_program(name):
+    """Returns the path of a program that may be in /usr/sbin, which is on the PATH of root only."""
+    return shutil.which(name) or shutil.which(name, path="/usr/sbin")
+
+
+def require_program(program):
+    """Raises AssertionError if the current test may not use `program`, or if it is a name that is not installed."""
+    name = os.path.basename(program)
+    if name in forbidden_programs:
+        raise AssertionError(f'the default tier does not install {name}; add @pytest.mark.needs("{name}") to the test')
+    if name == program and not find_program(name):
+        raise AssertionError(f"this test needs the program {name}; {INSTALL_HINT}")
 
 
 def spawn(command, stop_signal=signal.SIGKILL, user=None, group=None, **options):
@@ -14,6 +33,7 @@ def spawn(command, stop_signal=signal.SIGKILL, user=None, group=None, **options)
     setpriv(1) does the work of Popen's `preexec_fn` and `user` options. Those options make Python call fork(), which
     can hang in the fork handlers of a library with threads, such as gRPC.
     """
+    require_program(command[0])
     identity = [] if user is None else [f"--reuid={user}", f"--regid={group}", "--clear-groups"]
     process = subprocess.Popen(["setpriv", *identity, f"--pdeathsig={stop_signal.name}", "--", *command], **options)
     _children.append((process, stop_signal))

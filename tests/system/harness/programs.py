@@ -1,7 +1,6 @@
 """Runs third-party clients and servers, such as Node.js, nginx and HAProxy."""
 
 import os
-import shutil
 import signal
 import socket
 import subprocess
@@ -9,17 +8,11 @@ import sys
 import tempfile
 
 from .ports import free_port
-from .processes import spawn
+from .processes import find_program, require_program, spawn
 from .waiting import DEFAULT_TIMEOUT, wait_until
 
 NODE = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "node")
 APPS = os.path.join(os.path.dirname(NODE), "apps")
-
-
-def find_program(name):
-    """Returns the path of a program that may be in /usr/sbin, which is on the PATH of root only."""
-    return shutil.which(name) or shutil.which(name, path="/usr/sbin")
-
 
 NGINX = find_program("nginx")
 
@@ -55,6 +48,7 @@ defaults
 
 def run(*command, env=None, stdin=None):
     """Runs a command and returns its stdout as bytes. Raises AssertionError if the exit code is not zero."""
+    require_program(command[0])
     input_options = {"stdin": subprocess.DEVNULL} if stdin is None else {"input": stdin}
     result = subprocess.run(command, capture_output=True, timeout=3 * DEFAULT_TIMEOUT, check=False,
                           env={**os.environ, "no_proxy": "127.0.0.1", **(env or {})}, **input_options)
@@ -72,7 +66,9 @@ class PortPrintingServer:
 
     def __init__(self, command):
         self._process = spawn(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
-        self.port = int(self._process.stdout.readline())
+        line = self._process.stdout.readline()
+        assert line, f"{command} exited before it printed its port; see the captured error output"
+        self.port = int(line)
 
     def stop(self):
         self._process.kill()

@@ -32,6 +32,13 @@ class RsaSigner:
         """Returns a token that expires in one hour, unless `claims` overrides `exp`."""
         return make_token({"alg": "RS256", "typ": "JWT"}, claims, self._sign)
 
+    def jwk(self):
+        """Returns the public key as a JWK (RFC 7518, section 6.3)."""
+        path = self._key + ".modulus"
+        openssl("rsa", "-in", self._key, "-noout", "-modulus", "-out", path)
+        with open(path, encoding="ascii") as file:
+            return {"kty": "RSA", "e": "AQAB", "n": base64url(bytes.fromhex(file.read().removeprefix("Modulus=")))}
+
     def padded_token(self, **claims):
         """Like token(), but keeps the Base64 padding. The header and the signature always have some."""
         return make_token({"alg": "RS256"}, claims, self._sign, lambda data: base64.urlsafe_b64encode(data).decode())

@@ -6,7 +6,7 @@ import pytest
 class with_long_variant:
     """Method decorator that adds the test NAME_long, which runs the same body with `self.is_long` set.
 
-    The added test has the marker `full` and the given markers."""
+    The added test has the marker `full`, the given markers and those below this decorator."""
 
     def __init__(self, *markers):
         self._markers = (pytest.mark.full, *markers)
@@ -20,6 +20,7 @@ class with_long_variant:
             case.is_long = True
             self._test(case)
 
+        long_test.pytestmark = list(getattr(self._test, "pytestmark", ()))
         for marker in self._markers:
             long_test = marker(long_test)
         setattr(owner, name, self._test)

@@ -13,7 +13,7 @@ from harness.proxy_command import ProxyCommandCase
 from harness.variants import with_long_variant
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.early
+pytestmark = [pytest.mark.early, pytest.mark.needs("chromium", "node")]
 
 RETRYING_NGINX = """
 upstream app { server 127.0.0.1:%(port)d max_fails=0; server 127.0.0.1:%(port)d max_fails=0; }
@@ -105,6 +105,7 @@ class Observe(OrdersCase):
         for part in ("Chrome/", "1 below 1 s", "read the key from an ID in the body"):
             self.assertIn(part, text)
 
+    @pytest.mark.needs("nginx")
     def test_nginx_retry_is_reported(self):
         self.open_shop("--observe")
         self.submit_through_nginx()

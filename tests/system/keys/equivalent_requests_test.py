@@ -6,6 +6,8 @@ import pathlib
 import subprocess
 import zlib
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.proxy import is_sanitized_build
 
@@ -66,6 +68,7 @@ class Multipart(EquivalenceCase):
         self.assertEqual([self.curl("k", *["-Fa=1"] * 1500) for _ in range(2)], [201, 201])
         self.assertEqual(self.app.hits(), 1)
 
+    @pytest.mark.needs("node")
     def test_node_form_data(self):
         self.start()
         self.assertEqual(run("node", "--input-type=module", "-e", SEND_FORM_DATA, self.url), b"201\n201\n422\n")
@@ -87,6 +90,7 @@ class Compression(EquivalenceCase):
         self.assert_problem(self.post(original, JSON), "key-reused")
         self.assertEqual([request.body for request in self.app.requests], [original])
 
+    @pytest.mark.needs("node")
     def test_brotli_is_compared_as_bytes(self):
         self.start()
         script = "process.stdout.write(zlib.brotliCompressSync(fs.readFileSync(0)))"
@@ -98,6 +102,7 @@ class Compression(EquivalenceCase):
         self.assert_problem(self.post(body, JSON, brotli, key="plain"), "not-replayable")
         self.assertEqual([request.body for request in self.app.requests], [body, BODY])
 
+    @pytest.mark.needs("node")
     def test_opaque_retry_finds_the_record_of_a_key_that_is_also_in_the_body(self):
         self.start(scope=["route", "caller?"])
         key = "8e03978e-40d5-43e8-bc93-6894a57f9324"

@@ -97,6 +97,7 @@ class ShippedConfigurations(RedirectCase):
                     self.assert_once_then_replayed(proxy, "/v1/orders/7/pay", "/v1/payments", "/v1/payments/")
 
     @pytest.mark.full
+    @pytest.mark.needs(modules=["flask"])
     def test_flask(self):
         application = Gunicorn("redirects:app")
         self.addCleanup(application.stop)
@@ -175,6 +176,7 @@ class Redirects(RedirectCase):
         self.assertEqual([curl(proxy, "/pay", "k")[:2] for _ in range(2)], [(201, False), (201, True)])
         self.assertEqual([request.get("Host") for request in upstream.requests], ["api.example.com", "eu.example.com"])
 
+    @pytest.mark.needs("nginx")
     def test_public_host_behind_a_proxy_that_replaces_host_causes_no_loop(self):
         """The request for the Location equals the first request, so a recorded redirect would be replayed to it."""
         upstream, proxy = self.setup_pair()

@@ -7,6 +7,7 @@ import pathlib
 import time
 import uuid
 
+import pytest
 import yaml
 
 from harness.cases import SystemCase, on_both_stores
@@ -32,6 +33,7 @@ def send(proxy, target, key="k", method="POST", host=HOST, fields=()):
         return connection.receive(method)
 
 
+@pytest.mark.needs("node")
 class ShippedFiles(SystemCase):
     @classmethod
     def setUpClass(cls):

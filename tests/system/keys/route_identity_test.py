@@ -68,7 +68,9 @@ class IdentityCase(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Changes(IdentityCase):
+    @pytest.mark.default
     def test_change_of_id_scope_or_key_normalization_is_refused(self):
         proxy, config = self.start()
         first = proxy.post("k")
@@ -270,6 +272,7 @@ class Changes(IdentityCase):
         self.assert_metric(refused, 1, "oncegate_deliveries_total", route="new", result="delivered")
 
 
+@pytest.mark.ci
 class SharedStore(OnPostgres, IdentityCase):
     def test_route_can_change_after_its_records_expire(self):
         proxy, config = self.start()
@@ -343,6 +346,7 @@ class SharedStore(OnPostgres, IdentityCase):
         self.assert_replay_of(first, same.post("k"))
 
 
+@pytest.mark.ci
 class Rollouts(OnPostgres, IdentityCase):
     """A client sends requests to each instance in `self.in_service`, from which an instance is removed to restart."""
 

@@ -10,11 +10,15 @@ import itertools
 import pathlib
 import random
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.client import Connection
 from harness.http import request_bytes, response_bytes
 from harness.programs import GoServer, Gunicorn, NodeServer
 from harness.variants import with_long_variant
+
+pytestmark = pytest.mark.needs("node")
 
 HOST = "api.example.com"
 SECRET = b"s" * 32
@@ -167,7 +171,7 @@ class Routers(SystemCase):
             except ConnectionResetError:
                 return None
 
-    @with_long_variant()
+    @with_long_variant(pytest.mark.needs("go", modules=["flask"]))
     def test_protected_handler_is_reached_only_through_its_route(self):
         """The proxy and the application agree on the request, or the proxy rejects it."""
         proxies = self.start_proxies()

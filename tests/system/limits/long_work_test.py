@@ -95,6 +95,7 @@ class LongWork(SystemCase):
 
 @unittest.skipIf(is_sanitized_build(), "a sanitizer cannot run with a limited address space")
 @pytest.mark.isolated
+@pytest.mark.ci
 class WithoutThread(SystemCase):
     """While no thread can start, short work succeeds, and long work is refused without claiming the key."""
 

@@ -3,6 +3,8 @@ is refused and shed first. tests/bench/hostile.py measures memory and latency un
 
 import select
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
 from harness.client import Connection, keyed
@@ -231,6 +233,7 @@ class Connections(OverloadCase):
         self.assert_executed(self.post(self.connect(SMALL), "small"))
 
 
+@pytest.mark.needs("haproxy")
 class BehindHaproxy(OverloadCase):
     """All connections come from the load balancer's address, so its total never exceeds the limit."""
 

@@ -59,6 +59,7 @@ class StorageBudget(SystemCase):
         self.assert_other_client_continues(upstream, proxy)
 
     @pytest.mark.full_on_postgres  # PostgreSQL's statistics take 20 seconds to settle.
+    @pytest.mark.ci
     def test_expiry_frees_the_space(self):
         """The process does not know that the records expire early, so only the measurement can show it."""
         if isinstance(self, OnPostgres):

@@ -113,6 +113,7 @@ class Postgres(OnPostgres, CheckCase):
         self.assert_notice(self.check(schema="absent"), "no schema")
         self.assertEqual(int(self.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'absent'")), 0)
 
+    @pytest.mark.needs("pgbouncer")
     def test_wrong_setting_behind_pgbouncer_is_a_failure(self):
         bouncer = PgBouncer(self.postgres, 2).start()
         self.addCleanup(bouncer.remove)

@@ -212,6 +212,7 @@ class Console(SystemCase):
         self.wait_for_texts(selector, 1)
         self.browser.evaluate(f"document.querySelector({json.dumps(selector)}).click()")
 
+    @pytest.mark.needs("chromium", "node")
     def test_records_opens_on_the_latest_records(self):
         self.assertEqual(self.pay("old").status, 201)
         self.assertEqual(self.pay("new").status, 201)
@@ -224,6 +225,7 @@ class Console(SystemCase):
         self.use_new_store()
         self.instance = self.proxy({**self.settings, "store": self.store_config()})
 
+    @pytest.mark.needs("chromium", "node")
     def test_the_overview_reports_a_missing_receipt(self):
         self.enable_receipts()
         self.open_console()
@@ -233,6 +235,7 @@ class Console(SystemCase):
         self.assertEqual(self.pay("form").status, 303)
         self.assertIn("1 on route pay <b>all</b>.", self.wait_for_texts("#redirects-without-receipt:not(:empty)", 1)[0])
 
+    @pytest.mark.needs("chromium", "node")
     def test_a_record_with_an_operation_id_needs_no_attention(self):
         self.enable_receipts()
         self.app.respond_once(*TRUNCATED)
@@ -247,6 +250,7 @@ class Console(SystemCase):
         self.click("#record [data-action=release]")
         self.assertIn("does not delete a receipt", self.wait_for_texts("#change .warning", 1)[0])
 
+    @pytest.mark.needs("chromium", "node")
     def test_the_first_record_appears_on_an_open_page(self):
         self.open_console()
         self.click("[data-page=records]")
@@ -254,6 +258,7 @@ class Console(SystemCase):
         self.assertEqual(self.pay("first").status, 201)
         self.assertEqual(self.wait_for_texts("#results td.request", 1), ["POST /pay/first"])
 
+    @pytest.mark.needs("chromium", "node")
     def test_recent_requests_link_to_their_records(self):
         path = "/pay/<img/src=x/onerror=alert(1)>"
         for count, (target, body) in enumerate([(path, b"1"), (path, b"1"), (path, b"2"), ("/trial", b"1")], 1):
@@ -276,6 +281,7 @@ class Console(SystemCase):
         self.click("#request-list tr:last-child a")
         self.assertEqual(self.wait_for_texts("#record h1", 1), [f"POST {path}"])
 
+    @pytest.mark.needs("chromium", "node")
     def test_the_filters_find_a_failed_upload(self):
         path = "/files/<img/src=x>"
         self.assertEqual(self.pay("k").status, 201)
@@ -320,7 +326,6 @@ class Console(SystemCase):
     def run_browser(self, steps):
         """Runs console.mjs, calls the functions in `steps` when it asks for them, and returns its observations."""
         chromium = shutil.which("chromium")
-        self.assertIsNotNone(chromium, "chromium is not installed: tests/run.sh installs it")
         command = ["node", "console.mjs", chromium, f"http://127.0.0.1:{self.instance.admin_port}", TOKEN]
         with subprocess.Popen(command, cwd=NODE, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as browser:
             while "step" in (message := json.loads(browser.stdout.readline())):
@@ -328,6 +333,7 @@ class Console(SystemCase):
         self.assertFalse(message["errors"], "\n".join(message["errors"]))
         return message["observed"]
 
+    @pytest.mark.needs("chromium", "node")
     def test_an_operator_handles_an_incident(self):
         self.app.respond_once(*TRUNCATED)
         self.assertEqual([self.pay("a").status for _ in range(3)], [502, 409, 409])

@@ -407,11 +407,12 @@ class Booking(SystemCase):
         self.assertEqual(self.rides(), [(self.book(proxy).json()["ride"], "booked")])
 
 
+@pytest.mark.ci
 class Storm(unittest.TestCase):
     def run_storm(self, operations, faults, *options, status=0):
         """Runs storm.py, and returns a mapping from each name in its output to the number that follows it."""
         command = [sys.executable, "-B", str(EXAMPLE / "storm.py"), "--oncegate", os.path.relpath(binary()),
-                   "--operations", str(operations), "--faults", str(faults), *options]
+                   "--operations", str(operations), "--faults", str(faults), "--seed", "1", *options]
         process = spawn(command, stop_signal=signal.SIGTERM, stdout=subprocess.PIPE, text=True,
                         env={**os.environ, **SANITIZER_OPTIONS})
         self.addCleanup(process.terminate)

@@ -15,6 +15,8 @@ import subprocess
 import time
 from urllib.parse import quote, urlencode
 
+import pytest
+
 from harness.cases import on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -83,7 +85,9 @@ class IncidentCase(RecordsCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Incidents(IncidentCase):
+    @pytest.mark.default
     def test_three_interrupted_customers_are_told_apart_and_resolved(self):
         """After `kill -9`, the reference in each customer's 409 leads to that customer's order."""
         upstream, proxy = self.setup_pair(Gate(), policy={**LABELS, "lease": "1s"})

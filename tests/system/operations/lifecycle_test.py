@@ -65,7 +65,9 @@ class DefaultDrain(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Drain(SystemCase):
+    @pytest.mark.default
     def test_sigterm_lets_in_flight_request_finish(self):
         """Readiness fails and idle connections close. The proxy records the response and exits with code 0."""
         gate = Gate()

@@ -4,6 +4,8 @@ import copy
 import json
 import os
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -38,7 +40,9 @@ FROM generate_series(1, 50002) n, (SELECT now_ms() - 3600000 AS hour_ago) clock
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class AccessLog(SystemCase):
+    @pytest.mark.default
     def test_fields_for_first_request_and_replay(self):
         """Each request writes one JSON object with all documented fields to standard output."""
         _, proxy = self.setup_pair(response_bytes(201, b"hello"))
@@ -283,6 +287,7 @@ class RecordsByState(OnPostgres, SystemCase):
             for state in ("in_flight", "unknown", "completed"):
                 self.assertIn(f'\noncegate_records{{state="{state}"}} 0\n', scrape)
 
+    @pytest.mark.ci
     def test_unknown_records_are_counted_exactly_in_large_table(self):
         """`oncegate_records` must count unknown outcomes exactly, because a single one must trigger an alert."""
         self.migrate()

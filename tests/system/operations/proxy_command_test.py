@@ -39,6 +39,7 @@ class ProxyCase(ProxyCommandCase):
         return server
 
 
+@pytest.mark.needs("node")
 class Express(ProxyCase):
     def test_change_from_a_configuration_file_needs_an_acknowledgment(self):
         shop = self.shop()
@@ -178,6 +179,7 @@ class Forwarding(ProxyCase):
         self.assert_replay_of(proxy.order("k"), proxy.order("k"))
         self.assertEqual(proxy.request("GET", "/").status, 201)
 
+    @pytest.mark.needs("node")
     def test_log_suggests_h2c_for_a_service_that_has_only_http2(self):
         server = NodeServer("http2_server.mjs")
         self.addCleanup(server.stop)

@@ -25,7 +25,9 @@ def as_client(name):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class OperatorActions(RecordsCase):
+    @pytest.mark.default
     def test_resolved_record_is_replayed(self):
         """After a 409, the operator finds the unknown record and supplies the response for later retries."""
         upstream, proxy = self.setup_pair()

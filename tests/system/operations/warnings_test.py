@@ -3,6 +3,8 @@
 import pathlib
 import re
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase
 from harness.http import response_bytes
 from harness.ports import free_port
@@ -182,6 +184,7 @@ class AddedRoutes(WarningCase):
         self.assertEqual((self.app.hits("held"), self.app.hits("completed")), (1, 2))
 
 
+@pytest.mark.needs("nginx")
 class PlatformThatRoutesByHost(ProxyCommandCase):
     def test_option_that_the_508_names_reaches_the_service(self):
         """nginx serves the name localhost, and sends requests for other names back to the proxy."""

@@ -3,6 +3,8 @@
 import os
 import types
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -39,6 +41,7 @@ class EvidenceCase(SystemCase):
 
 
 class Application(EvidenceCase):
+    @pytest.mark.needs("node")
     def test_the_timeout_of_a_running_express_handler_is_an_unknown_outcome(self):
         proxy = self.proxy_to(NodeServer("express_timeout.mjs"))
         for status in (503, 408):
@@ -48,6 +51,7 @@ class Application(EvidenceCase):
         self.assertEqual(proxy.request("GET", "/charges").json(), 2)
         wait_until(lambda: "add Retry-After to it" in proxy.stderr_text(), "a warning names the remedy")
 
+    @pytest.mark.needs("node")
     def test_express_does_not_look_prompt_when_it_discards_a_large_body_after_its_timeout(self):
         """The body does not fit in the socket buffers, so its end is sent just before the response."""
         proxy = self.proxy_to(NodeServer("express_timeout.mjs"))
@@ -119,6 +123,7 @@ class Application(EvidenceCase):
 
 
 class DefaultGateways(EvidenceCase):
+    @pytest.mark.needs("varnishd")
     def test_the_503_of_varnish_after_a_crash_is_an_unknown_outcome(self):
         """The response is immediate and has Retry-After."""
         upstream = self.upstream(CLOSE)
@@ -128,6 +133,7 @@ class DefaultGateways(EvidenceCase):
         upstream.respond_with(response_bytes(503, b"", [("Retry-After", "1")]))
         self.assertEqual([proxy.post("refused").status for _ in range(2)], [503, 503])
 
+    @pytest.mark.needs("haproxy")
     def test_the_503_of_haproxy_without_a_server_releases_the_key(self):
         """HAProxy responds after a second, without Retry-After."""
         port = free_port()
@@ -158,14 +164,17 @@ class ShippedSnippets(EvidenceCase):
                 upstream.respond_once(*steps)
                 self.assert_unknown(proxy, upstream, key)
 
+    @pytest.mark.needs("nginx")
     def test_nginx(self):
         port = free_port()
         self.check(Nginx(self.directory, shipped("nginx.conf", port)), port, 502)
 
+    @pytest.mark.needs("haproxy")
     def test_haproxy(self):
         port = free_port()
         self.check(Haproxy(self.directory, shipped("haproxy.cfg", port) + "    retries 0"), port, 503)
 
+    @pytest.mark.needs("nginx")
     def test_nginx_sends_no_field_if_only_its_last_attempt_failed_to_connect(self):
         upstream = self.upstream(CLOSE)
         content = shipped("nginx.conf", f"{upstream.port}; server 127.0.0.1:{free_port()} backup")

@@ -20,6 +20,7 @@ SHORT_LEASE = {"lease": "1s"}
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class KilledAtEveryStep(SystemCase):
     def assert_outcome_unknown(self, proxy, upstream, key, hits):
         """Asserts that retries are not forwarded and get 409: in-flight until the lease expires, then
@@ -95,6 +96,7 @@ class KilledAtEveryStep(SystemCase):
         self.assert_problem(response, "outcome-unknown")
         self.assertEqual(upstream.hits(), 1)
 
+    @pytest.mark.default
     def test_after_the_response_and_before_it_is_recorded(self):
         """The proxy is killed after the store write times out. The request is not executed again."""
         gate = Gate()
@@ -187,6 +189,7 @@ class KilledAtEveryStep(SystemCase):
         self.assertEqual((retry.status, retry.body, retry.replayed), (response.status, response.body, True))
         self.assertEqual(upstream.hits(), 1)
 
+    @pytest.mark.ci
     def test_repeated_kills_under_load(self):
         """Across ten kills, each key is executed at most once and has at most one response body."""
         numbers = itertools.count(1)

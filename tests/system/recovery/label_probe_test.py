@@ -5,6 +5,8 @@ import gzip
 import json
 import pathlib
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import response_bytes
@@ -176,6 +178,7 @@ class Results(LabelCase):
             self.assertEqual(result.returncode, code, message)
 
 
+@pytest.mark.needs("node")
 class Express(SystemCase):
     """Runs node/express_tracker.mjs. The export of its orders requires authorization, which is always denied."""
 

@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import ProtocolError, response_bytes
@@ -41,7 +43,9 @@ class TimeoutCase(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class LateRecords(TimeoutCase):
+    @pytest.mark.default
     def test_late_response_is_replayed(self):
         """The client's connection serves retries while the proxy waits for the response."""
         upstream, proxy = self.setup_pair(upstreams={"app": TIMEOUT})

@@ -5,6 +5,8 @@ import sqlite3
 import uuid
 from urllib.parse import unquote
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -36,7 +38,9 @@ class ProbeCase(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class ProbeResults(ProbeCase):
+    @pytest.mark.default
     def test_done_status_completes_the_record(self):
         """The probe response is returned, recorded and replayed without another probe."""
         upstream, proxy = self.setup_unknown_outcome()

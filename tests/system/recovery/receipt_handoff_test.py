@@ -2,9 +2,13 @@
 
 import uuid
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.namespace import NetworkNamespace
 from harness.restarts import NGINX_COMMAND, Application, nginx_config
+
+pytestmark = pytest.mark.needs("nginx")
 
 
 class RemoteUpstream(SystemCase):

@@ -21,7 +21,7 @@ from harness.programs import HAPROXY_DEFAULTS, NODE, build_go, find_program
 from harness.restarts import NGINX_COMMAND, Application, final_result, nginx_config, run_under_load
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.needs("go", "haproxy", "nginx", "node")]
 
 MIB = 1 << 20
 AUTO, FRESH, SHARED = {"protocol": "auto"}, {}, {"protocol": "http2"}

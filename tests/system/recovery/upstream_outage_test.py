@@ -4,6 +4,8 @@ tests/differential/outage_test.py counts the blocked keys behind a real nginx.""
 
 import uuid
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -145,6 +147,7 @@ class FailedChecks(HealthCase):
         for target in ("/optional", "/unprotected"):
             self.assertEqual(proxy.request("POST", target, body=b"{}").status, 201, target)
 
+    @pytest.mark.ci
     def test_refusals_continue_after_a_reload_and_end_with_the_outage(self):
         server = self.server(BAD_GATEWAY)
         config = self.checked_config(server)
@@ -170,6 +173,7 @@ class FailedChecks(HealthCase):
 
 
 @on_both_stores
+@pytest.mark.ci
 class RecordsDuringAnOutage(HealthCase):
     def test_refused_key_is_unused_and_executes_after_recovery(self):
         server, key = self.server(BAD_GATEWAY), str(uuid.uuid4())

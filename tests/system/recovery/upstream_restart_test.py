@@ -20,6 +20,8 @@ from harness.restarts import NGINX_COMMAND, Application, nginx_config, pay, run_
 from harness.variants import with_long_variant
 from harness.waiting import wait_until
 
+pytestmark = pytest.mark.needs("node")
+
 GUNICORN = [sys.executable, "-B", "-m", "gunicorn", "-b", "127.0.0.1:{port}", "-w", "2", "ledger:wsgi"]
 SERVERS = {
     "gunicorn sync": GUNICORN,
@@ -32,13 +34,16 @@ HTTP2_SERVERS = {
     "Node.js": ["node", os.path.join(NODE, "http2_ledger_server.mjs"), "{port}"],
     "nginx": NGINX_COMMAND,
 }
+# uvicorn closes a connection even if it has read a part of the head, so it loses a few requests with any handoff. This
+# bound for 100 restarts of all servers is far above that number, and far below the number for `handoff: reuse`.
+MAX_BLOCKED_KEYS = 25
 NGINX_LEDGER = """log_format key $http_idempotency_key;
   server {{ listen 127.0.0.1:{port} http2; access_log {ledger} key; return 201; }}"""
 
 
 class RestartCase(SystemCase):
     @contextlib.contextmanager
-    def sidecar(self, name):
+    def sidecar(self, name, handoff="auto"):
         application = Application(name, (SERVERS | HTTP2_SERVERS)[name], self.directory)
         if name == "nginx":
             content = NGINX_LEDGER.format(port=application.port, ledger=application.ledger)
@@ -47,6 +52,7 @@ class RestartCase(SystemCase):
             config = yaml.safe_load(file)
         del config["server"]["listeners"]
         config["upstreams"]["app"]["servers"] = [f"http://127.0.0.1:{application.port}"]
+        config["upstreams"]["app"]["handoff"] = handoff
         if name in HTTP2_SERVERS:
             config["upstreams"]["app"]["protocol"] = "http2"
         try:
@@ -64,6 +70,7 @@ class RestartCase(SystemCase):
         return run_under_load(proxy, actions, keys_per_restart)
 
 
+@pytest.mark.needs("nginx")
 class Http2Restarts(RestartCase):
     @with_long_variant()
     def test_graceful_reloads_and_restarts_block_no_key(self):
@@ -78,12 +85,14 @@ class Http2Restarts(RestartCase):
                 self.assertEqual(set(application.executions().values()), {1})
 
 
+@pytest.mark.needs(modules=["uvicorn"])
 class UpstreamRestarts(RestartCase):
-    @with_long_variant(pytest.mark.serial)
-    def test_graceful_reloads_and_restarts_block_at_most_one_key_in_10000(self):
+    def count_blocked_keys(self, handoff):
+        """Restarts each server under load, asserts that no key executes twice, and reports the blocked keys. Returns
+        the number of keys, and a Counter of the blocked keys by server."""
         keys, blocked = 0, collections.Counter()
         for name in SERVERS:
-            with self.sidecar(name) as (application, proxy):
+            with self.sidecar(name, handoff) as (application, proxy):
                 results = self.deploy_under_load(application, proxy)
                 executions = application.executions()
             succeeded = {key for key, result in results.items() if result == (201, None)}
@@ -92,11 +101,20 @@ class UpstreamRestarts(RestartCase):
             keys += len(results)
             blocked[name] = len(results) - len(succeeded)
         report(self, keys=keys, **blocked)
-        if not self.is_long:
-            # uvicorn closes a connection even if it has read a part of the head, so a request can still be lost in its
-            # last event loop iteration. A short run has too few keys to estimate how often that happens.
-            del blocked["uvicorn"]
-        self.assertLessEqual(blocked.total(), max(1, keys // 10_000), blocked)
+        return keys, blocked
+
+    @with_long_variant(pytest.mark.serial)
+    def test_graceful_reloads_and_restarts_block_few_keys(self):
+        keys, blocked = self.count_blocked_keys("auto")
+        self.assertLessEqual(blocked.total(), MAX_BLOCKED_KEYS, blocked)
+        self.assertLessEqual(blocked.total() - blocked["uvicorn"], max(1, keys // 10_000), blocked)
+
+    @pytest.mark.full
+    @pytest.mark.serial
+    def test_reused_connections_exceed_the_bound(self):
+        self.is_long = True
+        _, blocked = self.count_blocked_keys("reuse")
+        self.assertGreater(blocked.total(), MAX_BLOCKED_KEYS, blocked)
 
     @with_long_variant(pytest.mark.serial)
     def test_a_kill_in_the_handler_leaves_the_outcome_unknown(self):

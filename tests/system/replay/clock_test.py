@@ -1,12 +1,16 @@
 """Tests that leases and TTLs depend only on the database clock, even if the proxy hosts have clock skew."""
 
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.offset_clock import OffsetClock
 from harness.upstream import Gate
 from harness.waiting import wait_until
+
+pytestmark = pytest.mark.ci
 
 BODY = b'{"amount":100}'
 HOUR = 3600

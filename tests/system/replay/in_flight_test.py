@@ -3,6 +3,8 @@
 import concurrent.futures
 import uuid
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -67,7 +69,9 @@ class Reject(InFlightCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Wait(InFlightCase):
+    @pytest.mark.default
     def test_waiters_receive_first_response(self):
         """The request is executed once, and every waiter receives an exact replay."""
         upstream, proxy, first, gate = self.setup_in_flight(WAIT)

@@ -19,7 +19,9 @@ MIN_GRACE_SECONDS = 10
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Lifetime(SystemCase):
+    @pytest.mark.default
     def test_key_is_reusable_after_ttl(self):
         """An expired key is treated as new, whatever the payload, and its reuse is counted."""
         upstream, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "2s"})
@@ -109,6 +111,7 @@ class Lifetime(SystemCase):
             self.assertEqual(connection.receive().body, b"slow")
         self.assertEqual(upstream.hits(), 1)
 
+    @pytest.mark.ci
     def test_expired_records_are_removed_in_the_background(self):
         """The proxy deletes expired records after the grace period, without any further requests."""
         _, proxy = self.setup_pair(policy={"lease": "1s", "ttl": "1s"})

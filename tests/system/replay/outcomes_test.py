@@ -1,6 +1,8 @@
 """Tests how the result of an attempt determines whether its key is completed, released or marked unknown."""
 
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import ProtocolError, request_bytes, response_bytes
@@ -34,7 +36,9 @@ BROKEN_RESPONSES = {
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class StatusTable(SystemCase):
+    @pytest.mark.default
     def test_recorded_statuses_are_replayed(self):
         """For each status in RECORDED, a retry gets a replay and does not reach the upstream."""
         upstream, proxy = self.setup_pair()
@@ -112,7 +116,9 @@ class StatusLists(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class FailedAttempts(SystemCase):
+    @pytest.mark.default
     def test_refused_connection_releases_key(self):
         """After the upstream refuses the connection, the client can use the key for a new request."""
         port = free_port()

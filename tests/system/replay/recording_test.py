@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import ProtocolError, request_bytes, response_bytes
@@ -13,6 +15,7 @@ HEAD = b"HTTP/1.1 200 OK\r\nContent-Type: application/x-ndjson\r\n"
 CHUNKED_START = HEAD + b"Transfer-Encoding: chunked\r\n\r\n4\r\n[1]\n\r\n"
 
 
+@pytest.mark.ci
 class StalledClients(SystemCase):
     def stall(self, *steps, environment=None, **options):
         """Sends a request and does not read the response. Returns (proxy, connection, response to a retry)."""

@@ -7,7 +7,8 @@ import shutil
 import signal
 import subprocess
 import threading
-import unittest
+
+import pytest
 
 from harness.cases import SystemCase
 from harness.client import keyed
@@ -477,7 +478,7 @@ class PageServer(http.server.ThreadingHTTPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
 
-@unittest.skipIf(CHROMIUM is None, "chromium is not installed")
+@pytest.mark.needs("chromium")
 class Browser(CorsCase):
     def browse(self, url):
         profile = os.path.join(self.directory, "profile")

@@ -3,6 +3,8 @@
 import json
 import uuid
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -170,6 +172,7 @@ class KeyClasses(SystemCase):
         self.assertEqual([event.get("credential") for event in events], [None, "cookie:theme"])
         self.assertNotIn("-value", proxy.stdout_text() + proxy.stderr_text())
 
+    @pytest.mark.needs("node")
     def test_aws_sdk_gets_the_replay_of_its_own_retry(self):
         """The first response is lost on its way to the SDK, which signs its retry again."""
         upstream, proxy = self.setup_pair(

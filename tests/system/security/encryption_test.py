@@ -6,6 +6,8 @@ import glob
 import os
 import pathlib
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -77,7 +79,9 @@ class EncryptionCase(SystemCase):
         proxy.restart()
 
 
+@pytest.mark.ci_on_postgres
 class EncryptedStore(EncryptionCase):
+    @pytest.mark.default
     def test_store_contains_no_plaintext(self):
         """Responses are encrypted in the database and replayed byte for byte."""
         upstream, proxy = self.setup_with_keys(KEY_1)

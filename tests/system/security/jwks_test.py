@@ -4,13 +4,15 @@ import json
 import pathlib
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
 from harness.client import Connection
 from harness.http import response_bytes
 from harness.programs import NodeServer
 from harness.proxy import run_command
-from harness.tokens import HmacSigner, bearer, make_token
+from harness.tokens import HmacSigner, RsaSigner, bearer, make_token
 from harness.upstream import Gate
 from harness.waiting import wait_until
 
@@ -36,6 +38,19 @@ def pay(proxy, token):
     return proxy.post('"k"', fields=bearer(token))
 
 
+class StaticKeySet(SystemCase):
+    def test_keys_from_a_url_verify_a_refreshed_token(self):
+        signer = RsaSigner(self.directory)
+        key_server = self.upstream(response_bytes(200, json.dumps({"keys": [signer.jwk()]}).encode()))
+        config = self.config(self.upstream(), {"scope": ["jwt:sub"]})
+        config["routes"][0]["jwt"] = {"keys": f"http://127.0.0.1:{key_server.port}/jwks", "audience": "payments"}
+        proxy = self.proxy(config)
+        first, refreshed = (signer.token(sub="alice", aud="payments", jti=number) for number in "12")
+        self.assert_replay_of(pay(proxy, first), pay(proxy, refreshed))
+        self.assert_problem(pay(proxy, first[:-20] + refreshed[-20:]), "unauthorized")
+
+
+@pytest.mark.needs("node")
 class RemoteKeys(SystemCase):
     @classmethod
     def setUpClass(cls):

@@ -7,6 +7,8 @@ import pathlib
 import socket
 import ssl
 
+import pytest
+
 from harness.certificates import CertificateAuthority
 from harness.client import Connection, keyed
 from harness.http import request_bytes, response_bytes
@@ -86,12 +88,14 @@ class TlsClients(TlsCase):
         upstream.respond_with(response_bytes(200, b"still here"))
         self.assertEqual(self.curl(port), b"still here")
 
+    @pytest.mark.needs("node")
     def test_node_fetch(self):
         _, _, port = self.tls_pair()
         env = {"NODE_EXTRA_CA_CERTS": self.authority.certificate}
         output = json.loads(node("fetch_client.mjs", f"https://localhost:{port}/pay", "k", "{}", env=env))
         self.assertEqual((output["status"], output["body"]), (200, "{}"))
 
+    @pytest.mark.needs("node")
     def test_websocket(self):
         """The tunnel connects a TLS client to a plaintext upstream."""
         server = NodeServer("websocket_server.mjs")
@@ -203,6 +207,7 @@ class HttpsUpstream(TlsCase):
         self.assert_replay_of(first, front.post('"k"'))
         self.assertEqual(upstream.hits(), 3)
 
+    @pytest.mark.needs("haproxy")
     def test_refused_client_certificate_releases_the_key(self):
         """In TLS 1.3, the client sends its request before the server's alert arrives (RFC 8446, section 4.4.2.4)."""
         upstream, ca = self.upstream(), self.authority.certificate

@@ -5,6 +5,8 @@ import os
 import pathlib
 import socket
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -54,6 +56,7 @@ class BrokenListener(SystemCase):
         self.check_drains_and_fails("admin_port", "admin listener")
 
 
+@pytest.mark.ci
 class SlowMaintenance(OnPostgres, SystemCase):
     def test_blocked_expiry_delays_neither_requests_nor_probes(self):
         """A trigger blocks the expiry step that renews the lease. The store timeout outlasts the test."""

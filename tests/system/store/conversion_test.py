@@ -180,6 +180,7 @@ class ServerConversion(Conversion):
             self.assert_refused(self.try_migrate(), "depend")
 
 
+@pytest.mark.ci
 class PostgresConversion(ServerConversion, SavedPostgresCase):
     @pytest.mark.full
     def test_source_of_a_copy_must_be_converted_first(self):

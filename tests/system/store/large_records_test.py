@@ -9,7 +9,7 @@ from harness.client import keyed
 from harness.http import request_bytes
 from harness.proxy import is_sanitized_build
 
-pytestmark = pytest.mark.early
+pytestmark = [pytest.mark.early, pytest.mark.ci]
 
 MIB = 1 << 20
 

@@ -18,7 +18,7 @@ from harness.proxy import binary, run_command
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.early
+pytestmark = [pytest.mark.early, pytest.mark.ci]
 
 BODY = b'{"amount":100}'
 LARGE = bytes(range(256)) * 5000  # It is stored in chunks, and needs more than one batch.
@@ -81,6 +81,7 @@ class Migration:
         self.assertIsNone(proxy.stop())
         self.app.respond_with(response_bytes(200))
 
+    @pytest.mark.default
     def test_encrypted_records_behave_as_before(self):
         keys = pathlib.Path(self.directory, "keys")
         keys.write_text(f"k1:{base64.b64encode(bytes(32)).decode()}\n", encoding="ascii")

@@ -9,7 +9,7 @@ from harness.cases import SystemCase
 from harness.load import Load, report, unique_response
 from harness.patroni import Patroni
 
-pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.timed]
+pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.timed, pytest.mark.needs("etcd", "patroni")]
 
 
 class LeaderChanges(SystemCase):

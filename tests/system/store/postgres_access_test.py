@@ -71,6 +71,7 @@ class Password(AuthCase):
             self.assertEqual(proxy.post('"k"', BODY).status, 201)
 
     @pytest.mark.timed
+    @pytest.mark.ci
     def test_password_rotation_under_load(self):
         """Existing sessions keep working. New ones succeed once the password file is updated, without a reload."""
         upstream, proxy = self.serve(self.new_store("127.0.0.1", passfile=self.write_passfile(OLD_PASSWORD)))
@@ -160,6 +161,7 @@ class Password(AuthCase):
         self.assertEqual(proxy.reloads("success"), 0)
 
 
+@pytest.mark.ci
 class Tls(AuthCase):
     @classmethod
     def setUpClass(cls):
@@ -261,6 +263,7 @@ class Check(AuthCase):
         self.assertRegex(result.stdout, "notice: .*no password")
 
 
+@pytest.mark.ci
 class Privileges(AuthCase):
     """The role `app` does not own the database, so it cannot create a schema."""
 

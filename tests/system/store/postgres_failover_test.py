@@ -16,7 +16,7 @@ from harness.time_limits import assert_time_limit
 from harness.upstream import CLOSE, Gate
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
-pytestmark = pytest.mark.early
+pytestmark = [pytest.mark.early, pytest.mark.ci]
 
 # Each of the two instances has two threads with at most five sessions, and two each for maintenance and the admin API.
 MAX_SESSIONS = 2 * (2 * 5 + 2 * 2)
@@ -55,6 +55,7 @@ class Failover(StandbyCase):
     # --- Loss of the primary
 
     @pytest.mark.timed
+    @pytest.mark.default
     def test_primary_killed_and_standby_promoted(self):
         """The old primary later restarts without being fenced, and neither instance may use it."""
         upstream, proxies = self.start_proxies()

@@ -21,7 +21,7 @@ from harness.upstream import Gate
 from harness.waiting import let_time_pass, wait_until
 
 # These tests have 300 concurrent clients, for which an instrumented program needs the whole machine.
-pytestmark = [pytest.mark.serial_with_sanitizers, pytest.mark.early]
+pytestmark = [pytest.mark.serial_with_sanitizers, pytest.mark.early, pytest.mark.ci]
 
 MIB = 1 << 20
 

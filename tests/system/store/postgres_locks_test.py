@@ -2,12 +2,15 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 import psycopg
 from harness.cases import OnPostgres, SystemCase
 from harness.external_postgres import external_is_citus
 from harness.http import response_bytes
 from harness.upstream import Gate
 from harness.waiting import wait_until
+
+pytestmark = pytest.mark.ci
 
 LOCKED_KEYS = 20  # More than the default number of connections.
 
@@ -49,6 +52,7 @@ class Locks(OnPostgres, SystemCase):
         self.assertTrue(all(proxy.post(f"locked{number}").replayed for number in range(LOCKED_KEYS)))
         self.assertEqual(upstream.hits(), LOCKED_KEYS + 100)
 
+    @pytest.mark.default
     def test_other_keys_are_served_while_records_are_locked(self):
         self.check_locked_records(connections=0)
 

@@ -2,6 +2,8 @@
 
 import signal
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase
 from harness.load import BODY, Load, unique_response
 from harness.postgres import bin_directory
@@ -80,6 +82,7 @@ class Restore(OwnServerCase):
         wait_until(lambda: proxy.admin("/readyz").status == 200, "the proxy is ready")
 
 
+@pytest.mark.ci
 class LateDatabase(OwnServerCase):
     def start_waiting(self):
         arguments = ("--to", f"http://127.0.0.1:{self.app.port}", "--store", self.store_url(), "--name", "orders")
@@ -102,6 +105,7 @@ class LateDatabase(OwnServerCase):
         self.assertEqual(proxy.wait_for_start("ready").order("k").status, 201)
 
 
+@pytest.mark.ci
 class HangingName(OwnServerCase):
     def test_other_hosts_are_tried_at_startup_and_later(self):
         environment = preload(self.directory, "hanging_dns", HANGING_DNS)

@@ -1,7 +1,6 @@
 """Tests PgBouncer in transaction mode, with fewer server sessions than proxy connections."""
 
 import time
-import unittest
 
 import pytest
 
@@ -9,16 +8,15 @@ from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.http import request_bytes
 from harness.load import BODY, Load, report, unique_response
-from harness.pgbouncer import PGBOUNCER, PgBouncer
+from harness.pgbouncer import PgBouncer
 from harness.postgres import NO_FSYNC, Postgres
 
-pytestmark = pytest.mark.postgres18
+pytestmark = [pytest.mark.postgres18, pytest.mark.needs("pgbouncer")]
 
 POOL_SIZE = 2
 SAME_KEY_CLIENTS = 30
 
 
-@unittest.skipUnless(PGBOUNCER, "pgbouncer is not installed")
 class Pooled(SystemCase):
     @classmethod
     def setUpClass(cls):

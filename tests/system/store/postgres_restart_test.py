@@ -12,6 +12,8 @@ from harness.postgres import NO_FSYNC, Postgres
 from harness.time_limits import assert_time_limit
 from harness.waiting import wait_until
 
+pytestmark = pytest.mark.ci
+
 
 class UnderLoad(SystemCase):
     @classmethod
@@ -69,6 +71,7 @@ class UnderLoad(SystemCase):
         self.check_outage(self.postgres.stop, self.postgres.start)
 
     @pytest.mark.timed
+    @pytest.mark.default
     def test_recovers_after_immediate_shutdown(self):
         """`pg_ctl stop -m immediate` forces crash recovery at the next start."""
         self.check_outage(self.postgres.crash, self.postgres.start)

@@ -2,7 +2,6 @@
 
 import os
 import signal
-import unittest
 
 import pytest
 
@@ -10,15 +9,14 @@ from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
 from harness.load import BODY, unique_response
-from harness.pgbouncer import PGBOUNCER, PgBouncer
+from harness.pgbouncer import PgBouncer
 from harness.postgres import NO_FSYNC, Postgres, psql
 from harness.upstream import Gate
 from harness.waiting import wait_until
 
-pytestmark = pytest.mark.postgres18
+pytestmark = [pytest.mark.postgres18, pytest.mark.ci]
 
 SAME_KEY_CLIENTS = 30
-needs_pgbouncer = unittest.skipUnless(PGBOUNCER, "pgbouncer is not installed")
 
 
 class SettingsCase(SystemCase):
@@ -128,14 +126,14 @@ class SerializableByDefault(SettingsCase):
         """The URL has no options."""
         self.check_concurrent_duplicates()
 
-    @needs_pgbouncer
+    @pytest.mark.needs("pgbouncer")
     def test_concurrent_duplicates_execute_once_through_pgbouncer(self):
         """In transaction mode, a session setting does not apply to the proxy's later transactions."""
         self.use_pooler()
         self.check_concurrent_duplicates()
 
 
-@needs_pgbouncer
+@pytest.mark.needs("pgbouncer")
 class AsynchronousCommitByDefault(SettingsCase):
     """The role has `synchronous_commit = off`, and the proxy connects through PgBouncer. The tests suspend the WAL
     writer, so an asynchronous commit stays in shared memory and a crash discards it."""

@@ -82,6 +82,7 @@ class SecondProcess(SqliteCase):
 
 
 @pytest.mark.isolated(mounts=True)
+@pytest.mark.ci
 class FullDisk(SqliteCase):
     def setUp(self):
         super().setUp()

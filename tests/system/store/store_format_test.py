@@ -191,6 +191,7 @@ class Sqlite(Formats, SystemCase):
         self.assertEqual(pathlib.Path(path).read_bytes(), before)
 
 
+@pytest.mark.ci
 class Postgres(Formats, OnPostgres, SystemCase):
     def setUp(self):
         super().setUp()

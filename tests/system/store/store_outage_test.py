@@ -84,6 +84,7 @@ class ClaimsFail(OnPostgres, OutageCase):
         self.assertEqual(upstream.hits(), 1)
 
 
+@pytest.mark.ci
 class PostgresUnavailable(OnPostgres, OutageCase):
     def setUp(self):
         super().setUp()
@@ -162,6 +163,7 @@ class PostgresUnavailable(OnPostgres, OutageCase):
         self.assertEqual(replay.all("Idempotency-Recorded"), [])
         self.assertEqual(upstream.hits(), 1)
 
+    @pytest.mark.default
     def test_records_survive_store_crash(self):
         """Responses delivered before a PostgreSQL crash are replayed after the store and the proxy restart."""
         upstream, proxy = self.setup_pair()
