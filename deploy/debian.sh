@@ -122,9 +122,22 @@ install_programs() {
     install_missing "${packages[@]}"
 }
 
+apt_offers() { [ -n "$(apt-cache search --names-only "^$1\$")" ]; }
+
+# Debian 12 has two LuaJIT libraries that conflict. wrk accepts either, but nginx's Lua module, which the benchmarks
+# install later, requires the one that apt would not choose.
+install_wrk() {
+    if ! may_install || [ -z "$(missing_packages wrk)" ]; then return 0; fi
+    local packages=(wrk)
+    update_package_lists
+    if [ -n "$(missing_packages libluajit-5.1-2)" ] && apt_offers libluajit2-5.1-2; then packages+=(libluajit2-5.1-2); fi
+    install_missing "${packages[@]}"
+}
+
 # Installs the programs that tests/bench/train.py runs.
 install_training_packages() {
-    install_missing python3 openssl wrk nghttp2-client
+    install_missing python3 openssl nghttp2-client
+    install_wrk
     install_programs nginx:nginx-light
     install_postgresql
 }

@@ -110,8 +110,6 @@ for step in "${steps[@]}"; do
 done
 selection=$keywords$names$label
 
-apt_offers() { [ -n "$(apt-cache search --names-only "^$1\$")" ]; }
-
 # Installs the npm packages of each test folder whose lock file has changed.
 install_node_modules() {
     local lock folder locks=(tests/*/node/package-lock.json)
@@ -134,8 +132,9 @@ install_dependencies() {
     install_postgresql
     if [ "$tier" = default ]; then return 0; fi
 
-    install_missing clang-19 libclang-rt-19-dev wrk nghttp2-client shellcheck python3-uvicorn python3-flask \
+    install_missing clang-19 libclang-rt-19-dev nghttp2-client shellcheck python3-uvicorn python3-flask \
         python3-django-cors-headers
+    install_wrk
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm \
         haproxy:haproxy varnishd:varnish go:golang-go
     if [ "$tier" = full ]; then
@@ -191,6 +190,7 @@ create_template_cluster() {
 # the command if it were part of a condition.
 attempt() {
     local status
+    trap 'exit 130' INT  # pytest handles Ctrl-C and exits normally, so Bash would continue with the next command.
     set +e
     (set -e; "${@:2}")
     status=$?
@@ -298,6 +298,7 @@ if [ "$tier" = full ]; then export PATH=$PATH:$PWD/build/tools/bin; fi
 TMPDIR=$(mktemp -d -p "${TMPDIR:-$(scratch_root)}")
 export TMPDIR
 trap 'rm -rf "$TMPDIR"' EXIT
+trap 'exit 130' INT
 chmod 1777 "$TMPDIR"  # when run as root, the servers run as other users
 create_template_cluster
 

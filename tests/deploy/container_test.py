@@ -111,7 +111,7 @@ def documented(prefix, page=MANUAL):
 
 
 @unittest.skipIf(os.geteuid() != 0, "debootstrap and Podman's bridge network need root")
-@unittest.skipUnless(shutil.which("podman") and find_program("debootstrap"), "Podman or debootstrap is not installed")
+@pytest.mark.needs("podman", "debootstrap")
 class Container(unittest.TestCase):
     @classmethod
     def setUpClass(cls):

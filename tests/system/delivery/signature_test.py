@@ -1,6 +1,7 @@
 """Tests the `signature` block of a route. The vendors' libraries sign the messages and verify the deliveries."""
 
 import base64
+import functools
 import hmac
 import json
 import os
@@ -17,7 +18,7 @@ from harness.programs import NodeServer
 from harness.proxy import run_command
 from harness.waiting import wait_until
 
-pytestmark = [pytest.mark.early, pytest.mark.needs("node")]
+pytestmark = pytest.mark.early
 
 OLD, NEW = ("whsec_" + base64.b64encode(letter * 24).decode() for letter in (b"o", b"n"))
 SCHEMES = ("standard-webhooks", "svix", "stripe", "paddle", "github", "shopify", "hmac")
@@ -32,14 +33,15 @@ BODY, OTHER_BODY = '{"id":"evt_1", "name":"Zoë"}', '{"id":"evt_2"}'
 OK, UNAVAILABLE = response_bytes(200, b"processed"), response_bytes(503, b"", [("Retry-After", "0")])
 
 
-def setUpModule():
-    global VENDORS
-    VENDORS = NodeServer("webhook_signatures.mjs")
-    unittest.addModuleCleanup(VENDORS.stop)
+@functools.cache
+def vendors():
+    server = NodeServer("webhook_signatures.mjs")
+    unittest.addModuleCleanup(server.stop)
+    return server
 
 
 def call_vendor(action, **arguments):
-    with Connection(VENDORS.port) as connection:
+    with Connection(vendors().port) as connection:
         return connection.request("POST", action, (), json.dumps(arguments).encode()).json()
 
 
@@ -118,6 +120,16 @@ class SignatureCase(SystemCase):
         return {scheme: wait_until(lambda: later_attempts(scheme), "two delivery attempts")[0] for scheme in SCHEMES}
 
 
+class CustomScheme(SignatureCase):
+    def test_queued_message_is_verified_and_signed_again_after_a_rotation(self):
+        self.start(ASYNC)
+        self.receiver.respond_with(lambda request: OK if receiver_accepts(request, NEW) else UNAVAILABLE)
+        self.assertEqual([self.send("hmac", sign("hmac", secret=secret)).status for secret in (NEW, OLD)], [401, 200])
+        self.rotate(NEW)
+        self.assert_delivered("hmac")
+
+
+@pytest.mark.needs("node")
 class Verification(SignatureCase):
     def test_forged_event_is_not_stored_and_genuine_event_runs_once(self):
         self.start(ASYNC)
@@ -190,6 +202,7 @@ class Verification(SignatureCase):
         self.assertEqual([self.send("hmac", event, body).status for body in (OTHER_BODY, BODY)], [200, 422])
 
 
+@pytest.mark.needs("node")
 class Delivery(SignatureCase):
     def queue_old_messages(self, signature, extra_headers=()):
         """Queues messages whose timestamps are already too old for the receiver, which is unavailable."""
@@ -224,6 +237,7 @@ class Delivery(SignatureCase):
 
 
 @on_both_stores
+@pytest.mark.needs("node")
 class CapturedMessages(SignatureCase):
     def test_hiding_a_key_in_the_body_does_not_cause_another_execution(self):
         self.start({"key": {"from": "json:/id"}})
@@ -241,6 +255,7 @@ class CapturedMessages(SignatureCase):
         self.assertEqual(len(self.gate.admin_request("GET", "/v1/records").json()["records"]), 2 * len(SCHEMES))
 
 
+@pytest.mark.needs("node")
 class EventIds(SignatureCase):
     KEY = {}
 
@@ -330,6 +345,7 @@ class EventIds(SignatureCase):
 
 
 @on_both_stores
+@pytest.mark.needs("node")
 class Resends(SignatureCase):
     def send_as(self, scheme, token, path=""):
         credentials = {"Authorization": f"Bearer {token}", "X-Api-Key": token, "Cookie": f"route={token}"}

@@ -5,7 +5,7 @@ import shutil
 import signal
 import subprocess
 
-INSTALL_HINT = "run the test's tier of tests/run.sh without --no-install, or with --install-only"
+INSTALL_HINT = "run tests/run.sh --ci --install-only, or use --full instead of --ci for a test that is marked full"
 
 forbidden_programs = set()  # The current test would have to declare these programs. conftest.py sets the value.
 _children = []

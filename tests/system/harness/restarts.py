@@ -15,6 +15,7 @@ from .processes import spawn
 from .programs import APPS, NGINX, NGINX_CONFIG
 from .waiting import wait_until
 
+delays = random.Random(1)
 CLIENTS = 8
 STOP_SIGNALS = {"nginx": signal.SIGQUIT, "HAProxy": signal.SIGUSR1}  # SIGTERM makes these servers exit immediately.
 NGINX_COMMAND = [NGINX, "-c", "{config}"]
@@ -99,7 +100,7 @@ def pay(proxy, key, delay_ms):
 def final_result(proxy, key):
     """Retries, as a client library would, until the payment succeeds or its key is blocked."""
     def attempt():
-        summary = pay(proxy, key, random.randrange(15)).summary()
+        summary = pay(proxy, key, delays.randrange(15)).summary()
         return summary if summary in ((201, None), (409, "outcome-unknown")) else None
 
     return wait_until(attempt, f"a final response for {key}", 90, pause_seconds=0.05)
@@ -112,7 +113,7 @@ def run_under_load(proxy, actions, keys_per_action):
     results, numbers, stop = {}, itertools.count(), threading.Event()
 
     def client():
-        while not stop.wait(random.uniform(0, 0.06)):
+        while not stop.wait(delays.uniform(0, 0.06)):
             key = f"key-{next(numbers)}"
             results[key] = final_result(proxy, key)
 

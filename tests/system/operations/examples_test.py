@@ -122,6 +122,7 @@ class Gunicorn(HttpEndpoint):
             self._log.close()
 
 
+@pytest.mark.needs(modules=["flask"])
 class Booking(SystemCase):
     """`service` uses the example's provider. `faulty` is an instance whose provider, `script`, injects failures."""
 
@@ -408,6 +409,7 @@ class Booking(SystemCase):
 
 
 @pytest.mark.ci
+@pytest.mark.needs(modules=["flask"])
 class Storm(unittest.TestCase):
     def run_storm(self, operations, faults, *options, status=0):
         """Runs storm.py, and returns a mapping from each name in its output to the number that follows it."""

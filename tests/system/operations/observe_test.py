@@ -292,6 +292,7 @@ class Callers(ReportCase):
         self.assert_second_is("no caller", [])
 
 
+@pytest.mark.needs("nginx")
 class ManyPaths(ReportCase):
     @pytest.mark.full
     def test_million_paths_and_callers_add_less_than_64_mib(self):

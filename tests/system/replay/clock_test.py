@@ -38,6 +38,7 @@ class ClockSkew(OnPostgres, SystemCase):
         hours = {host.access_log(1)[0]["time"][:13] for host in hosts}
         self.assertEqual(len(hours), 3, hours)
 
+    @pytest.mark.default
     def test_unexpired_record_is_replayed_on_every_host(self):
         """The clock skew exceeds the TTL, but no host treats the record as expired."""
         upstream = self.upstream()

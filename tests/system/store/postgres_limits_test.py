@@ -63,8 +63,10 @@ class ConnectionCount(PostgresCase):
     """Compares pg_stat_activity with the manual's formula, in which an instance needs store.connections + 2."""
 
     def check_peak(self, expected, threads, connections=0):
+        delays = random.Random(1)
+
         def respond(_):
-            let_time_pass(random.random(), "the clients become unsynchronized, so they need separate batches")
+            let_time_pass(delays.random(), "the clients become unsynchronized, so they need separate batches")
             return response_bytes(201, b"")
 
         upstream = self.upstream(respond)
