@@ -17,7 +17,6 @@ import pytest
 
 from documents import ROOT, project_version, repo_path
 from harness.processes import spawn
-from harness.programs import find_program
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 from snippets import read_commands
 

@@ -4,6 +4,8 @@ import os
 import re
 import unittest
 
+import pytest
+
 from source_tree import ROOT, Finding, files, report, read_text
 
 CODE = re.compile(r"^```.*?^```|`[^`\n]*`", re.S | re.M)
@@ -42,6 +44,7 @@ class Links(unittest.TestCase):
                      "```\n[a](b)\n```"):
             self.assertEqual(broken_links("tests/README.md", good), [], good)
 
+    @pytest.mark.ci
     def test_documents_have_no_broken_links(self):
         findings = [f for path in files(suffixes=(".md",)) for f in broken_links(path, read_text(path))]
         self.assertEqual(findings, [], report(findings))

@@ -44,7 +44,9 @@ def stripe(proxy, *calls, retries=0):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class RealClients(SystemCase):
+    @pytest.mark.default
     def test_curl_quoted_and_bare_keys_are_equivalent(self):
         """A retry sent with curl gets a replay whether or not the key is quoted."""
         upstream, proxy = self.setup_pair()

@@ -297,6 +297,7 @@ class MultipleInstances(OnPostgres, SystemCase):
         wait_until(lambda: len(receiver.accepted) == 5, "all messages are delivered")
         wait_until(lambda: delivery_count([survivor], "delivered") == 5, "the surviving instance counts all deliveries")
 
+    @pytest.mark.ci
     def test_messages_are_delivered_in_order_per_entity(self):
         """Two instances receive shuffled messages for ten entities. The newest message of each is delivered last."""
         receiver = Receiver()

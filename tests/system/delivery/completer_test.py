@@ -1,6 +1,8 @@
 """Tests the completer, which resends interrupted requests that the client does not retry, even after `kill -9`."""
 
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -13,7 +15,9 @@ FAST_COMPLETER = {
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Completer(SystemCase):
+    @pytest.mark.default
     def test_request_is_resent_after_crash(self):
         """The restarted proxy resends the request, and a later client retry receives the response."""
         upstream, proxy = self.setup_pair(Gate(), policy=FAST_COMPLETER)

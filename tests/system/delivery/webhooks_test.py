@@ -137,6 +137,7 @@ class AllSenders(WebhookCase):
                 self.assert_replay_of(original, self.deliver(proxy, messages["A2"]))
                 self.assertEqual(upstream.hits() - before, 1)
 
+    @pytest.mark.ci
     def test_redelivery_after_failure_is_executed(self):
         """After a webhook delivery fails, the redelivery is forwarded and its response is recorded."""
         failures = {"500": (response_bytes(500, b"bug"),), "503": (response_bytes(503, b"down"),),

@@ -3,6 +3,8 @@
 import socket
 import threading
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -288,6 +290,7 @@ class Fairness(SystemCase):
                 self.assertEqual(connection.receive().status, 201)
                 self.assertEqual(upstream.requests[-1].body, b"x" * (MIB + size))
 
+    @pytest.mark.ci
     def test_endless_interim_responses(self):
         """Interim responses are relayed until `timeouts.response` expires and do not block other clients."""
         def endless(_):

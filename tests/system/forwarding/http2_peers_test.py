@@ -95,6 +95,7 @@ class Listeners(TlsCase):
         self.assertEqual(self.version(f"http://127.0.0.1:{plain}/", "--http2-prior-knowledge"), "200 2")
         self.assertEqual(self.version(f"https://127.0.0.1:{tls}/", "--http2"), "200 2")
 
+    @pytest.mark.ci
     def test_curl_transfers_bodies_larger_than_the_windows(self):
         upstream, _, tls = self.start()
         body = os.urandom(4 << 20)

@@ -80,6 +80,7 @@ class ResponseFields(UpstreamCase):
                     self.assertEqual(received[1:], [trimmed])
             self.assertTrue(client.stream(5).response().replayed)
 
+    @pytest.mark.ci
     def test_log_has_the_name_but_not_the_value_of_an_invalid_field(self):
         valid = [("x-valid", "1")]
         for field in (("x-token", "s3cret\0"), ("x-token", " s3cret\r\n"), ("X-Token", "s3cret"),

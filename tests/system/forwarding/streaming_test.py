@@ -1,6 +1,8 @@
 """Tests that bodies are streamed without delay in constant memory, and that clients can detect truncation."""
 
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.http import ProtocolError, request_bytes
 from harness.proxy import SANITIZER_OPTIONS
@@ -69,6 +71,7 @@ class Streaming(SystemCase):
             self.assertEqual(upstream.wait_for(2).body, b"first" + b"later" * 19_999)
             self.assertEqual(connection.receive("GET").body, b"earlylate")
 
+    @pytest.mark.ci
     def test_large_keyed_upload_is_spooled_to_disk(self):
         """A body larger than 1 MiB reaches the upstream intact."""
         upstream = self.upstream()

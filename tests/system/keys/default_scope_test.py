@@ -1,5 +1,7 @@
 """Tests routes that share their records because they have the default scope."""
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.http import response_bytes
 from harness.load import unique_response
@@ -77,7 +79,9 @@ class SharedKeys(DefaultScopeCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class MovedRequests(DefaultScopeCase):
+    @pytest.mark.default
     def test_unknown_outcome_is_retried_only_if_its_record_and_its_new_route_have_receipts(self):
         for before, after in ((False, True), (True, False), (True, True)):
             self.use_new_store()

@@ -2,6 +2,8 @@
 
 import subprocess
 
+import pytest
+
 from harness.client import keyed
 from harness.http import response_bytes
 from harness.proxy_command import ProxyCommandCase
@@ -31,6 +33,7 @@ class OperationId(ProxyCommandCase):
             self.assertEqual([proxy.post(path, b"{}", path).status for _ in range(2)], [502, status])
             self.assertEqual(self.last_id() is None, status == 409)
 
+    @pytest.mark.ci
     def test_no_request_is_rejected_because_of_the_option(self):
         paths = [f"{start}{path}{end}" for start in ("/", "//", "/./", "/a/../", "/%2e/", "/\\", "/%2F")
                  for path in ("orders", "ORDERS", "%6frders", "orders/a%2Fb/refunds", "orders/a;b/refunds", "files/a%5Cb")

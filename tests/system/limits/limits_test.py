@@ -4,6 +4,8 @@ import contextlib
 import os
 import re
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.client import Connection, keyed
 from harness.http import request_bytes, response_bytes
@@ -108,6 +110,7 @@ class MemoryBudget(SystemCase):
                        f"the budget is {size}")
         self.assertEqual(re.findall(r"memory \((\w+)\) exceeds", proxy.stderr_text()), ["1024TiB"])
 
+    @pytest.mark.ci
     def test_cache_shrinks_for_requests_and_grows_back(self):
         upstream, proxy = self.setup_pair(response_bytes(201, bytes(200_000)), server={"limits": {"memory": "64MiB"}})
         first = proxy.post('"k"')

@@ -1,6 +1,8 @@
 """Tests `max_in_flight_per_scope`."""
 
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -11,6 +13,7 @@ ALICE, BOB = [("X-Tenant", "alice")], [("X-Tenant", "bob")]
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class ScopeLimit(SystemCase):
     def start(self, threads=4, pool=256, **policy):
         self.gate = Gate()
@@ -28,6 +31,7 @@ class ScopeLimit(SystemCase):
         self.app.wait_for(hits + 1)
         return connection
 
+    @pytest.mark.default
     def test_limit_rejects_only_new_requests_of_the_same_scope(self):
         proxy = self.start(max_in_flight_per_scope=2)
         done = proxy.post("done", fields=ALICE)

@@ -108,6 +108,7 @@ class RefusedRequests(SystemCase):
             client.send(session.data_to_send())
             self.assertEqual([event["outcome"] for event in wait_until(self.listed, "the upload is listed")], ["rejected"])
 
+    @pytest.mark.ci
     def test_a_flood_displaces_only_its_own_kind(self):
         self.instance.request("GET", "/files/passed")
         self.instance.request("PUT", "/files/large", body=b"x" * 2000)

@@ -168,7 +168,9 @@ class RequestLogging(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Metrics(SystemCase):
+    @pytest.mark.default
     def test_documented_metrics_have_expected_types(self):
         upstream, proxy = self.setup_pair()
         upstream.respond_once(response_bytes(201))

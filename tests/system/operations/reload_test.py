@@ -6,6 +6,8 @@ import ssl
 import threading
 import unittest
 
+import pytest
+
 from harness.cases import SystemCase
 from harness.certificates import CertificateAuthority
 from harness.client import keyed
@@ -125,6 +127,7 @@ class Reload(SystemCase):
         self.assert_replay_of(response, proxy.post('"k"', BODY))
         self.assertEqual((before.hits(), after.hits()), (1, 1))
 
+    @pytest.mark.ci
     def test_reloads_under_load_drop_no_requests_or_connections(self):
         upstream = self.upstream()
         config = self.config(upstream)

@@ -4,6 +4,7 @@ import itertools
 import re
 import uuid
 
+import pytest
 import yaml
 
 from harness.cases import OnPostgres, SystemCase
@@ -11,6 +12,8 @@ from harness.http import response_bytes
 from harness.proxy_command import ProxyCommandCase
 from harness.tokens import HmacSigner, bearer
 from harness.upstream import CLOSE
+
+pytestmark = pytest.mark.ci
 
 OPERATION = "Idempotency-Operation"
 
@@ -83,6 +86,7 @@ class SingleSteps(OnPostgres, ProxyCommandCase):
     def test_reloads_keep_every_key(self):
         self.take_steps(restart=False)
 
+    @pytest.mark.ci
     def test_restarts_keep_every_key(self):
         self.take_steps(restart=True)
 

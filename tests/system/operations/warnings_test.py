@@ -126,6 +126,7 @@ class Policies(WarningCase):
         self.start_with_warning(self.config(self.app, {"store_down": "pass"}), "store_down: pass")
 
 
+@pytest.mark.ci
 class Store(OnPostgres, WarningCase):
     def test_schema_in_the_warning_keeps_the_records(self):
         self.require_own_server()

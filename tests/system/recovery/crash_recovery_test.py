@@ -8,6 +8,8 @@ import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import ProtocolError, request_bytes
@@ -26,6 +28,7 @@ RECOVER = ("--set", POLICY + '.key.from={any: ["header:Idempotency-Key", "json:/
 
 
 @on_both_stores
+@pytest.mark.ci
 class DjangoOrders(ProxyCommandCase):
     def send(self, order):
         """Sends an order, with a key header if its client has an even number. Returns whether it was confirmed."""

@@ -3,6 +3,8 @@
 import contextlib
 import sqlite3
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.http import response_bytes
 from harness.upstream import CLOSE
@@ -14,6 +16,7 @@ KEY = "8e03978e-40d5-43e8-bc93-6894a57f9324"
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class ReceiptOutcomes(SystemCase):
     def expect(self, proxy, unknown, blocked):
         """Checks that the gauges, the listing and the incidents have these numbers of records."""
@@ -34,6 +37,7 @@ class ReceiptOutcomes(SystemCase):
         else:
             self.sql_in_partitions(statement)
 
+    @pytest.mark.default
     def test_an_abandoned_request_stays_listed_and_blocks_nothing(self):
         app, proxy = self.setup_pair(response_bytes(500, b""), policy=RECEIPTS)
         self.assertEqual(proxy.post("old").status, 500)

@@ -4,6 +4,8 @@ arrive after the lease has expired."""
 import json
 import re
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import ProtocolError, request_bytes, response_bytes
@@ -114,7 +116,9 @@ class SuspendedOwner(OnPostgres, SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Takeover(SystemCase):
+    @pytest.mark.default
     def test_only_one_concurrent_retry_takes_over(self):
         """With `unknown_outcome: retry`, exactly one of 50 concurrent retries is forwarded as attempt 2."""
         gate = Gate()

@@ -94,6 +94,7 @@ class FailedChecks(HealthCase):
         self.assert_problem(proxy.post("k"), "upstream-unreachable", 502)
         self.assertEqual(proxy.admin_request("GET", "/v1/records").json()["records"], [])
 
+    @pytest.mark.ci
     def test_any_other_status_on_one_server_refuses_nothing(self):
         """The last two responses fail the check because of their bodies, which are too large or incomplete."""
         responses = [*map(response_bytes, (200, 404, 500, 503)), response_bytes(404, bytes(100_000)),

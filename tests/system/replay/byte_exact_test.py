@@ -95,6 +95,7 @@ class ByteExact(SystemCase):
             self.assertEqual(response.all("Transfer-Encoding"), [])
             self.assertTrue(connection.closed_by_peer())
 
+    @pytest.mark.ci_on_postgres
     def test_large_bodies(self):
         """Covers sizes from the inline limit (256 KiB) to 5 MiB, each with Content-Length, chunked and close-delimited
         framing."""

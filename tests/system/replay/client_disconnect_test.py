@@ -1,6 +1,8 @@
 """Tests client disconnects and incomplete requests."""
 
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -9,7 +11,9 @@ from harness.waiting import wait_until
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class ClientDisconnects(SystemCase):
+    @pytest.mark.default
     def test_disconnect_does_not_cancel_keyed_request(self):
         """The response is recorded and replayed to the retry."""
         for disconnect in ("close", "reset", "shutdown_send"):

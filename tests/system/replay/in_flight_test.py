@@ -38,7 +38,9 @@ class InFlightCase(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Reject(InFlightCase):
+    @pytest.mark.default
     def test_duplicate_returns_409_with_retry_after(self):
         upstream, proxy, first, gate = self.setup_in_flight()
         rejected = proxy.post('"k"', BODY)
@@ -206,6 +208,7 @@ class TwoInstances(OnPostgres, InFlightCase):
             self.assert_replay_of(one.post(f'"{size}"'), two.post(f'"{size}"'))
 
 
+@pytest.mark.ci
 class ChangedFingerprint(OnPostgres, InFlightCase):
     """A duplicate is compared with the record, and not with a retry whose fingerprint has newer settings."""
 

@@ -2,6 +2,8 @@
 
 import gzip
 
+import pytest
+
 from harness.cases import SystemCase, on_both_stores
 from harness.http import response_bytes
 from harness.upstream import CLOSE
@@ -86,11 +88,13 @@ class Replaying(SystemCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Presets(SystemCase):
     def preset(self, name, **overrides):
         """Returns (upstream, proxy) for a route that sets only the preset, a scope and `overrides`."""
         return self.setup_pair(policy={"preset": name, "key": None, "lease": None, "ttl": None, **overrides})
 
+    @pytest.mark.default
     def test_stripe_v1(self):
         """The preset accepts unquoted keys and returns 400 if a key is reused with a different body. An upstream 409
         releases the key. An upstream 500 is replayed, as is the proxy's 502 after an upstream disconnect."""

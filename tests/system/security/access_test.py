@@ -4,6 +4,8 @@ import os
 import select
 import time
 
+import pytest
+
 from harness.cases import SystemCase, merge_config
 from harness.client import keyed
 from harness.http import request_bytes, response_bytes
@@ -51,6 +53,7 @@ class JwtAuthentication(AccessCase):
         self.assert_replay_of(first, retry)
         self.assertEqual(self.app.hits(), 1)
 
+    @pytest.mark.ci
     def test_padded_token_is_verified_as_received(self):
         """AWS load balancers pad each part of a token, and sign the padded text."""
         proxy = self.proxy(self.token_config)
@@ -62,6 +65,7 @@ class JwtAuthentication(AccessCase):
             self.assert_replay_of(first, proxy.post(jti, fields=bearer(self.token())))
             self.assert_token_rejected(proxy.post(jti, fields=bearer(token.replace("=", ""))), "signature")
 
+    @pytest.mark.ci
     def test_each_subject_has_a_separate_scope(self):
         """A request with the same key but a different subject is forwarded."""
         proxy = self.proxy(self.token_config)
@@ -89,6 +93,7 @@ class JwtAuthentication(AccessCase):
         self.assert_metric(proxy, 8, "oncegate_requests_total", route="pay", outcome="unauthorized")
         self.assertEqual(proxy.post('"k"', BODY, fields=bearer(self.token())).replayed, False)
 
+    @pytest.mark.ci
     def test_missing_token_returns_principal_missing(self):
         """Requests without a bearer token or a subject must not share an empty scope."""
         proxy = self.proxy(self.token_config)
@@ -98,6 +103,7 @@ class JwtAuthentication(AccessCase):
         self.assert_problem(proxy.post('"k"', BODY, fields=bearer(no_subject)), "principal-missing")
         self.assertEqual(self.app.hits(), 0)
 
+    @pytest.mark.ci
     def test_optional_claim_allows_missing_token_but_rejects_invalid_token(self):
         self.token_config["routes"][0]["idempotency"]["scope"] = ["route", "jwt:sub?"]
         proxy = self.proxy(self.token_config)
@@ -112,6 +118,7 @@ class JwtAuthentication(AccessCase):
         self.assertEqual(first.status, 201)
         self.assert_replay_of(first, proxy.post('"k"', BODY, fields=[("X-Token", "bEARER " + self.token(jti="2"))]))
 
+    @pytest.mark.ci
     def test_replaced_key_file_is_reloaded_automatically(self):
         """Replacing one key file does not affect tokens signed with a key from another file."""
         secret = HmacSigner(self.directory)
@@ -126,6 +133,7 @@ class JwtAuthentication(AccessCase):
         self.assert_token_rejected(proxy.post('"k"', BODY, fields=bearer(secret.token(sub="alice"))), "signature")
         self.assertTrue(proxy.post('"k"', BODY, fields=bearer(self.token())).replayed)
 
+    @pytest.mark.ci
     def test_reload_with_invalid_key_file_keeps_current_keys(self):
         proxy = self.proxy(self.token_config)
         self.assertEqual(proxy.post('"k"', BODY, fields=bearer(self.token())).status, 201)

@@ -19,11 +19,13 @@ PRIVATE = response_bytes(201, b"private", [("Location", "/pay/7")])
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class Binding(SystemCase):
     def assert_rejects_others(self, proxy):
         for fields in (BOB, [], ALICE + bearer("other")):
             self.assert_problem(proxy.post("k", fields=fields), "credentials-mismatch")
 
+    @pytest.mark.default
     def test_request_in_flight_and_completed_on_both_the_cache_and_the_store(self):
         gate = Gate()
         upstream, proxy = self.setup_pair(gate, PRIVATE, policy={

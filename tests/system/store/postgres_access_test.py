@@ -94,6 +94,7 @@ class Password(AuthCase):
         self.assertNotIn(NEW_PASSWORD, output)
         report(self, seconds_to_first_success=round(seconds, 3))
 
+    @pytest.mark.ci
     def test_wrong_or_missing_password_is_reported_without_leaking_it(self):
         """A wrong or missing PostgreSQL password causes an error message that does not reveal the password."""
         name = self.new_store("127.0.0.1").partition("@")[2]
@@ -142,6 +143,7 @@ class Password(AuthCase):
         self.assertNotIn(OLD_PASSWORD, proxy.stderr_text())
         self.assertNotIn(NEW_PASSWORD, proxy.stderr_text())
 
+    @pytest.mark.ci
     def test_invalid_certificate_does_not_block_a_new_password_in_url_file(self):
         url_file = pathlib.Path(self.directory, "store-url")
         url = self.new_store("127.0.0.1").replace("//app@", f"//app:{OLD_PASSWORD}@")

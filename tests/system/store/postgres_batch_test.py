@@ -1,11 +1,15 @@
 """Tests that an operation rejected by PostgreSQL does not fail the other operations in its batch."""
 
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase
 from harness.client import Connection, keyed
 from harness.http import request_bytes, response_bytes
 from harness.load import BODY
 from harness.upstream import Gate
+
+pytestmark = pytest.mark.ci
 
 VALID_REQUESTS = 40
 

@@ -1,7 +1,11 @@
 """Tests that PostgreSQL compresses response bodies."""
 
+import pytest
+
 from harness.cases import OnPostgres, SystemCase
 from harness.http import response_bytes
+
+pytestmark = pytest.mark.ci
 
 BODY = b'{"id":1,"status":"paid"},' * 1000
 

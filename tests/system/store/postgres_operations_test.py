@@ -34,6 +34,7 @@ class OwnServerCase(OnPostgres, SystemCase):
         self.app = self.upstream(unique_response())
 
 
+@pytest.mark.ci
 class Restore(OwnServerCase):
     def dump(self):
         return run(f"{bin_directory()}/pg_dump", "--schema=oncegate", "--format=custom", self.store_url())

@@ -190,6 +190,7 @@ class PostgresUnavailable(OnPostgres, OutageCase):
 
 
 @on_both_stores
+@pytest.mark.ci_on_postgres
 class BlockedWrites(OutageCase):
     @pytest.mark.timed
     def test_blocked_claim_returns_503(self):
@@ -207,6 +208,7 @@ class BlockedWrites(OutageCase):
         self.assertEqual(upstream.hits(), 1 if result.status == 201 else 0)
         self.assertEqual(self.retry_until_success(proxy, '"fresh"').status, 201)
 
+    @pytest.mark.default
     def test_duplicates_fail_together_with_the_first_request(self):
         """The first response takes one store timeout. A second claim would take another."""
         upstream, proxy = self.setup_pair(store=SHORT_TIMEOUT)
