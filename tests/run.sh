@@ -32,7 +32,7 @@ of every feature on PostgreSQL and SQLite. It lists the missing packages and ins
 Groups and their steps:
   system      ci              The tests of --ci on the release build
               long            The tests that are marked full, except those of the next two steps
-              receipts        All receipt middleware, with faults
+              receipts        Receipts on all stacks, with faults
               serial          Time limits, the container image, instruction counts and upstream restarts, one at a time
               protocols       System tests with HTTP/2 on either or both sides
               postgres18      System tests on PostgreSQL 18
@@ -133,7 +133,7 @@ install_dependencies() {
     if [ "$tier" = default ]; then return 0; fi
 
     install_missing clang-19 libclang-rt-19-dev nghttp2-client shellcheck python3-uvicorn python3-flask \
-        python3-django-cors-headers
+        python3-django-cors-headers python3-psycopg2
     install_wrk
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm \
         haproxy:haproxy varnishd:varnish go:golang-go
@@ -144,8 +144,10 @@ install_dependencies() {
         install_missing libhttp-parser-dev default-jdk-headless libjetty9-java
         install_missing redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
         install_missing patroni python3-etcd caddy git apache2-bin litmus docker-registry skopeo
-        install_missing python3-fastapi python3-psycopg2 python3-sqlalchemy python3-asyncpg python3-djangorestframework
+        install_missing python3-fastapi python3-sqlalchemy python3-asyncpg python3-djangorestframework
         install_missing mariadb-{server,client}-core nats-server golang-github-{lib-pq,mattn-go-sqlite3}-dev
+        install_missing libspring-{context,expression,jdbc,web-servlet}-java libjackson2-databind-java
+        install_missing lib{hikaricp,mariadb,postgresql-jdbc}-java
         install_missing puma ruby-railties ruby-activerecord ruby-pg
     fi
     install_programs promtool:promtool  # a separate package since Debian 13

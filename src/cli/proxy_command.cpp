@@ -559,7 +559,7 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
         ->delimiter(',')
         ->allow_extra_args(false);
     add(receipts_flag, options->receipts, "PATH",
-        "Path whose handlers have the receipt middleware, so that a request with an unknown outcome is sent again "
+        "Path whose handlers save a receipt with once(), so that a request with an unknown outcome is sent again "
         "(repeatable or comma-separated)")
         ->delimiter(',')
         ->allow_extra_args(false);

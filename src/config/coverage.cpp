@@ -379,7 +379,7 @@ Selection select_route(const Config& config, const http::RouteTable& table, cons
     Selection selection{table.find(head)};
     if (selection.route) selection.bypass = find_bypass(config, table, *selection.route, head, details, needs_form);
     if (selection.route && !selection.bypass) return selection;
-    // The upstream may give such a path to a handler without the middleware, so it must not be sent twice.
+    // The upstream may give such a path to a handler without receipts, so it must not be sent twice.
     const auto general = find_without_receipts(config, table, head);
     if (general && !(selection.route && *selection.route == *general) &&
         !find_bypass(config, table, *general, head, details, needs_form))

@@ -49,14 +49,14 @@ void report_missing_receipt(const proxy::RouteContext& request, core::MissingRec
     if (missing == core::MissingReceipt::success) {
         ++request.metrics().missing_receipts;
         request.warn("missing receipt on route",
-                     "a successful response lacks Idempotency-Receipt: committed, so a retry can execute twice; add "
-                     "the receipt middleware to this endpoint, or disable receipts for it; key_hash " +
+                     "a successful response lacks Idempotency-Receipt: committed, so a retry can execute twice; call "
+                     "once() in this endpoint, or disable receipts for it; key_hash " +
                          request.info.key_hash);
     } else if (missing == core::MissingReceipt::redirect) {
         ++request.metrics().redirects_without_receipt;
         request.warn("redirect without a receipt on route",
                      "this is expected for a redirect to a login page or a corrected path; if the handler sent it, a "
-                     "retry can execute twice, so add the receipt middleware to this endpoint; key_hash " +
+                     "retry can execute twice, so call once() in this endpoint; key_hash " +
                          request.info.key_hash);
     }
 }
@@ -174,7 +174,7 @@ Finished Attempt::classify_and_report(const proxy::RouteContext& request, const 
         if (!fingerprint_.operation) return finished;
         report_missing_receipt(request, core::find_missing_receipt(policy, *response));
         if (core::refuses_retry(policy, *response, token().attempt))
-            report_refused_retry(request, fmt::format("received {} from outside the middleware", response->status));
+            report_refused_retry(request, fmt::format("received {} without a receipt", response->status));
     }
     return finished;
 }

@@ -149,7 +149,7 @@ class Tutorial(WalkthroughCase):
                 self.run_transcript(text)
                 if "#outcome-unknown" in text:
                     self.resolve_in_console()
-        self.assertEqual(postgres.sql("oncegate", "SELECT count(*) FROM oncegate.records"), "4")
+        self.assertEqual(postgres.sql("oncegate", "SELECT count(*) FROM shop.records"), "4")
 
     def run_step(self, command):
         if command.startswith(("export ", "pay()")):
@@ -235,15 +235,26 @@ class Readme(OnPostgres, PageCase):
     def test_the_view_saves_a_receipt(self):
         shutil.copytree(repo_path("deploy/examples/receipts/django"), self.directory, dirs_exist_ok=True)
         view, = self.blocks("python")
-        self.write(f"# readme.py\nfrom app import *\n{view}urlpatterns[:] = [path('payments', create_payment)]\n")
+        self.write(f"# readme.py\nfrom app import *\n{view}urlpatterns[:] = [path('payments', post_payment)]\n")
         self.definitions = "export API_TOKEN=alice DATABASE_URL=sqlite:payments.db\n"
         self.run_shell("python3 app.py init")
         self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 readme"))
         self.start_proxy("--receipts")
         response = self.request("POST", "/payments", keyed("k", [("Authorization", "Bearer alice")]), b'{"amount":5}')
         self.assertEqual(response.status, 201)
-        self.assertEqual(self.run_shell("sqlite3 payments.db 'SELECT amount, status FROM payments, receipts'"),
-                         "5|201\n")
+        self.assertEqual(self.run_shell("sqlite3 payments.db 'SELECT amount, body FROM payments, receipts'"),
+                         "5|1\n")
+
+
+@pytest.mark.ci
+class ReceiptsGuide(WalkthroughCase):
+    def test_one_operation_id_pays_once(self):
+        shutil.copytree(repo_path("deploy/examples/receipts/django"), self.directory, dirs_exist_ok=True)
+        self.definitions = "export API_TOKEN=alice DATABASE_URL=sqlite:payments.db\n"
+        self.run_shell("python3 app.py init")
+        self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 app"))
+        transcript, = (text for language, text in read_blocks("deploy/docs/how-to/receipts.md") if language == "console")
+        self.run_transcript(transcript)
 
 
 @pytest.mark.needs("node")

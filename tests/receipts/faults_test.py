@@ -83,8 +83,8 @@ class StackRuns:
         clients.wait()
         self.assert_exactly_once(deployment, keys, clients.finished)
 
-    def test_control_without_middleware_has_duplicates(self):
-        deployment = self.deploy(gateways=True, middleware=False)
+    def test_control_without_receipts_has_duplicates(self):
+        deployment = self.deploy(gateways=True, receipts=False)
         _, keys = self.run_clients(deployment, [*deployment.crashes(), deployment.overload], 2000, 12)
         result = count_payments(deployment, keys)
         print(result)
@@ -114,6 +114,17 @@ class GoPostgres(StackRuns, FaultCase):
 
 @pytest.mark.full
 class RailsPostgres(StackRuns, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class SpringPostgres(StackRuns, FaultCase):
+    pass
+
+
+@pytest.mark.manual
+@pytest.mark.full
+class SpringMariadb(StackRuns, FaultCase):
     pass
 
 

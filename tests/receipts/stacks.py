@@ -191,6 +191,7 @@ STACKS = {
     "ExpressMariadb": ("express", Mariadb), "ExpressPostgres": ("express", Postgresql),
     "GoSqlite": ("go", Sqlite), "GoPostgres": ("go", Postgresql),
     "RailsPostgres": ("rails", Postgresql),
+    "SpringMariadb": ("spring", Mariadb), "SpringPostgres": ("spring", Postgresql),
 }
 
 
@@ -202,6 +203,27 @@ def build_go(directory, probe):
         **os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode",
         "GOCACHE": os.path.join(tempfile.gettempdir(), "oncegate-go-cache")})
     return f"{directory}/payments"
+
+
+def build_spring(directory, probe):
+    """Compiles the Spring example for Debian's Spring 4.3 and Jetty 9, and returns the command that runs it."""
+    spring = "aop", "beans", "context", "core", "expression", "jdbc", "transaction", "web", "web.servlet"
+    jars = [*(f"spring3-{name}" for name in spring),
+            *(f"jetty9-{name}" for name in ("http", "io", "security", "server", "servlet", "util")),
+            "jackson-annotations", "jackson-core", "jackson-databind", "servlet-api", "aopalliance", "commons-logging",
+            "slf4j-api", "slf4j-simple", "HikariCP", "mariadb-java-client", "postgresql"]
+    class_path = ":".join([directory, *(f"/usr/share/java/{name}.jar" for name in jars)])
+    sources = [source for source in (*EXAMPLES.glob("spring/src/**/*.java"), *PROBES.glob("spring/*.java"))
+               if source.name != "Application.java"]
+    for source in sources:
+        # Spring 4.3 has the older servlet package, and its interfaces have no default methods.
+        pathlib.Path(directory, source.name).write_text(
+            source.read_text().replace("jakarta.servlet", "javax.servlet")
+            .replace("new TransactionSynchronization()", "new TransactionSynchronizationAdapter()"))
+    quick_start = "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xmx256m"
+    subprocess.run(["javac", *(f"-J{flag}" for flag in quick_start), "-parameters", "-proc:none", "-cp", class_path,
+                    "-d", ".", *(source.name for source in sources)], cwd=directory, check=True)
+    return ["java", *quick_start, "-cp", class_path, f"-Dprobe={probe}", "example.JettyApplication"]
 
 
 class Service(Program):
@@ -238,10 +260,13 @@ class Example(Service):
         elif framework == "express":
             self._tool = ["node", folder / "app.js"]
             command = ["node", PROBES / "express_probe.mjs"] if probe else self._tool
+        elif framework == "spring":
+            command = self._tool = build_spring(temporary_directory(resources), probe)
         elif framework == "rails":
             self._tool = ["ruby", folder / "app.rb"]
             rackup = PROBES / "rails_probe.ru" if probe else folder / "config.ru"
-            command, options = ["puma", "--environment=production", rackup], "--bind=tcp://127.0.0.1:$PORT"
+            command = ["puma", "--environment=production", "--threads=8:8", rackup]
+            options = "--bind=tcp://127.0.0.1:$PORT"
         else:
             command = self._tool = [build_go(temporary_directory(resources), probe)]
         environment = {"PYTHONPATH": f"{folder}:{PROBE_MODULES}", **(environment or {})}

@@ -44,10 +44,10 @@ class Deployment(HttpEndpoint):
     """An example behind one proxy with a SQLite store.
 
     With `gateways`, requests pass through nginx, one of two proxies with a PostgreSQL store, and a second nginx.
-    If `middleware` is false, the second nginx removes the operation ID, so the service saves no receipts.
+    If `receipts` is false, the second nginx removes the operation ID, so the service saves no receipts.
     With `two_instances`, requests alternate between two instances of the example, even if one is frozen."""
 
-    def __init__(self, resources, stack, policy=RECEIPTS, gateways=False, middleware=True, two_instances=False):
+    def __init__(self, resources, stack, policy=RECEIPTS, gateways=False, receipts=True, two_instances=False):
         self._resources = resources
         framework, database = STACKS[stack]
         self.database = database(resources)
@@ -59,7 +59,7 @@ class Deployment(HttpEndpoint):
         directory, ports = temporary_directory(resources), [service.port for service in self.services]
         if gateways:
             self._store = Postgresql(resources)
-            directive = "" if middleware else 'proxy_set_header Idempotency-Operation "";'
+            directive = "" if receipts else 'proxy_set_header Idempotency-Operation "";'
             self._back_gateway = HttpEndpoint()
             servers = "".join(f"server 127.0.0.1:{port} max_fails=0;" for port in ports)
             self._back_gateway.port = self._nginx(BACK_GATEWAY % (servers, directive))

@@ -244,7 +244,7 @@ class System:
             self.wait_for(has_unsaved_charge, "a charge is not saved")
             for server in (*self.services.values(), self.provider):
                 server.stop()
-            db.execute("UPDATE receipts SET created_at = created_at - %s * interval '1 second'", [KEY_SECONDS + 3600])
+            db.execute("UPDATE rides SET created_at = created_at - %s * interval '1 second'", [KEY_SECONDS + 3600])
             self.query_provider("UPDATE charges SET created = created - ?", KEY_SECONDS + 3600)
 
 

@@ -28,7 +28,7 @@ const release_warnings = {
   in_flight: 'A queued request is discarded and will not be delivered.',
 };
 const receipt_warning = 'A release does not delete a receipt. While the receipt exists, an identical retry receives '
-  + 'the saved response, but a retry with other credentials or content executes again.';
+  + 'the saved result, but a retry with other credentials or content executes again.';
 
 function warnings_for(action, record) {
   if (action !== 'release') return [actions[action].warning];

@@ -102,7 +102,7 @@ function show_missing_receipts({ routes }) {
     fill($(selector), counts.length === 0 ? '' : `${title} since startup: ${counts.join(', ')}. ${advice}`);
   };
   show('#missing-receipts', 'missing_receipts', 'Missing receipts',
-    'A retry can execute twice. Check that the receipt middleware handles these endpoints.');
+    'A retry can execute twice. Check that the handlers of these endpoints call once().');
   show('#redirects-without-receipt', 'redirects_without_receipt', 'Redirects without a receipt',
     'This is expected for a login page or a corrected path. If a handler sent them, a retry can execute twice.');
 }

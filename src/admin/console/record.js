@@ -17,7 +17,7 @@ const advice = {
   not_replayable: 'The request was executed, but its response was not stored.',
   tombstone: 'The key has expired. Only a marker of its earlier use remains.',
 };
-const receipt_advice = 'This request uses receipts, so a retry resolves it: the upstream returns the saved response or '
+const receipt_advice = 'This request uses receipts, so a retry resolves it: the upstream returns the saved result or '
   + 'executes the request once. If no retry arrives, search the receipts for the operation ID. A release does not '
   + 'delete the receipt.';
 

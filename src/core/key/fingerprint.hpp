@@ -17,7 +17,7 @@
 
 namespace oncegate::core {
 
-/// The ID under which an upstream with receipts saves its response. Idempotency-Operation has it in hexadecimal.
+/// The ID under which an upstream with receipts saves its result. Idempotency-Operation has it in hexadecimal.
 using OperationId = std::array<std::uint8_t, 16>;
 
 /// The fingerprint stored in a record. `spec` describes how it was computed, for example

@@ -108,7 +108,7 @@ bool is_uncertain_redirect(const RecordRule& rule, const UpstreamResponse& respo
     return response.redirects_elsewhere && !(rule.upstream_decides && base::trim_ows(response.outcome_field) == "free");
 }
 
-/// An error from outside the middleware, such as a 404 during a deployment, must not replace the receipt of an earlier
+/// An error without a receipt header, such as a 404 during a deployment, must not replace the receipt of an earlier
 /// attempt.
 bool may_hide_receipt(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
     const auto* response = std::get_if<UpstreamResponse>(&outcome);

@@ -52,12 +52,12 @@ struct Failure {
 
 enum class Storability : std::uint8_t { replayable, too_large, no_store };
 
-/// What the upstream's middleware reports in Idempotency-Receipt.
+/// What the upstream reports in Idempotency-Receipt.
 enum class Receipt : std::uint8_t {
-    none,         ///< The request may not have reached the middleware.
-    committed,    ///< This attempt or an earlier one has saved this response together with its effects.
+    none,         ///< The response says nothing about other attempts.
+    committed,    ///< This attempt or an earlier one has saved this result together with its effects.
     rolled_back,  ///< Neither this attempt nor an earlier one has saved a receipt, and this one had no effect.
-    not_saved,    ///< Like `rolled_back`, except that the writes before this 4xx response were committed.
+    not_saved,    ///< Like `rolled_back`, except that the writes of this attempt may have been committed.
 };
 
 Receipt read_receipt(const http::Fields& fields);
@@ -109,14 +109,14 @@ bool stays_in_flight(const Policy& policy);
 enum class MissingReceipt : std::uint8_t {
     none,
     success,   ///< The endpoint saves no receipts, so a retry can execute twice.
-    redirect,  ///< The endpoint saves no receipts, or a login check redirected before the middleware ran.
+    redirect,  ///< The endpoint saves no receipts, or a login check redirected before the handler ran.
 };
 
 /// Returns whether the response to a request with an operation ID should have confirmed a receipt. A response that
 /// shows that this attempt had no effect needs no receipt, even if an earlier attempt may have executed.
 MissingReceipt find_missing_receipt(const Policy& policy, const UpstreamResponse& response);
 
-/// Returns true if a later attempt on a route with receipts got a 4xx from outside the middleware, and the policy would
+/// Returns true if a later attempt on a route with receipts got a 4xx without Idempotency-Receipt, and the policy would
 /// record that status as final. The client is then unlikely to retry, although the outcome is still unknown.
 bool refuses_retry(const Policy& policy, const UpstreamResponse& response, std::uint32_t attempt);
 

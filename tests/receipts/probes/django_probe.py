@@ -1,150 +1,169 @@
-"""Adds the probe endpoints to the Django example. deploy/docs/reference/receipts.md describes them.
+"""Adds the probe endpoint to the Django example. deploy/docs/reference/receipts.md describes it.
 
-PROBE_VIEW selects a function, a class or a class of Django REST framework. PROBE_ATOMIC_REQUESTS enables that setting.
+`/atomic` is the same endpoint with ATOMIC_REQUESTS. PROBE_REST_FRAMEWORK adds a ModelViewSet with the mixin.
 """
 
 import contextlib
+import decimal
 import json
+import logging
 import os
-import pathlib
-import types
+import threading
+import time
 
-from django.apps import apps
 from django.conf import settings
-from django.contrib.auth.decorators import login_required
 from django.core.wsgi import get_wsgi_application
 from django.db import DatabaseError, connection, transaction
-from django.http import Http404, HttpResponse, HttpResponseRedirect, StreamingHttpResponse
-from django.template import Engine
-from django.template.backends.django import Template
-from django.template.response import SimpleTemplateResponse
-from django.urls import path, reverse_lazy
-from django.utils.decorators import method_decorator
+from django.http import JsonResponse, StreamingHttpResponse
+from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
-from django.views import View
 
-from app import IDLE_SECONDS, Payment, urlpatterns, with_receipt
-from harness.waiting import wait_until
+from app import Payment, post_payment, urlpatterns
+from receipts import OnceMixin, once
 
-VIEW = os.environ.get("PROBE_VIEW", "function")
-receipt = with_receipt(idle_seconds=IDLE_SECONDS)
 settings.SECRET_KEY = "probe"
-settings.INSTALLED_APPS += ["django.contrib.auth", "django.contrib.contenttypes"]
-apps.set_installed_apps(settings.INSTALLED_APPS)
-settings.DATABASES["default"]["ATOMIC_REQUESTS"] = "PROBE_ATOMIC_REQUESTS" in os.environ
-settings.MIDDLEWARE.insert(0, "django_probe.ProbeMiddleware")
+settings.DATABASES["default"]["ATOMIC_REQUESTS"] = True
+settings.MIDDLEWARE.append("django_probe.ErrorMiddleware")
+transaction.non_atomic_requests(post_payment)
+mutex = threading.Lock()
 
 
-class ProbeMiddleware(MiddlewareMixin):
-    def process_request(self, request):
-        request.user = types.SimpleNamespace(is_authenticated=request.headers.get("Probe-Login") != "expired")
-
-    def process_exception(self, request, exception):
-        return HttpResponseRedirect("/error") if str(exception) == "redirect" else None
+class Refusal(Exception):
+    """Has the status of the response as its argument."""
 
 
-def run_hook(plan):
-    with open(plan["hook"], "a") as file:
-        print(plan["body"], file=file)
-    if plan["hook_fails"]:
-        raise RuntimeError("the hook failed")
+class ErrorMiddleware(MiddlewareMixin):
+    def process_exception(self, request, error):
+        logging.error("%r", error)
+        status = error.args[0] if isinstance(error, Refusal) else getattr(request, "error_status", 500)
+        return JsonResponse({"value": "error"}, status=status)
 
 
-def mark_for_rollback(cause):
-    with contextlib.suppress(DatabaseError, LookupError):
-        if cause == "orm-error":
-            Payment.objects.create(reference=None, amount=1)
-        elif cause == "no-savepoint":
-            with transaction.atomic(savepoint=False):
-                raise LookupError
-        elif cause == "set-rollback":
+def query(text):
+    with connection.cursor() as cursor:
+        cursor.execute(text)
+        row = cursor.description and cursor.fetchone()
+    return str(row[0]) if row else None
+
+
+def perform(request, action):
+    def inner():
+        return perform_all(request, action["actions"])
+
+    match action["do"]:
+        case "sql":
+            query(action["text"])
+        case "query":
+            return query(action["text"])
+        case "require":
+            if query(action["text"]) is None:
+                raise Refusal(402)
+        case "value":
+            return action["value"]
+        case "throw":
+            raise Refusal(action["status"])
+        case "sleep":
+            time.sleep(action["milliseconds"] / 1000)
+        case "gate":
+            with open(f"{action['file']}.reached", "a") as file:
+                file.write(".")
+            while not os.path.exists(action["file"]):
+                time.sleep(0.01)
+        case "transaction":
+            with transaction.atomic():
+                if action["serializable"] and connection.vendor == "postgresql":
+                    query("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+                return inner()
+        case "rollback":
             transaction.set_rollback(True)
+        case "once":
+            return once(request, inner, step=action["step"])
+        case "catch":
+            with contextlib.suppress(Exception):
+                return inner()
+        case "retry":
+            while True:
+                try:
+                    return inner()
+                except DatabaseError as error:
+                    cause = error.__cause__  # psycopg 3 and 2 have different names for the code.
+                    if (getattr(cause, "sqlstate", None) or getattr(cause, "pgcode", None)) not in ("40001", "40P01"):
+                        raise
+        case "mutex":
+            with mutex:
+                return inner()
+        # Only the tests of this stack use the remaining actions.
+        case "decimal":
+            return decimal.Decimal("1.10")
+        case "on-commit":
+            transaction.on_commit(inner)
+        case "failed-save":
+            Payment.objects.create(reference=None, amount=1)
+        case unknown:
+            raise ValueError(f"unknown action {unknown}")
+    return None
 
 
-def deferred_response(plan):
-    if VIEW == "rest":
-        return Response({"reference": plan["reference"] if plan["render"] == "succeeds" else object()}, 201)
-    text = '{"reference": "{{ reference }}"}' if plan["render"] == "succeeds" else '{% url "missing" %}'
-    return SimpleTemplateResponse(Template(Engine().from_string(text), types.SimpleNamespace(engine=Engine())),
-                                  plan, "application/json", 201)
+def perform_all(request, actions):
+    value = None
+    for action in actions:
+        value = perform(request, action)
+    return value
 
 
 def probe(request):
-    if request.method == "GET":
-        return HttpResponse(str(Payment.objects.count()))
     plan = json.loads(request.body)
-    for statement in plan["before"]:
-        with connection.cursor() as cursor:
-            cursor.execute(statement)
-    payment = Payment.objects.create(reference=plan["reference"], amount=1)
-    if plan["inner"]:
-        with transaction.atomic():
-            Payment.objects.create(reference=plan["inner"], amount=1)
-            transaction.set_rollback(True)
-    if plan["hook"]:
-        with transaction.atomic():
-            transaction.on_commit(lambda: run_hook(plan))
-    for statement in plan["sql"]:
-        with contextlib.suppress(DatabaseError), connection.cursor() as cursor:
-            cursor.execute(statement)
-    mark_for_rollback(plan.get("mark"))
-    if plan["gate"]:
-        gate = pathlib.Path(plan["gate"])
-        gate.touch()
-        wait_until(lambda: not gate.exists(), "the test opens the gate", 600)
-    if plan["error"]:
-        raise Http404 if plan["error"] == "not-found" else RuntimeError(plan["error"])
+    request.error_status = plan["error_status"]
+    value = perform_all(request, plan["actions"])
     if plan["stream"]:
-        return StreamingHttpResponse([b"first part", b"second part"])
-    if "render" in plan:
-        return deferred_response(plan)
-    response = HttpResponse(bytes.fromhex(plan["body"]), "application/octet-stream", plan["status"])
-    response["Location"] = f"/payments/{payment.id}"
-    response.set_cookie("first", "a b", max_age=60, httponly=True, samesite="Lax")
-    response.set_cookie("second", "2", path=reverse_lazy("query"))
+        response = StreamingHttpResponse(['{"value":', json.dumps(value), "}"], status=plan["status"])
+    else:
+        response = JsonResponse({"value": value}, status=plan["status"])
+    response["Location"] = "/payments/1"
+    response.set_cookie("first", "1")
     return response
 
 
-def query(request):
-    with connection.cursor() as cursor:
-        cursor.execute(json.loads(request.body)["query"])
-        return HttpResponse(cursor.fetchone()[0])
+@transaction.non_atomic_requests
+def probe_without_transaction(request):
+    return probe(request)
 
 
-class ProbeMethods:
-    @method_decorator(receipt)
-    def post(self, request):
-        return probe(request)
+urlpatterns += [path("probe", probe_without_transaction), path("atomic", probe)]
 
-    get = post
-
-
-if VIEW == "function":
-    view = login_required(receipt(probe))
-elif VIEW == "class":
-    from django.contrib.auth.mixins import LoginRequiredMixin
-
-    view = type("ProbeView", (LoginRequiredMixin, ProbeMethods, View), {}).as_view()
-else:
+if "PROBE_REST_FRAMEWORK" in os.environ:
+    settings.DATABASES["default"]["ATOMIC_REQUESTS"] = os.environ["PROBE_REST_FRAMEWORK"] == "atomic"
+    settings.REST_FRAMEWORK = {"UNAUTHENTICATED_USER": None, "DEFAULT_AUTHENTICATION_CLASSES": []}
+    from rest_framework import decorators, permissions, routers, serializers, validators, viewsets
     from rest_framework.response import Response
-    from rest_framework.views import APIView
 
-    class RestView(ProbeMethods, APIView):
-        authentication_classes = ()
+    class PaymentSerializer(serializers.ModelSerializer):
+        reference = serializers.CharField(validators=[validators.UniqueValidator(Payment.objects.all())])
 
-        def check_permissions(self, request):
-            if request.headers.get("Probe-Login") == "expired":
-                raise RuntimeError("redirect")
+        class Meta:
+            model, fields = Payment, "__all__"
 
-    view = RestView.as_view()
+    class IsLoggedIn(permissions.BasePermission):
+        def has_permission(self, request, view):
+            return "Probe-Logged-Out" not in request.headers
 
+    class Payments(viewsets.ModelViewSet):
+        queryset, serializer_class, permission_classes = Payment.objects.all(), PaymentSerializer, (IsLoggedIn,)
 
-def misplaced(request, place):
-    if place == "as-view":
-        return with_receipt(View.as_view())(request)
-    return method_decorator(with_receipt, "dispatch")(type("Misplaced", (View,), {})).as_view()(request)
+    class PaymentsWithMixin(OnceMixin, Payments):
+        @decorators.action(detail=False, methods=["post"])
+        def probe(self, request):
+            value = perform_all(request, request.data["actions"])
+            return Response({"value": value}, request.data["status"], headers={"Location": "/payments/1"})
 
+    class PaymentsThatValidateFirst(Payments):
+        def perform_create(self, serializer):
+            with transaction.atomic():
+                once(self.request, lambda: serializer.save().id)
 
-urlpatterns += [path("probe", view), path("query", query, name="query"), path("nested", receipt(receipt(probe))),
-                path("misplaced/<place>", misplaced)]
+    router = routers.SimpleRouter(trailing_slash=False)
+    router.register("mixin", PaymentsWithMixin, "mixin")
+    router.register("validate-first", PaymentsThatValidateFirst, "validate-first")
+    urlpatterns += router.urls
+
 application = get_wsgi_application()

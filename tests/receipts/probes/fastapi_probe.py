@@ -1,111 +1,160 @@
-"""Adds the probe endpoints to the FastAPI example. deploy/docs/reference/receipts.md describes them."""
+"""Adds the probe endpoint to the FastAPI example. deploy/docs/reference/receipts.md describes it.
 
-from __future__ import annotations  # The decorator must support annotations that are strings.
+The other endpoints perform the same actions with other sessions and middleware.
+"""
 
 import asyncio
 import contextlib
-import pathlib
+import logging
+import os
 
 import sqlalchemy as sa
-from fastapi import BackgroundTasks, Depends, Header, HTTPException, Security, exceptions
-from fastapi.responses import PlainTextResponse, RedirectResponse, Response, StreamingResponse
-from pydantic import ValidationError
+from fastapi import BackgroundTasks, Depends, FastAPI, Request
+from fastapi.middleware.cors import CORSMiddleware
+from fastapi.responses import JSONResponse, StreamingResponse
+from sqlalchemy.ext.asyncio import AsyncSession
 
-from app import Payment, app, engine
-from receipts import request_session, with_receipt
+from app import Payment, engine, get_session
+from app import app as example
+from receipts import ReceiptMiddleware, once
 
-app.add_exception_handler(LookupError, lambda request, error: RedirectResponse("/error", 302))
-app.add_exception_handler(getattr(exceptions, "ResponseValidationError", ValidationError),
-                          lambda request, error: Response(status_code=400))
-
-
-async def require_login(probe_login: str = Header(""), session=Depends(request_session)):
-    await session.execute(sa.text("SELECT 1"))  # A login check usually reads the user through the session.
-    if probe_login == "expired":
-        raise HTTPException(302, headers={"Location": "/login"})
+mutex = asyncio.Lock()
 
 
-async def pay(session, reference):
-    payment = Payment(reference=reference, amount=1)
-    session.add(payment)
-    await session.commit()  # Many endpoints make this call, which must not end the transaction.
-    return payment
+class Refusal(Exception):
+    """Has the status of the response as its argument."""
 
 
-def run_hook(plan):
-    with open(plan["hook"], "a") as file:
-        print(plan["body"], file=file)
-    if plan["hook_fails"]:
-        raise RuntimeError("the hook failed")
+class Rollback(Exception):
+    """Ends the innermost transaction."""
 
 
-@app.post("/probe", dependencies=[Depends(require_login)])
-@with_receipt
-async def probe(plan: dict, session=Depends(request_session)):
-    if plan.get("rollback_first"):
-        await session.rollback()
-    for statement in plan["before"]:
-        await session.execute(sa.text(statement))
-    payment = await pay(session, plan["reference"])
-    location = f"/payments/{payment.id}"
-    if plan["inner"]:
-        inner = await session.begin_nested()
-        await pay(session, plan["inner"])
-        await inner.rollback()
-    if plan["hook"]:
-        sa.event.listen(session.sync_session, "after_commit", lambda session: run_hook(plan))
-        await session.commit()
-    for statement in plan["sql"]:
-        with contextlib.suppress(sa.exc.DBAPIError):
-            await session.execute(sa.text(statement))
-    if plan["gate"]:
-        gate = pathlib.Path(plan["gate"])
-        gate.touch()
-        while gate.exists():
-            await asyncio.sleep(0.01)
-    if plan["error"]:
-        raise {"not-found": HTTPException(404), "redirect": LookupError(), "unhandled": RuntimeError()}[plan["error"]]
+async def handle_error(request, error):
+    logging.error("%r", error)
+    return JSONResponse({"value": "error"}, error.args[0] if isinstance(error, Refusal) else request.state.error_status)
+
+
+async def perform(request, session, action):
+    """`session` is None outside a transaction."""
+    def inner(session=session):
+        return perform_all(request, session, action["actions"])
+
+    match action["do"]:
+        case "sql" | "query" | "require" | "once" if not session:
+            async with AsyncSession(engine.execution_options(isolation_level="AUTOCOMMIT")) as autocommit:
+                return await perform(request, autocommit, action)
+        case "sql":
+            await session.execute(sa.text(action["text"]))
+        case "query":
+            row = (await session.execute(sa.text(action["text"]))).first()
+            return row and str(row[0])
+        case "require":
+            if await session.scalar(sa.text(action["text"])) is None:
+                raise Refusal(402)
+        case "value":
+            return action["value"]
+        case "throw":
+            raise Refusal(action["status"])
+        case "sleep":
+            await asyncio.sleep(action["milliseconds"] / 1000)
+        case "gate":
+            with open(f"{action['file']}.reached", "a") as file:
+                file.write(".")
+            while not os.path.exists(action["file"]):
+                await asyncio.sleep(0.01)
+        case "transaction" if session:
+            with contextlib.suppress(Rollback):
+                async with session.begin_nested():
+                    return await inner()
+        case "transaction":
+            bind = engine.execution_options(isolation_level="SERIALIZABLE") if action["serializable"] else engine
+            with contextlib.suppress(Rollback):
+                async with AsyncSession(bind) as new, new.begin():
+                    return await inner(new)
+        case "rollback":
+            raise Rollback
+        case "once":
+            return await once(session, request, inner, step=action["step"])
+        case "catch":
+            with contextlib.suppress(Exception, asyncio.CancelledError):
+                return await inner()
+        case "retry":
+            while True:
+                try:
+                    return await inner()
+                except sa.exc.DBAPIError as error:
+                    if getattr(error.orig, "sqlstate", None) not in ("40001", "40P01"):
+                        raise
+        case "mutex":
+            async with mutex:
+                return await inner()
+        # Only the tests of this stack use the remaining actions.
+        case "session":
+            async with AsyncSession(engine) as new:
+                return await inner(new)
+        case "joined-session":
+            async with engine.connect() as connection:
+                await connection.begin()
+                async with AsyncSession(connection) as new:
+                    return await inner(new)
+        case "session-commit":
+            await session.commit()
+        case "session-rollback":
+            await session.rollback()
+        case "add":
+            session.add(Payment(reference=action["reference"], amount=1))
+        case "cancel":
+            raise asyncio.CancelledError
+        case unknown:
+            raise ValueError(f"unknown action {unknown}")
+    return None
+
+
+async def perform_all(request, session, actions):
+    value = None
+    for action in actions:
+        value = await perform(request, session, action)
+    return value
+
+
+async def probe(request: Request, plan: dict, tasks: BackgroundTasks):
+    request.state.error_status = plan["error_status"]
+    tasks.add_task(perform_all, request, None, plan.get("background", []))
+    value = await perform_all(request, getattr(request.state, "session", None), plan["actions"])
+    response = JSONResponse({"value": value}, plan["status"])
     if plan["stream"]:
-        return StreamingResponse(iter([b"first part", b"second part"]))
-    response = Response(bytes.fromhex(plan["body"]), plan["status"], {"Location": location}, "application/octet-stream")
-    response.set_cookie("first", "a b", expires=60, httponly=True)
-    response.set_cookie("second", "2")
+        response = StreamingResponse(iter([response.body[:1], response.body[1:]]), plan["status"])
+    response.headers["Location"] = "/payments/1"
+    response.set_cookie("first", "1")
     return response
 
 
-@app.post("/nested")
-@with_receipt
-async def nested(plan: dict, session=Depends(request_session)):
-    return await probe(plan, session)
+async def commit_in_dependency(request: Request, session=Depends(get_session)):
+    request.state.session = session
+    yield
+    await session.commit()
 
 
-@app.get("/probe")
-@with_receipt
-async def count(session=Depends(request_session)):
-    return await session.scalar(sa.text("SELECT count(*) FROM payments"))
+async def commit_in_middleware(request, call_next):
+    async with AsyncSession(engine) as request.state.session, request.state.session.begin():
+        return await call_next(request)
 
 
-@app.post("/query")
-async def query(plan: dict):
-    async with engine.connect() as connection:
-        return PlainTextResponse(await connection.scalar(sa.text(plan["query"])))
+for error_class in (Refusal, RuntimeError, ValueError, OSError, sa.exc.SQLAlchemyError):
+    example.add_exception_handler(error_class, handle_error)
+example.post("/probe")(probe)
+example.post("/dependency", dependencies=[Depends(commit_in_dependency)])(probe)
+
+layered = FastAPI(exception_handlers={Exception: handle_error})
+layered.middleware("http")(commit_in_middleware)
+layered.add_middleware(ReceiptMiddleware)
+layered.middleware("http")(lambda request, call_next: call_next(request))
+layered.add_middleware(CORSMiddleware, allow_origins=["*"])
+layered.post("/layered")(probe)
+
+bare = FastAPI()
+bare.post("/no-middleware")(probe)
 
 
-# FastAPI 0.92 runs request_session twice here, because the scopes are part of the key of its cache.
-@app.post("/scoped", status_code=201)
-@with_receipt
-async def scoped(plan: dict, session=Depends(request_session), user=Security(require_login, scopes=["payments"])):
-    await pay(session, plan["reference"])
-
-
-@app.post("/invalid-model", response_model=int)
-@with_receipt
-async def invalid_model(plan: dict, session=Depends(request_session)):
-    await pay(session, plan["reference"])
-    return "not a number"
-
-
-@app.post("/background", status_code=201)
-@with_receipt
-async def background(plan: dict, tasks: BackgroundTasks, session=Depends(request_session)):
-    tasks.add_task(pay, session, plan["reference"])
+async def app(scope, receive, send):
+    await {"/layered": layered, "/no-middleware": bare}.get(scope.get("path"), example)(scope, receive, send)

@@ -1,216 +1,117 @@
 # frozen_string_literal: true
 
-# Adds the probe endpoints to the Rails example. deploy/docs/reference/receipts.md describes them.
-# The member `scenario` names a method of Scenarios, which runs after the payment is inserted.
+# Adds the probe endpoint to the Rails example. deploy/docs/reference/receipts.md describes it.
+# `/unhandled` is the same endpoint without `rescue_from`, and `/live` uses ActionController::Live.
+require "logger"
 require "rails"
 require "action_controller/railtie"
 
-# The example is an API. These tests also need the cookies, the session and the flash of a full application.
 ActiveSupport.on_load(:before_initialize) do |application|
   application.config.middleware.use ActionDispatch::Cookies
-  application.config.middleware.use ActionDispatch::Session::CookieStore, key: "session"
-  application.config.middleware.use ActionDispatch::Flash
-  application.config.middleware.use(Struct.new(:app) do
-    def call(env) = catch(:login) { app.call(env) } # Warden, which Devise uses, catches a failed login like this.
-  end)
+  application.config.middleware.delete Receipts::Middleware if ENV["PROBE_WITHOUT_MIDDLEWARE"]
 end
 
 require_relative "../../../deploy/examples/receipts/rails/app"
 
-# A payment that reports its hooks to the block `on_hook`. The amount 13 fails after the insert or update.
-class ObservedPayment < Payment
-  attr_accessor :on_hook
+class PaymentWithCallback < Payment
+  attr_accessor :callback
 
-  after_save { raise ActiveRecord::RecordInvalid, self if amount == 13 }
-  after_create_commit { on_hook.call("created:#{amount}") }
-  after_update_commit(if: :saved_change_to_amount?) { on_hook.call("updated:#{amount}") }
-  after_destroy_commit { on_hook.call("destroyed:#{amount}") }
-  after_rollback { on_hook.call("rolled-back:#{amount}") }
+  after_commit { callback.call }
 end
 
-class Child < ActiveRecord::Base
-  self.table_name = "payments"
-  belongs_to :parent, class_name: "Parent", foreign_key: :amount, touch: true
-end
+# The message is the status of the response.
+class Refusal < StandardError; end
 
-class Parent < ActiveRecord::Base
-end
+class UnhandledController < ApplicationController
+  include ActionController::Cookies
 
-module Scenarios
-  def failed_save
-    raise "the save succeeded" if observed(13, reference: params[:reference]).save
-  end
-
-  # As without a receipt, the second block joins the first, and Rails ignores its rollback.
-  def joined_rollback
-    Payment.transaction do
-      Payment.transaction do
-        Payment.create!(reference: params[:reference], amount: 1)
-        raise ActiveRecord::Rollback
-      end
-    end
-  end
-
-  def several_saves
-    payment = observed(1).tap(&:save!)
-    payment.update!(amount: 2)
-    payment.update!(reference: "renamed")
-    other = ObservedPayment.find(payment.id)
-    other.on_hook = payment.on_hook
-    other.update!(amount: 3)
-    other.destroy!
-    Payment.transaction { observed(4).tap(&:save!).update!(amount: 5) }
-    Payment.transaction do
-      observed(6).save!
-      raise ActiveRecord::Rollback
-    end
-  end
-
-  def one_save = observed(1).save!
-
-  def failing_hook
-    observed(1, on_hook: ->(_) { raise ActiveRecord::RecordNotFound, "the first hook failed" }).save!
-    observed(2).save!
-  end
-
-  # Rails touches the parent just before the commit, which increments its lock_version.
-  def touch_parent
-    parent = Parent.create!
-    Child.create!(reference: "child", parent: parent)
-    Parent.find(parent.id).touch
-  end
-
-  def commit_blocks
-    return head :not_implemented unless ActiveRecord.respond_to?(:after_all_transactions_commit)
-
-    Payment.transaction { |transaction| transaction.after_commit { log("inner") } }
-    ActiveRecord.after_all_transactions_commit { log("all") }
-  end
-
-  def retried_deadlock
-    Payment.transaction { run_sql("DO $$BEGIN RAISE deadlock_detected; END$$") }
-  rescue ActiveRecord::Deadlocked
-    Payment.create!(reference: params[:reference], amount: 1)
-  end
-
-  def retried_disconnect
-    Payment.transaction { run_sql("SELECT pg_terminate_backend(pg_backend_pid())") }
-  rescue ActiveRecord::ActiveRecordError
-    Payment.create!(reference: params[:reference], amount: 1)
-  end
-
-  def cached_read
-    payments = Payment.where(reference: params[:reference])
-    Payment.transaction do
-      payments.create!(amount: 1)
-      payments.count
-      raise ActiveRecord::Rollback
-    end
-    render plain: payments.count
-  end
-
-  def bare_rollback = raise(ActiveRecord::Rollback)
-  def thrown_login = throw(:login, [302, {}, []])
-  def download = send_file(params[:file])
-  def implicit_response = nil
-
-  def flash_and_session
-    session[:paid] = true
-    redirect_to "/paid", notice: "Paid", status: :see_other
-  end
-
-  private
-
-  def observed(amount, **attributes)
-    ObservedPayment.new(reference: "observed", amount: amount, on_hook: method(:log), **attributes)
-  end
-
-  def log(line) = File.write(params[:file], "#{line}\n", mode: "a")
-  def run_sql(statement) = Payment.connection.execute(statement)
-end
-
-class ProbesController < ActionController::Base
-  class Redirect < StandardError; end
-
-  include Receipts
-  include Scenarios
-
-  skip_forgery_protection
-  wrap_parameters false
-  before_action { head :unauthorized unless request.authorization == ApplicationController::AUTHORIZATION }
-  before_action { redirect_to "/login" if request.headers["Probe-Login"] == "expired" }
-  after_action { raise "unhandled" if params[:verify] && !@authorized } # Pundit has such a check.
-  with_receipt only: %i[show create], idle_timeout: ApplicationController::IDLE_TIMEOUT
-  before_action { head params[:halt] if params[:halt] }
-
-  # Applications often map every error to a response. This must not apply to the errors of the concern.
-  rescue_from(StandardError) { |error| error.message == "unhandled" ? raise(error) : head(:bad_request) }
-  rescue_from(ActiveRecord::RecordNotFound) { head :not_found }
-  rescue_from(Redirect) { redirect_to "/error" }
-
-  def show = render(plain: Payment.count)
-  def query = render(plain: Payment.connection.select_value(params[:query]))
-  def unwrapped = create
+  MUTEX = Mutex.new
 
   def create
-    @authorized = true
-    params[:before].each { |statement| run_sql(statement) }
-    payment = Payment.create!(reference: params[:reference], amount: 1)
-    roll_back_inner_transaction if params[:inner].present?
-    observed(1, on_hook: ->(event) { run_hook if event.start_with?("created") }).save! if params[:hook].present?
-    public_send(params[:scenario]) if params[:scenario]
-    params[:sql].each { |statement| suppress(ActiveRecord::StatementInvalid) { run_sql(statement) } }
-    wait_at_gate if params[:gate].present?
-    raise_error if params[:error].present?
-    return self.response_body = ["first part", "second part"].each if params[:stream]
-    return if performed? || params[:scenario] == "implicit_response"
-
-    cookies[:first] = { value: "a b", httponly: true }
-    cookies[:second] = "2"
-    render body: [params[:body]].pack("H*"), content_type: "application/octet-stream", status: params[:status],
-           location: "/payments/#{payment.id}"
+    value = perform_all(plan["actions"])
+    respond(value) unless performed?
   end
 
   private
 
-  def roll_back_inner_transaction
-    Payment.transaction do
-      Payment.create!(reference: params[:inner], amount: 1)
-      raise ActiveRecord::Rollback
+  def plan = @plan ||= JSON.parse(request.raw_post)
+  def query(text) = Payment.connection.exec_query(text).rows.dig(0, 0)&.to_s
+  def perform_all(actions) = actions.map { |action| perform(action) { perform_all(action["actions"]) } }.last
+
+  def respond(value)
+    cookies[:first] = "1"
+    self.status = plan["status"]
+    self.location = "/payments/1"
+    return render json: { value: value } unless plan["stream"]
+
+    self.response_body = ['{"value":', value.to_json, "}"].each
+  end
+
+  def perform(action, &inner)
+    case action["do"]
+    when "sql", "query" then query(action["text"])
+    when "require" then raise Refusal, "402" unless query(action["text"])
+    when "value" then action["value"]
+    when "throw" then raise Refusal, action["status"].to_s
+    when "sleep" then sleep action["milliseconds"] / 1000.0
+    when "gate"
+      File.write("#{action['file']}.reached", ".", mode: "a")
+      sleep 0.01 until File.exist?(action["file"])
+    when "transaction"
+      Payment.transaction(requires_new: true, isolation: (:serializable if action["serializable"]), &inner)
+    when "rollback" then raise ActiveRecord::Rollback
+    when "once" then once(step: action["step"], &inner)
+    when "catch" then suppress(StandardError, &inner)
+    when "retry" then loop { suppress(ActiveRecord::TransactionRollbackError) { return yield } }
+    when "mutex" then MUTEX.synchronize(&inner)
+    # Only the tests of this stack use the remaining actions.
+    when "joined" then Payment.transaction(&inner)
+    when "not-joinable" then Payment.transaction(joinable: false, &inner)
+    when "once-next" then once { next yield }
+    when "once-return" then once { return yield }
+    when "once-break" then once { break yield }
+    when "once-throw" then catch(:halt) { once { throw :halt, yield } }
+    when "transaction-return" then Payment.transaction { return yield }
+    when "respond" then respond("early")
+    when "not-found" then Payment.find(-1)
+    when "cached-count" then Payment.where(reference: action["reference"]).count
+    when "after-commit" then PaymentWithCallback.create!(reference: "callback", amount: 1, callback: inner).id
+    when "reconnect" then Payment.connection.reconnect!.then { nil }
+    when "keys"
+      item, = once { [{ price: { "net" => BigDecimal("1.5") } }] }
+      [item[:price][:net], item["price"]["net"]]
+    else raise ArgumentError, "unknown action #{action['do']}"
     end
-  end
-
-  def run_hook
-    File.write(params[:hook], "#{params[:body]}\n", mode: "a")
-    raise "the hook failed" if params[:hook_fails]
-  end
-
-  def wait_at_gate
-    File.write(params[:gate], "")
-    sleep 0.01 while File.exist?(params[:gate])
-  end
-
-  def raise_error
-    raise({ "not-found" => ActiveRecord::RecordNotFound, "redirect" => Redirect }.fetch(params[:error], "unhandled"))
   end
 end
 
-class LiveProbesController < ProbesController
+class ProbesController < UnhandledController
+  rescue_from StandardError do |error|
+    logger.error(error.inspect)
+    response.headers.clear
+    render json: { value: "error" }, status: error.is_a?(Refusal) ? error.message.to_i : plan["error_status"]
+  end
+end
+
+class LiveController < UnhandledController
   include ActionController::Live
+end
 
-  def create
-    Payment.create!(reference: params[:reference], amount: 1)
-    response.stream.write("first part")
-    response.stream.close
+class LookupFirstController < ApplicationController
+  before_action { @payment = Payment.find(params[:id]) }
+
+  def destroy
+    Payment.transaction { once { @payment.destroy!.id } }
+    head :no_content
   end
 end
 
 Service.routes.draw do
-  resources :payments, only: :create
-  resource :probe, only: %i[show create]
-  post "query", to: "probes#query"
-  post "live", to: "live_probes#create"
-  post "unwrapped", to: "probes#unwrapped"
+  resources :payments, only: %i[create destroy]
+  resources :lookup_first, only: :destroy
+  post "probe", to: "probes#create"
+  post "unhandled", to: "unhandled#create"
+  post "live", to: "live#create"
 end
 
 run Service

@@ -1,7 +1,6 @@
-"""Tests the booking service in deploy/examples/steps: its module, its handler, its route and its crash test."""
+"""Tests the booking service in deploy/examples/steps: its handler, its route and its crash test."""
 
 import contextlib
-import importlib.util
 import json
 import os
 import secrets
@@ -31,70 +30,6 @@ pytestmark = pytest.mark.early
 EXAMPLE = ROOT / "deploy/examples/steps"
 CLIENT_FIELDS = [("Authorization", "Bearer secret"), ("Content-Type", "application/json")]
 
-_specification = importlib.util.spec_from_file_location("steps", EXAMPLE / "steps.py")
-steps = importlib.util.module_from_spec(_specification)
-_specification.loader.exec_module(steps)
-
-
-class Module(unittest.TestCase):
-    def setUp(self):
-        self.url = shared_postgres().new_database()
-        self.db = self.enterContext(psycopg.connect(self.url, autocommit=True))
-        self.db.execute(steps.SCHEMA + "CREATE TABLE effects (number serial PRIMARY KEY)")
-
-    def write(self, status=201):
-        number, = self.db.execute("INSERT INTO effects DEFAULT VALUES RETURNING number").fetchone()
-        return steps.Receipt({"number": number}, status, [("Location", "/1")])
-
-    def counts(self):
-        return self.db.execute("SELECT (SELECT count(*) FROM effects), (SELECT count(*) FROM receipts)").fetchone()
-
-    def test_step_runs_once(self):
-        self.assertIsNone(steps.saved(self.db, "a"))
-        results = [steps.once(self.db, "a", self.write) for _ in range(2)] + [steps.saved(self.db, "a")]
-        self.assertEqual((results, self.counts()), ([({"number": 1}, 201, [("Location", "/1")])] * 3, (1, 1)))
-
-    def test_failed_step_raises_an_exception_and_commits_nothing(self):
-        def ignore_error():
-            with contextlib.suppress(psycopg.Error):
-                self.db.execute("INSERT INTO effects SELECT number FROM effects")
-
-        def raise_rollback():
-            raise psycopg.Rollback
-
-        failures = {ZeroDivisionError: [lambda: 1 / 0], psycopg.errors.InFailedSqlTransaction: [ignore_error],
-                    RuntimeError: [raise_rollback, lambda: self.db.execute("ROLLBACK")]}
-        for error, fail in ((error, fail) for error, functions in failures.items() for fail in functions):
-            with self.subTest(error=error), self.assertRaises(error):
-                steps.once(self.db, "a", lambda: (self.write(), fail())[0])
-        self.assertRaises(ValueError, steps.once, self.db, "a", lambda: self.write(503))
-        self.assertEqual(self.counts(), (0, 0))
-
-    def test_step_is_refused_if_it_could_not_commit_on_its_own(self):
-        with self.db.transaction():
-            self.assertRaises(RuntimeError, steps.once, self.db, "a", self.write)
-        self.db.autocommit = False
-        self.assertRaises(RuntimeError, steps.once, self.db, "a", self.write)
-        self.assertEqual(self.counts(), (0, 0))
-
-    def test_step_keeps_its_lock_timeout_and_no_timeout_outlasts_the_transaction(self):
-        def timeouts():
-            return [self.db.execute(f"SHOW {name}").fetchone()[0]
-                    for name in ("lock_timeout", "idle_in_transaction_session_timeout")]
-
-        self.db.execute("SET lock_timeout = '77s'")
-        self.assertEqual(steps.once(self.db, "a", lambda: steps.Receipt(timeouts())).body, ["77s", "1min"])
-        self.assertEqual(timeouts(), ["77s", "0"])
-
-    def test_only_operations_that_finished_long_ago_are_deleted(self):
-        ages = {"old": 31, "old:ride": 32, "recent": 29, "recent:ride": 40, "unfinished:ride": 40}
-        for name, days in ages.items():
-            self.db.execute("INSERT INTO receipts (id, created_at) VALUES (%s, now() - %s * interval '1 day')",
-                            [name, days])
-        steps.delete_old_receipts(self.db, days=30)
-        self.assertCountEqual([name for name, in self.db.execute("SELECT id FROM receipts")],
-                              ["recent", "recent:ride", "unfinished:ride"])
-
 
 class Gunicorn(HttpEndpoint):
     """Runs a module of the example. Connections wait in the listen queue until it has started."""
@@ -122,7 +57,7 @@ class Gunicorn(HttpEndpoint):
             self._log.close()
 
 
-@pytest.mark.needs(modules=["flask"])
+@pytest.mark.needs(modules=["flask", "psycopg2"])
 class Booking(SystemCase):
     """`service` uses the example's provider. `faulty` is an instance whose provider, `script`, injects failures."""
 
@@ -183,6 +118,8 @@ class Booking(SystemCase):
     def make_older(self, hours):
         self.db.execute("UPDATE receipts SET created_at = created_at - %s * interval '1 hour' "
                         "WHERE starts_with(id, %s)", [hours, self.operation])
+        self.db.execute("UPDATE rides SET created_at = created_at - %s * interval '1 hour' WHERE operation = %s",
+                        [hours, self.operation])
 
     def rides(self):
         return self.db.execute("SELECT id::text, state FROM rides WHERE reference = %s", [self.operation]).fetchall()
@@ -242,6 +179,26 @@ class Booking(SystemCase):
         self.assertEqual(self.db.execute(in_transaction).fetchall(), [])
         victim.kill()
         self.assert_finished(self.attempt(self.service))
+
+    def test_retry_after_the_saved_charge_does_not_call_the_provider(self):
+        with self.blocked_at("outbox", self.service) as first:
+            self.db.execute("SELECT pg_cancel_backend(pid) FROM pg_locks WHERE NOT granted")
+            self.assert_unfinished(first.receive())
+        self.assert_finished(self.attempt(self.faulty))
+
+    def start_variant(self, statement):
+        """Starts an instance that runs `statement` after it has imported `app`, and whose provider is `script`."""
+        with open(f"{self.directory}/variant.py", "w", encoding="utf-8") as file:
+            file.write(f"import app\n{statement}\napplication = app.application\n")
+        return self.start("variant", PYTHONPATH=self.directory, PROVIDER_URL=f"http://127.0.0.1:{self.script.port}")
+
+    def test_step_is_refused_if_it_could_not_commit_on_its_own(self):
+        server, count = self.start_variant("app.book = app.transaction.atomic(app.book)"), self.script.hits()
+        self.assertEqual((self.attempt(server).status, self.rides(), self.script.hits()), (500, [], count))
+
+    def test_step_commits_on_its_own_with_atomic_requests(self):
+        server = self.start_variant("app.connection.settings_dict['ATOMIC_REQUESTS'] = True")
+        self.assert_unfinished(self.attempt(server))
 
     def test_overlapping_attempt_receives_503(self):
         with self.blocked_at("payments", self.service) as first:
@@ -358,6 +315,23 @@ class Booking(SystemCase):
         self.assertRegex(self.command("finish", self.operation).stdout, '^201 .*"booked"')
         self.assert_finished(self.attempt(self.faulty))
 
+    @pytest.mark.full
+    def test_operator_finishes_a_request_without_a_key(self):
+        self.assert_unfinished(self.attempt(self.faulty, CLIENT_FIELDS))
+        line, = (line for line in self.command("unfinished").stdout.splitlines() if line.endswith(self.operation))
+        self.assertRegex(self.command("finish", line.split()[0]).stdout, '^201 .*"booked"')
+        self.assertEqual([(state, len(self.charges(ride))) for ride, state in self.rides()], [("booked", 1)])
+
+    def test_only_operations_that_finished_long_ago_are_deleted(self):
+        old, recent, unfinished = (secrets.token_hex(16) for _ in range(3))
+        ages = {old: 31, f"{old}:ride": 32, recent: 29, f"{recent}:ride": 40, f"{unfinished}:ride": 40}
+        for name, days in ages.items():
+            self.db.execute("INSERT INTO receipts (id, created_at) VALUES (%s, now() - %s * interval '1 day')",
+                            [name, days])
+        self.command("prune").check_returncode()
+        remaining = self.db.execute("SELECT id FROM receipts WHERE id = ANY(%s)", [list(ages)])
+        self.assertCountEqual([name for name, in remaining], [recent, f"{recent}:ride", f"{unfinished}:ride"])
+
     def start_proxy(self, attempts=1000, upstream=None, **timeouts):
         """Starts Oncegate with the example's route in front of `upstream`, by default `faulty`, and returns it."""
         config = yaml.safe_load((EXAMPLE / "oncegate.yaml").read_text())
@@ -409,7 +383,7 @@ class Booking(SystemCase):
 
 
 @pytest.mark.ci
-@pytest.mark.needs(modules=["flask"])
+@pytest.mark.needs(modules=["flask", "psycopg2"])
 class Storm(unittest.TestCase):
     def run_storm(self, operations, faults, *options, status=0):
         """Runs storm.py, and returns a mapping from each name in its output to the number that follows it."""

@@ -8,14 +8,17 @@ from urllib.parse import urlsplit
 import django
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
-from django.db import connection, models
+from django.db import connection, models, transaction
 from django.http import JsonResponse
 from django.urls import path
 from django.utils.crypto import constant_time_compare
 from django.views.decorators.http import require_POST
 
+import receipts
+
 AUTHORIZATION = f"Bearer {os.environ['API_TOKEN']}"
-IDLE_SECONDS = int(os.environ.get("IDLE_TRANSACTION_SECONDS", "60"))
+receipts.TABLE = os.environ.get("RECEIPTS_TABLE", receipts.TABLE)
+receipts.IDLE_SECONDS = int(os.environ.get("IDLE_TRANSACTION_SECONDS", receipts.IDLE_SECONDS))
 url = urlsplit(os.environ["DATABASE_URL"])
 if url.scheme == "sqlite":
     database = {"ENGINE": "django.db.backends.sqlite3", "NAME": url.path, "OPTIONS": {"timeout": 30}}
@@ -26,17 +29,12 @@ else:
 settings.configure(
     ALLOWED_HOSTS=["*"],
     DATABASES={"default": {**database, "CONN_MAX_AGE": 60}},
-    INSTALLED_APPS=["receipts"],
     LOGGING_CONFIG=None,  # Errors go to standard error.
-    MIDDLEWARE=[f"{__name__}.authenticate"],
+    MIDDLEWARE=["receipts.middleware", f"{__name__}.authenticate"],
     ROOT_URLCONF=__name__,
     USE_TZ=True,
 )
 django.setup()
-
-# Models can be imported only after the setup.
-from receipts.decorators import with_receipt  # noqa: E402
-from receipts.models import Receipt, delete_old_receipts  # noqa: E402
 
 
 class Payment(models.Model):
@@ -57,27 +55,32 @@ def authenticate(get_response):
     return middleware
 
 
+def create_payment(reference, amount):
+    payment = Payment.objects.create(reference=reference, amount=amount)
+    return {"id": payment.id}
+
+
 @require_POST
-@with_receipt(idle_seconds=IDLE_SECONDS)
-def create_payment(request):
+def post_payment(request):
     try:
         fields = json.loads(request.body)
         reference, amount = str(fields["reference"]), int(fields["amount"])
     except (KeyError, TypeError, ValueError):
         return JsonResponse({"error": "reference and amount are required"}, status=422)
-    payment = Payment.objects.create(reference=reference, amount=amount)
-    return JsonResponse({"id": payment.id}, status=201)
+    with transaction.atomic():
+        payment = receipts.once(request, lambda: create_payment(reference, amount))
+    return JsonResponse(payment, status=201)
 
 
-urlpatterns = [path("payments", create_payment)]
+urlpatterns = [path("payments", post_payment)]
 application = get_wsgi_application()
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["init"]:
+        receipts.create_table()
         with connection.schema_editor() as editor:
-            editor.create_model(Receipt)
             editor.create_model(Payment)
     elif sys.argv[1:] == ["prune"]:
-        delete_old_receipts(days=30)
+        receipts.delete_old_receipts(days=30)
     else:
         sys.exit("usage: app.py init|prune")

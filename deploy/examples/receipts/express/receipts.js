@@ -1,114 +1,148 @@
-// Receipts for Express 5 with Knex, on MariaDB or PostgreSQL.
-import { ServerResponse } from 'node:http';
+// Receipts for Express 5 with Knex, on PostgreSQL or MariaDB. Copy this file into your service.
 
-// The errors of an insert that has met another attempt: lock timeouts, deadlocks and serialization failures.
-const BUSY = ['55P03', '40P01', '40001', 'ER_LOCK_WAIT_TIMEOUT', 'ER_LOCK_DEADLOCK', 'ER_CHECKREAD'];
-const DUPLICATE = ['23505', 'ER_DUP_ENTRY'];
-const isMariadb = (knex) => knex.client.dialect === 'mysql';
-const drafts = new WeakSet(); // The responses that record() has created.
-
-/**
- * Wraps `async (req, res) => {}`, and commits its writes to `req.trx` together with its response.
- * The handler must respond or throw before it returns. Place the result after the authentication middleware.
- * The database ends the transaction if the handler sends no statement for `idleSeconds`.
- */
-export const withReceipt = (knex, handler, { idleSeconds = 60 } = {}) => async (req, res) => {
-  if (drafts.has(res)) return handler(req, res); // Another wrapped handler has called this one.
-  const id = req.get('Idempotency-Operation');
-  const confirm = (outcome) => id && res.set('Idempotency-Receipt', outcome);
-  let stage = 'insert';
-  let response;
-  try {
-    await transaction(knex, idleSeconds, async (trx) => {
-      if (id) await insertReceipt(trx, id);
-      await trx.raw('SAVEPOINT receipt');
-      stage = 'handler';
-      req.trx = trx;
-      response = await record(handler, req, res).finally(() => { req.res = res; });
-      if (response.status >= 500) throw new Error('the response has a 5xx status');
-      await trx.raw('RELEASE SAVEPOINT receipt'); // This fails if the transaction has failed or ended.
-      stage = 'commit';
-      const receipt = trx('receipts').where({ id });
-      if (id) await (response.status < 400 ? receipt.update(response) : receipt.delete());
-    });
-    confirm(response.status < 400 ? 'committed' : 'not-saved');
-  } catch (error) {
-    if (stage === 'handler' && !(response?.status < 400)) {
-      confirm('rolled-back');
-      if (!response) throw error;
-    } else if (stage === 'insert' && BUSY.includes(error.code)) {
-      return res.status(503).set('Retry-After', '1').type('text').send('another attempt is running');
-    } else {
-      const exists = stage === 'insert' && DUPLICATE.includes(error.code);
-      response = exists && (await knex('receipts').where({ id }).whereNotNull('status').first());
-      // An error handler could map the original error to a 4xx status, although the outcome is unknown.
-      if (!response) throw new Error(`cannot commit the operation: ${error.code ?? error.message}`, { cause: error });
-      confirm('committed');
-    }
-  }
-  const { 'set-cookie': cookies, vary, ...headers } = JSON.parse(response.headers);
-  if (cookies) res.append('Set-Cookie', cookies);
-  if (vary) res.vary(vary);
-  res.writeHead(response.status, headers).end(response.body);
+export const settings = {
+  // Each service needs its own table. With a shared table, one service can return the receipt of another.
+  table: 'receipts',
+  // PostgreSQL ends a transaction with a receipt if it receives no statement for this time, so that a frozen process
+  // cannot block the retries. On MariaDB, set idle_transaction_timeout on the connections of the pool instead.
+  idleSeconds: 60,
 };
 
-// Waits at most one second for an overlapping attempt.
-async function insertReceipt(trx, id) {
-  const insert = 'INSERT INTO receipts (id) VALUES (?)';
-  if (isMariadb(trx)) return trx.raw(`SET STATEMENT innodb_lock_wait_timeout = 1 FOR ${insert}`, [id]);
-  const { rows: [{ lock_timeout: previous }] } = await trx.raw('SHOW lock_timeout');
-  await setLocal(trx, 'lock_timeout', '1s');
-  await trx.raw(insert, [id]);
-  await setLocal(trx, 'lock_timeout', previous);
-}
+const attempts = new WeakMap();
+const isMariadb = (knex) => knex.client.dialect === 'mysql';
 
-const setLocal = (trx, name, value) => trx.raw('SELECT set_config(?, ?, true)', [name, value]);
+/**
+ * Calls `work` and saves its value in the transaction `trx`, or returns the value that an earlier attempt committed.
+ *
+ *   const payment = await knex.transaction((trx) => once(trx, req, () => createPayment(trx, req.body)));
+ *   res.status(201).json(payment);
+ *
+ * All code outside `work` runs again in a retry, so put every write and every check of stored data inside it. The value
+ * always passes through JSON. If `work` throws, nothing is saved. This function never begins or ends a transaction, and
+ * database errors propagate unchanged. A response that starts before the commit is replaced by a 500.
+ *
+ * If an operation has several transactions, give each call except the last a `step` name.
+ */
+export async function once(trx, req, work, { step } = {}) {
+  const operation = req.get('Idempotency-Operation');
+  const id = operation && (step ? `${operation}:${step}` : operation);
+  const attempt = attempts.get(req) ?? watchResponse(req, operation);
+  const confirm = () => { if (!step) attempt.state = 'committed'; };
+  attempt.state = 'unconfirmed';
+  attempt.hasSteps ||= Boolean(step);
+  if (!trx.isTransaction) throw new Error('once() requires a transaction');
+  if (req.res.headersSent) throw new Error('once() must precede the response');
+  if (step && !/^[a-z0-9_-]{1,64}$/.test(step)) throw new Error('a step name must match [a-z0-9_-]{1,64}');
 
-// Runs the handler on a response that has no socket, so that nothing is sent before the commit.
-function record(handler, req, res) {
-  return new Promise((resolve, reject) => {
-    const draft = Object.setPrototypeOf(new ServerResponse(req), req.app.response);
-    const refuse = () => reject(new Error('a receipt cannot hold a streamed response or a late response'));
-    let response;
-    drafts.add(draft);
-    req.res = draft;
-    draft.locals = res.locals;
-    draft.write = draft.writeHead = refuse;
-    draft.end = (chunk, encoding) => {
-      const body = Buffer.from(chunk ?? '', encoding);
-      response ??= { status: draft.statusCode, headers: JSON.stringify(draft.getHeaders()), body };
-      return draft;
-    };
-    Promise.resolve(handler(req, draft)).then(() => (response ? resolve(response) : refuse()), reject);
-  });
-}
-
-// Commits unless `work` throws.
-async function transaction(knex, idleSeconds, work) {
-  const run = async (options) => {
-    let working;
-    const start = async (trx) => {
-      if (!isMariadb(knex)) await setLocal(trx, 'idle_in_transaction_session_timeout', `${idleSeconds}s`);
-      await (working = work(trx));
-    };
-    // Knex does not wait for `work` if the handler ends the transaction itself.
-    await knex.transaction(start, { doNotRejectOnRollback: false, ...options }).finally(() => working);
-  };
-  if (!isMariadb(knex)) return run();
-  // After a deadlock, MariaDB ends the transaction. With autocommit, it would commit each later statement on its own.
-  const connection = await knex.client.acquireConnection();
-  const set = (text, ...values) => knex.raw(`SET ${text}`, values).connection(connection);
-  try {
-    await set('@receipt_idle = @@idle_transaction_timeout, idle_transaction_timeout = ?, autocommit = 0', idleSeconds);
-    await run({ connection });
-  } finally {
-    await set('idle_transaction_timeout = @receipt_idle, autocommit = 1').catch(() => connection.destroy());
-    await knex.client.releaseConnection(connection);
+  if (id && !(await insertReceipt(trx, id))) {
+    // A retry loop does not reach this check, because its rollback has removed the row.
+    if (attempt.usedIds.has(id)) throw new Error(`this request has already used the receipt ${id}`);
+    const query = trx(settings.table).where({ id }).first();
+    if (isMariadb(trx)) query.forShare(); // The row can be newer than the snapshot of the transaction.
+    const { status, body } = await query;
+    if (status !== null || body === null) throw new Error(`once() did not save the receipt ${id}`);
+    const value = JSON.parse(body);
+    attempt.usedIds.add(id);
+    confirm();
+    return value;
   }
+
+  // The release of this savepoint fails if the transaction has failed or ended in the meantime.
+  await trx.raw('SAVEPOINT receipt');
+  const checkTransaction = () => trx.raw('RELEASE SAVEPOINT receipt');
+  let value;
+  try {
+    if (id && step && (await trx(settings.table).where({ id: operation }).first('id'))) {
+      throw new Error(`the operation ${operation} has finished without the step ${step}`);
+    }
+    value = await work();
+  } catch (error) {
+    // The caller may catch the error and commit. If the check fails, this transaction can no longer commit the row.
+    await checkTransaction().then(() => id && trx(settings.table).where({ id }).delete()).catch(() => {});
+    if (!attempt.hasSteps) attempt.state = 'not-saved';
+    throw error;
+  }
+  await checkTransaction();
+  const json = JSON.stringify(value) ?? 'null';
+  // An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
+  if (id) await trx(settings.table).insert({ id, body: Buffer.from(json) }).onConflict('id').merge(['body']);
+  attempt.usedIds.add(id);
+  afterCommit(trx, confirm);
+  return JSON.parse(json);
+}
+
+// Returns false if the receipt exists. Throws after waiting one second for an overlapping attempt.
+async function insertReceipt(trx, id) {
+  if (isMariadb(trx)) {
+    const insert = 'SET STATEMENT innodb_lock_wait_timeout = 1 FOR INSERT INTO ?? (id) VALUES (?)';
+    return trx.raw(insert, [settings.table, id])
+      .then(() => true, (error) => (error.code === 'ER_DUP_ENTRY' ? false : Promise.reject(error)));
+  }
+  // The application keeps an idle timeout that is shorter.
+  const { rows: [{ previous }] } = await trx.raw(`
+    SELECT current_setting('lock_timeout') AS previous,
+      CASE WHEN current_setting(name)::interval NOT BETWEEN '1ms' AND value::interval
+        THEN set_config(name, value, true) END
+    FROM (VALUES ('idle_in_transaction_session_timeout', ?)) AS idle (name, value)`, [`${settings.idleSeconds}s`]);
+  await trx.raw("SET LOCAL lock_timeout = '1s'");
+  const { rowCount } = await trx.raw('INSERT INTO ?? (id) VALUES (?) ON CONFLICT DO NOTHING', [settings.table, id]);
+  await trx.raw("SELECT set_config('lock_timeout', ?, true)", [previous]);
+  return rowCount === 1;
+}
+
+// Calls `callback` when `trx` and all transactions around it have committed.
+function afterCommit(trx, callback) {
+  let open = 0;
+  let isRolledBack = false;
+  for (let level = trx; level; level = level.parentTransaction) {
+    // Knex also resolves the promise after a call of rollback() without an error.
+    const { rollback } = level;
+    level.rollback = (error) => {
+      isRolledBack = true;
+      return rollback(error);
+    };
+    open += 1;
+    level.executionPromise.then(() => { if (--open === 0 && !isRolledBack) callback(); }, () => {});
+  }
+}
+
+// Sets Idempotency-Receipt or replaces the response. This happens when the response starts, after all error handlers.
+function watchResponse(req, operation) {
+  const { res } = req;
+  const attempt = { state: 'unconfirmed', hasSteps: false, usedIds: new Set() };
+  let hasStarted = res.headersSent;
+  let isReplaced = false;
+  const start = (status) => {
+    hasStarted = true;
+    if (status >= 500) return;
+    if (attempt.state === 'unconfirmed') {
+      console.error(`replacing the status ${status} with 500, because the commit of the receipt is not confirmed`);
+      for (const name of res.getHeaderNames()) res.removeHeader(name);
+      res.writeHead(500, 'Internal Server Error', { 'Content-Length': 0 });
+      res.end();
+      // The handler can continue to write. Node.js would throw, because the response has ended.
+      res.setHeader = res.removeHeader = () => res;
+      isReplaced = true;
+    } else if (operation && (attempt.state === 'not-saved' || status < 400 || attempt.hasSteps)) {
+      // A 4xx after a commit has no header. Otherwise, Oncegate would replay even a 429 from another service.
+      res.setHeader('Idempotency-Receipt', attempt.state);
+    }
+  };
+  for (const method of ['writeHead', 'write', 'end']) {
+    const original = res[method];
+    res[method] = (...args) => {
+      if (!hasStarted) start(method === 'writeHead' ? args[0] : res.statusCode);
+      if (!isReplaced) return original.apply(res, args);
+      if (typeof args.at(-1) === 'function') process.nextTick(args.at(-1));
+      return method === 'write' || res;
+    };
+  }
+  attempts.set(req, attempt);
+  return attempt;
 }
 
 /** Creates the table. Call this function from a migration. */
-export const createReceipts = (knex) => knex.schema.createTable('receipts', (table) => {
+export const createReceipts = (knex) => knex.schema.createTable(settings.table, (table) => {
   table.string('id', 128).primary();
   table.smallint('status');
   table.text('headers');
@@ -116,6 +150,11 @@ export const createReceipts = (knex) => knex.schema.createTable('receipts', (tab
   table.timestamp('created_at').notNullable().defaultTo(knex.fn.now()).index();
 });
 
-/** Deletes the receipts that are older than `days`. Their operations can then execute again. */
-export const deleteOldReceipts = (knex, days) =>
-  knex('receipts').where('created_at', '<', new Date(Date.now() - days * 86_400_000)).delete();
+/**
+ * Deletes the receipts of the operations that finished more than `days` ago, which can then execute again.
+ * The steps of an unfinished operation are kept.
+ */
+export const deleteOldReceipts = (knex, days) => knex.raw(`
+  DELETE FROM :table: WHERE created_at < :limit
+    AND substr(id, 1, 32) IN (SELECT id FROM :table: WHERE created_at < :limit)`,
+  { table: settings.table, limit: new Date(Date.now() - days * 86_400_000) });

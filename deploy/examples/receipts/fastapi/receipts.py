@@ -1,183 +1,226 @@
-"""Receipts for FastAPI with SQLAlchemy on PostgreSQL.
+"""Receipts for FastAPI with the AsyncSession of SQLAlchemy 1.4 or 2, on PostgreSQL.
 
-Add ReceiptMiddleware before any other middleware, so that it is the innermost. Decorate an endpoint with
-`with_receipt`. The endpoint and its dependencies obtain their session from `Depends(request_session)`.
+Copy this file into your service. Call `app.add_middleware(ReceiptMiddleware)` after you have added all other middleware
+except CORSMiddleware, so that it sees the final response.
 """
 
+import asyncio
 import contextlib
-import functools
-import inspect
-from contextvars import ContextVar
+import dataclasses
+import json
+import logging
+import re
+import time
+import uuid
 from datetime import datetime, timedelta, timezone
 
 import sqlalchemy as sa
-from fastapi import Response
-from sqlalchemy.dialects.postgresql import insert
-from sqlalchemy.ext.asyncio import AsyncSession
-from sqlalchemy.orm import Session
-from starlette.datastructures import Headers
+from fastapi import Request, Response
 
-receipts = sa.Table(
-    "receipts", sa.MetaData(),
-    sa.Column("id", sa.String(128), primary_key=True),
-    sa.Column("status", sa.SmallInteger),
-    sa.Column("headers", sa.ARRAY(sa.LargeBinary, dimensions=2)),
-    sa.Column("body", sa.LargeBinary),
-    sa.Column("created_at", sa.DateTime(timezone=True), nullable=False, server_default=sa.func.now(), index=True))
+# Each service needs its own table. With a shared table, one service can return the receipt of another.
+TABLE = "receipts"
+# PostgreSQL ends a transaction with a receipt if it receives no statement for this time, so that a frozen process
+# cannot block the retries.
+IDLE_SECONDS = 60
 
-BUSY = ("55P03", "40001", "40P01")  # PostgreSQL's lock timeout, serialization failure and deadlock
-current_attempt = ContextVar("current_attempt")
-
-# PostgreSQL's idle timeout does not run while asyncpg is between preparing and executing a statement. This query ends
-# the transactions that have inserted a receipt and have been in that state for as long as the timeout.
-END_ABANDONED_ATTEMPTS = sa.text("""
-    SELECT pg_terminate_backend(pid) FROM pg_stat_activity JOIN pg_locks USING (pid)
-    WHERE relation = 'receipts'::regclass AND mode = 'RowExclusiveLock' AND datname = current_database()
-      AND usename = current_user AND state = 'active' AND wait_event = 'ClientRead'
-      AND query_start < now() - make_interval(secs => :idle_seconds)""")
+_next_frozen_check = 0
 
 
-async def request_session():
-    """Yields the session of the request. In an endpoint with a receipt, its commit() method only flushes."""
-    attempt = current_attempt.get()
-    with attempt.record_exception():
-        yield attempt.session
+@dataclasses.dataclass
+class Attempt:
+    """The receipts of one request. `state` is None, "unconfirmed", or a value of Idempotency-Receipt."""
+
+    state: str | None = None
+    has_steps: bool = False
+    has_responded: bool = False
+    used_ids: set = dataclasses.field(default_factory=set)
 
 
-def with_receipt(endpoint):
-    """Commits an async endpoint's writes together with its response. Place it below the route's decorator.
+async def once(session, request, work, *, step=None):
+    """Awaits `work()` and saves its value in the session's transaction, or returns what an earlier attempt committed.
 
-    It runs after all dependencies, so a saved response requires authentication even if that uses the session."""
-    @functools.wraps(endpoint)
-    async def wrapper(*args, **kwargs):
-        attempt = current_attempt.get()
-        try:
-            # The transaction has already begun if another endpoint with this decorator has called this one.
-            if not attempt.session.info.get("in_receipt") and (response := await attempt.begin()):
-                return response
-        except Exception as error:
-            # An exception handler could turn the original error into a 4xx, although the outcome is unknown.
-            raise RuntimeError("cannot begin the operation") from error
-        with attempt.record_exception():
-            return await endpoint(*args, **kwargs)
+        payment = await once(session, request, lambda: create_payment(session, fields))
+        await session.commit()
+        return payment
 
-    wrapper.__signature__ = inspect.signature(endpoint, eval_str=True)  # FastAPI would look for types in this module.
-    return wrapper
+    All code outside `work` runs again in a retry, so put every write and every check of stored data inside it. The
+    value always passes through JSON, and types such as Decimal raise TypeError. If `work` raises an exception, nothing
+    is saved. Inside `work`, session.commit() raises RuntimeError. This function flushes the session, but never ends a
+    transaction, and database errors propagate unchanged. A response that starts before the commit is replaced by a 500.
+
+    If an operation has several transactions, give each call except the last a `step` name."""
+    operation = request.headers.get("Idempotency-Operation")
+    receipt_id = operation and (f"{operation}:{step}" if step else operation)
+    if operation and "receipt_attempt" not in request.scope:
+        raise RuntimeError("once() requires ReceiptMiddleware")
+    attempt = request.scope.get("receipt_attempt", Attempt())  # A test can call an endpoint without any middleware.
+    attempt.state = "unconfirmed"
+    attempt.has_steps |= bool(step)
+    if attempt.has_responded:
+        raise RuntimeError("once() must precede the response")
+    if step and not re.fullmatch("[a-z0-9_-]{1,64}", step):
+        raise ValueError("a step name must match [a-z0-9_-]{1,64}")
+    connection, sync_session = await session.connection(), session.sync_session
+    if (await connection.get_raw_connection()).autocommit:
+        raise RuntimeError("once() requires a transaction")
+
+    if receipt_id and not await _insert_receipt(connection, receipt_id):
+        if receipt_id in attempt.used_ids:  # A retry loop does not get here, because its rollback has removed the row.
+            raise RuntimeError(f"this request has already used the receipt {receipt_id}")
+        status, body = await _execute(connection, f"SELECT status, body FROM {TABLE} WHERE id = :id", id=receipt_id)
+        if status is not None or body is None:
+            raise RuntimeError(f"once() did not save the receipt {receipt_id}")
+        value = json.loads(body)
+        attempt.used_ids.add(receipt_id)
+        if not step:
+            attempt.state = "committed"
+        return value
+
+    transaction, has_tried_commit = sync_session.get_nested_transaction() or sync_session.get_transaction(), False
+
+    def refuse_commit(_):
+        nonlocal has_tried_commit
+        if sync_session.get_nested_transaction() in (None, transaction):  # `work` may commit its own savepoints.
+            has_tried_commit = True
+            raise RuntimeError("the function of once() must call session.flush() instead of session.commit()")
+
+    await _execute(connection, "SAVEPOINT receipt")  # The release fails if the transaction has failed or ended.
+    sa.event.listen(sync_session, "before_commit", refuse_commit)
+    try:
+        if receipt_id and step and await _execute(connection, f"SELECT 1 FROM {TABLE} WHERE id = :id", id=operation):
+            raise RuntimeError(f"the operation {operation} has finished without the step {step}")
+        value = await work()
+        await session.flush()
+    except (Exception, asyncio.CancelledError):
+        # The caller may catch the exception and commit. After an error here, this transaction cannot commit the row.
+        if transaction.is_active:  # A failed flush has already rolled back.
+            with contextlib.suppress(sa.exc.SQLAlchemyError):
+                await _execute(connection, "RELEASE SAVEPOINT receipt")
+                if receipt_id:
+                    await _execute(connection, f"DELETE FROM {TABLE} WHERE id = :id", id=receipt_id)
+        if not attempt.has_steps and not has_tried_commit:
+            attempt.state = "not-saved"
+        raise
+    finally:
+        sa.event.remove(sync_session, "before_commit", refuse_commit)
+    await _execute(session, "RELEASE SAVEPOINT receipt")
+    body = json.dumps(value, allow_nan=False).encode()  # FastAPI cannot send NaN, so every retry would fail.
+    if receipt_id:
+        # An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
+        await _execute(connection, f"INSERT INTO {TABLE} (id, body) VALUES (:id, :body) "
+                       "ON CONFLICT (id) DO UPDATE SET body = excluded.body", id=receipt_id, body=body)
+    attempt.used_ids.add(receipt_id)
+    if not step:
+        await session.run_sync(_confirm_after_commit, attempt, bool(operation))
+    return json.loads(body)
 
 
 class ReceiptMiddleware:
-    """Delays the response of an endpoint with a receipt until its transaction has ended.
+    """Sets Idempotency-Receipt, or replaces the response with a 500 if the commit of a receipt is not confirmed."""
 
-    PostgreSQL ends the transaction if the endpoint sends no statement for `idle_seconds`."""
-
-    def __init__(self, app, engine, idle_seconds=60):
-        self.app, self.engine, self.idle_seconds = app, engine, idle_seconds
+    def __init__(self, app):
+        self.app = app
 
     async def __call__(self, scope, receive, send):
-        if scope["type"] == "lifespan":
+        if scope["type"] != "http":
             return await self.app(scope, receive, send)
-        async with AsyncSession(self.engine, sync_session_class=RequestSession, expire_on_commit=False) as session:
-            attempt = Attempt(session, Headers(scope=scope).get("Idempotency-Operation"), self.idle_seconds, send)
-            current_attempt.set(attempt)
-            return await self.app(scope, receive, attempt.send)
+        attempt = scope["receipt_attempt"] = Attempt()
+        has_key, is_replaced = bool(Request(scope).headers.get("Idempotency-Operation")), False
 
+        async def send_checked(message):
+            nonlocal is_replaced
+            if message["type"] == "http.response.start":
+                attempt.has_responded, status = True, message["status"]
+                state = attempt.state if status < 500 else None
+                if state == "unconfirmed":
+                    logging.getLogger(__name__).error(
+                        "replacing the status %d with 500, because the commit of the receipt is not confirmed", status)
+                    is_replaced = True
+                    await Response(status_code=500)(scope, receive, send)
+                # A 4xx after a commit has no header. Otherwise, Oncegate would replay even a 429 from another service.
+                elif state and has_key and (state == "not-saved" or status < 400 or attempt.has_steps):
+                    message["headers"] = [*message.get("headers", ()), (b"idempotency-receipt", state.encode())]
+            if not is_replaced:
+                await send(message)
 
-class RequestSession(Session):
-    """While an endpoint with a receipt runs, only the middleware can commit and cause the `after_commit` event."""
-
-    def commit(self):
-        if self.info.get("in_receipt"):
-            self.flush()
-        else:
-            super().commit()
-
-
-class Attempt:
-    """The transaction of one request."""
-
-    def __init__(self, session, operation, idle_seconds, send):
-        self.session, self.operation, self.idle_seconds, self.send_to_client = session, operation, idle_seconds, send
-        self.head, self.raised = None, False
-
-    @contextlib.contextmanager
-    def record_exception(self):
         try:
-            yield
+            return await self.app(scope, receive, send_checked)
         except Exception:
-            self.raised = True  # An exception handler can turn the exception into a 4xx or a redirect.
+            # A handler for the class Exception runs outside all middleware, and could respond with a 4xx.
+            if attempt.state == "unconfirmed" and not attempt.has_responded:
+                await Response(status_code=500)(scope, receive, send)
             raise
 
-    async def set_local(self, name, value):
-        await self.session.execute(sa.select(sa.func.set_config(name, value, True)))
 
-    async def begin(self):
-        """Begins the transaction. Returns a response if the endpoint must not run."""
-        await self.set_local("idle_in_transaction_session_timeout", f"{self.idle_seconds}s")
-        if self.operation and (response := await self.insert_receipt()):
-            await self.session.rollback()
-            return response
-        await self.session.execute(sa.text("SAVEPOINT receipt"))
-        self.session.info["in_receipt"] = True
-        return None
-
-    async def insert_receipt(self):
-        lock_timeout = await self.session.scalar(sa.text("SELECT current_setting('lock_timeout')"))
-        await self.set_local("lock_timeout", "1s")
-        try:  # The insert waits for an overlapping attempt.
-            inserted = await self.session.execute(insert(receipts).values(id=self.operation).on_conflict_do_nothing())
-        except sa.exc.DBAPIError as error:
-            if getattr(error.orig, "sqlstate", None) not in BUSY:
-                raise
-            await self.session.rollback()
-            await self.session.execute(END_ABANDONED_ATTEMPTS, {"idle_seconds": self.idle_seconds})
-            return Response("another attempt is running", 503, {"Retry-After": "1"}, "text/plain")
-        if inserted.rowcount:
-            return await self.set_local("lock_timeout", lock_timeout)
-        saved = receipts.select().where(receipts.c.id == self.operation, receipts.c.status.is_not(None))
-        receipt = (await self.session.execute(saved)).one()
-        response = Response(receipt.body, receipt.status)
-        response.raw_headers = [*map(tuple, receipt.headers), (b"idempotency-receipt", b"committed")]
-        return response
-
-    async def send(self, message):
-        if not self.session.info.get("in_receipt"):
-            await self.send_to_client(message)
-        elif message["type"] == "http.response.start":
-            self.head = message
-        elif message["type"] == "http.response.body" and not message.get("more_body"):
-            headers = list(self.head["headers"])
-            outcome = await self.finish(self.head["status"], headers, message.get("body", b""))
-            if self.operation:
-                headers.append((b"idempotency-receipt", outcome))
-            await self.send_to_client({**self.head, "headers": headers})
-            await self.send_to_client(message)
-        else:
-            raise RuntimeError("a receipt cannot hold a streamed response")
-
-    async def finish(self, status, headers, body):
-        """Ends the transaction, and returns the value of Idempotency-Receipt."""
-        self.session.info["in_receipt"] = False
-        if self.raised or status >= 500 or not await self.release_savepoint(status):
-            await self.session.rollback()
-            return b"rolled-back"
-        if self.operation:
-            save = receipts.update().values(status=status, headers=headers, body=body)
-            await self.session.execute((save if status < 400 else receipts.delete()).filter_by(id=self.operation))
-        await self.session.commit()
-        return b"committed" if status < 400 else b"not-saved"
-
-    async def release_savepoint(self, status):
-        """Returns false if the transaction has failed or ended. A status below 400 then causes an exception."""
-        try:
-            await self.session.execute(sa.text("RELEASE SAVEPOINT receipt"))
-        except sa.exc.SQLAlchemyError as error:
-            if status < 400:
-                raise RuntimeError("the endpoint returned a success, but its transaction has failed") from error
-            return False
-        return True
+def create_table(connection):
+    """Creates the table unless it exists. In an Alembic migration, write `receipts.create_table(op.get_bind())`."""
+    connection.execute(sa.text(f"""CREATE TABLE IF NOT EXISTS {TABLE} (
+        id varchar(128) PRIMARY KEY, status smallint, headers text, body bytea,
+        created_at timestamp with time zone NOT NULL DEFAULT CURRENT_TIMESTAMP)"""))
+    connection.execute(sa.text(f"CREATE INDEX IF NOT EXISTS ix_{TABLE}_created_at ON {TABLE} (created_at)"))
 
 
 async def delete_old_receipts(connection, days):
-    """Deletes the receipts that are older than `days`. Their operations can then execute again."""
-    limit = datetime.now(timezone.utc) - timedelta(days=days)
-    await connection.execute(receipts.delete().where(receipts.c.created_at < limit))
+    """Deletes the receipts of the operations that finished more than `days` ago, which can then execute again.
+
+    The steps of an unfinished operation are kept. The caller commits."""
+    await _execute(connection, f"DELETE FROM {TABLE} WHERE created_at < :limit "
+                   f"AND substr(id, 1, 32) IN (SELECT id FROM {TABLE} WHERE created_at < :limit)",
+                   limit=datetime.now(timezone.utc) - timedelta(days=days))
+
+
+def _confirm_after_commit(session, attempt, has_key):
+    """Confirms the receipt when the outermost transaction commits. SQLAlchemy also sends both events for savepoints."""
+    transaction, connection, token, is_saved = session.get_transaction(), session.connection(), uuid.uuid4().hex, False
+    # A rollback to a savepoint undoes this setting together with the receipt.
+    connection.execute(sa.text("SELECT set_config('receipts.pending', :token, true)"), {"token": token})
+
+    @sa.event.listens_for(session, "before_commit")
+    def check(_):
+        nonlocal is_saved
+        # After an ignored database error, this query fails, whereas COMMIT would silently roll back.
+        is_saved = (session.get_transaction() is transaction
+                    and connection.scalar(sa.text("SELECT current_setting('receipts.pending')")) == token)
+
+    @sa.event.listens_for(session, "after_commit")
+    def confirm(_):
+        # A session that has joined the transaction of a connection commits nothing. Tests do that, without a key.
+        if is_saved and not (connection.in_transaction() if has_key else session.in_nested_transaction()):
+            attempt.state = "committed"
+
+
+async def _insert_receipt(connection, receipt_id):
+    """Returns false if the receipt exists. The wait for an overlapping attempt fails after a second."""
+    # The application keeps an idle timeout that is shorter.
+    previous, _ = await _execute(connection, """
+        SELECT current_setting('lock_timeout'),
+          CASE WHEN current_setting(name)::interval NOT BETWEEN '1ms' AND value::interval
+            THEN set_config(name, value, true) END
+        FROM (VALUES ('idle_in_transaction_session_timeout', :idle)) AS idle (name, value)""", idle=f"{IDLE_SECONDS}s")
+    await _end_frozen_attempts(connection)
+    await _execute(connection, "SET LOCAL lock_timeout = '1s'")
+    inserted = await _execute(
+        connection, f"INSERT INTO {TABLE} (id) VALUES (:id) ON CONFLICT DO NOTHING RETURNING 1", id=receipt_id)
+    await _execute(connection, "SELECT set_config('lock_timeout', :previous, true)", previous=previous)
+    return bool(inserted)
+
+
+async def _end_frozen_attempts(connection):
+    """Ends the transactions with a receipt that have spent IDLE_SECONDS between preparing and executing a statement.
+
+    With asyncpg, the idle timeout does not run in that state. Reading pg_locks is expensive, so each process does it
+    at most once per second."""
+    global _next_frozen_check
+    if time.monotonic() >= _next_frozen_check:
+        _next_frozen_check = time.monotonic() + 1
+        await _execute(connection, f"""
+            SELECT pg_terminate_backend(pid) FROM pg_stat_activity JOIN pg_locks USING (pid)
+            WHERE relation = to_regclass('{TABLE}') AND mode = 'RowExclusiveLock' AND datname = current_database()
+              AND usename = current_user AND state = 'active' AND wait_event = 'ClientRead'
+              AND query_start < now() - make_interval(secs => :idle)""", idle=IDLE_SECONDS)
+
+
+async def _execute(connection, statement, **values):
+    """Runs a statement, and returns its first row or None."""
+    result = await connection.execute(sa.text(statement), values)
+    return result.first() if result.returns_rows else None

@@ -8,12 +8,15 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
 	_ "github.com/lib/pq"
 	_ "github.com/mattn/go-sqlite3"
 )
+
+var db *sql.DB
 
 func setting(name string) string {
 	value := os.Getenv(name)
@@ -23,25 +26,28 @@ func setting(name string) string {
 	return value
 }
 
-func openDatabase() Receipts {
-	driver, source, connections := "postgres", setting("DATABASE_URL"), 16
-	receipts := Receipts{SQLite: strings.HasPrefix(source, "sqlite:")}
-	if receipts.SQLite {
-		driver, connections = "sqlite3", 2
-		source = strings.TrimPrefix(source, "sqlite:") + "?_journal=WAL&_sync=FULL&_timeout=30000&_fk=on"
+func openDatabase() (err error) {
+	if table := os.Getenv("RECEIPTS_TABLE"); table != "" {
+		ReceiptsTable = table
 	}
-	var err error
 	if seconds := os.Getenv("IDLE_TRANSACTION_SECONDS"); seconds != "" {
-		if receipts.IdleTimeout, err = time.ParseDuration(seconds + "s"); err != nil {
-			log.Fatal(err)
+		if ReceiptsIdleSeconds, err = strconv.Atoi(seconds); err != nil {
+			return err
 		}
 	}
-	if receipts.DB, err = sql.Open(driver, source); err != nil {
-		log.Fatal(err)
+	driver, source, connections := "postgres", setting("DATABASE_URL"), 16
+	if ReceiptsOnSQLite = strings.HasPrefix(source, "sqlite:"); ReceiptsOnSQLite {
+		driver, connections = "sqlite3", 2
+		// Without _txlock, a transaction that reads before it writes fails instead of waiting for the write lock.
+		source = strings.TrimPrefix(source, "sqlite:") +
+			"?_journal=WAL&_sync=FULL&_timeout=30000&_fk=on&_txlock=immediate"
 	}
-	receipts.DB.SetMaxOpenConns(connections)
-	receipts.DB.SetMaxIdleConns(connections)
-	return receipts
+	if db, err = sql.Open(driver, source); err != nil {
+		return err
+	}
+	db.SetMaxOpenConns(connections)
+	db.SetMaxIdleConns(connections)
+	return nil
 }
 
 func authenticate(next http.Handler) http.Handler {
@@ -55,7 +61,25 @@ func authenticate(next http.Handler) http.Handler {
 	})
 }
 
-func createPayment(w http.ResponseWriter, r *http.Request, tx *sql.Tx) {
+func createPayment(r *http.Request, reference string, amount int) (int, error) {
+	// The transaction continues after a disconnect, so that a slow operation can finish before the next retry.
+	tx, err := db.Begin()
+	if err != nil {
+		return 0, err
+	}
+	defer tx.Rollback()
+	id, err := Once(r, tx, func() (id int, err error) {
+		err = tx.QueryRow(`INSERT INTO payments (reference, amount) VALUES ($1, $2) RETURNING id`,
+			reference, amount).Scan(&id)
+		return id, err
+	})
+	if err != nil {
+		return 0, err
+	}
+	return id, Commit(r, tx)
+}
+
+func postPayment(w http.ResponseWriter, r *http.Request) {
 	var payment struct {
 		Reference string
 		Amount    int
@@ -64,9 +88,7 @@ func createPayment(w http.ResponseWriter, r *http.Request, tx *sql.Tx) {
 		http.Error(w, "reference and amount are required", http.StatusUnprocessableEntity)
 		return
 	}
-	var id int
-	err := tx.QueryRow(`INSERT INTO payments (reference, amount) VALUES ($1, $2) RETURNING id`,
-		payment.Reference, payment.Amount).Scan(&id)
+	id, err := createPayment(r, payment.Reference, payment.Amount)
 	if err != nil {
 		log.Print(err)
 		http.Error(w, "internal server error", http.StatusInternalServerError)
@@ -78,21 +100,25 @@ func createPayment(w http.ResponseWriter, r *http.Request, tx *sql.Tx) {
 }
 
 func main() {
-	receipts := openDatabase()
-	var err error
+	err := openDatabase()
+	if err != nil {
+		log.Fatal(err)
+	}
 	switch strings.Join(os.Args[1:], " ") {
 	case "init":
 		serial := "serial"
-		if receipts.SQLite {
+		if ReceiptsOnSQLite {
 			serial = "integer"
 		}
-		_, err = receipts.DB.Exec(ReceiptsSchema +
-			`CREATE TABLE payments (id ` + serial + ` PRIMARY KEY, reference text NOT NULL, amount integer NOT NULL)`)
+		if err = CreateReceipts(db); err == nil {
+			_, err = db.Exec(`CREATE TABLE payments (
+				id ` + serial + ` PRIMARY KEY, reference text NOT NULL, amount integer NOT NULL)`)
+		}
 	case "prune":
-		err = DeleteOldReceipts(receipts.DB, 30*24*time.Hour)
+		err = DeleteOldReceipts(db, 30*24*time.Hour)
 	default:
-		http.Handle("/payments", receipts.Wrap(createPayment))
-		err = http.ListenAndServe("127.0.0.1:"+setting("PORT"), authenticate(http.DefaultServeMux))
+		http.HandleFunc("/payments", postPayment)
+		err = http.ListenAndServe("127.0.0.1:"+setting("PORT"), ReceiptMiddleware(authenticate(http.DefaultServeMux)))
 	}
 	if err != nil {
 		log.Fatal(err)

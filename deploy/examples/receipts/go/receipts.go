@@ -1,218 +1,320 @@
+// Receipts for net/http with database/sql, on PostgreSQL or SQLite. Copy this file into your service.
+
 package main
 
 import (
+	"bufio"
+	"context"
 	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
+	"net"
 	"net/http"
+	"regexp"
+	"sync"
 	"time"
 )
 
-// ReceiptsSchema creates the table on SQLite or PostgreSQL.
-const ReceiptsSchema = `
-CREATE TABLE receipts (
-	id varchar(128) PRIMARY KEY, status smallint, headers text, body bytea, created_at timestamp NOT NULL);
-CREATE INDEX receipts_created_at ON receipts (created_at);`
+var (
+	// Each service needs its own table. With a shared table, one service can return the receipt of another.
+	ReceiptsTable = "receipts"
+	// PostgreSQL ends a transaction with a receipt if it receives no statement for this time, so that a frozen process
+	// cannot block the retries.
+	ReceiptsIdleSeconds = 60
+	// The application must name its database, because a sql.Tx does not reveal its driver.
+	ReceiptsOnSQLite = false
+)
 
-// Receipts holds the settings of Wrap.
-type Receipts struct {
-	DB     *sql.DB
-	SQLite bool // The default is PostgreSQL.
-	// PostgreSQL ends a transaction if its handler sends no statement for this time. The default is one minute.
-	IdleTimeout time.Duration
+var stepName = regexp.MustCompile(`^[a-z0-9_-]{0,64}$`)
+
+// Once calls work and saves its value in tx, or returns the value that an earlier attempt committed.
+//
+//	payment, err := Once(r, tx, func() (Payment, error) { return createPayment(tx, fields) })
+//	if err == nil {
+//		err = Commit(r, tx)
+//	}
+//
+// All code outside work runs again in a retry, so put every write and every check of stored data inside it. The value
+// always passes through JSON, which omits unexported fields. If work returns an error or panics, nothing is saved.
+// Once never begins or ends a transaction, and returns database errors unchanged. A response that starts before Commit
+// has succeeded is replaced by a 500.
+func Once[T any](r *http.Request, tx *sql.Tx, work func() (T, error)) (T, error) {
+	return OnceStep(r, tx, "", work)
 }
 
-// A TxHandler reads and writes only through tx, and does not end it. After a database error, it must write nothing
-// more, because SQLite may have ended the transaction.
-type TxHandler func(w http.ResponseWriter, r *http.Request, tx *sql.Tx)
+// OnceStep is Once with a step name. If an operation has several transactions, call it in each except the last.
+func OnceStep[T any](r *http.Request, tx *sql.Tx, step string, work func() (T, error)) (value T, err error) {
+	operation := r.Header.Get("Idempotency-Operation")
+	id := operation
+	if id != "" && step != "" {
+		id += ":" + step
+	}
+	a, hasMiddleware := attemptOf(r)
+	var hasResponded, isUsed bool
+	a.locked(func() {
+		a.state, a.hasSteps = "unconfirmed", a.hasSteps || step != ""
+		hasResponded, isUsed = a.hasResponded, a.usedIDs[id]
+	})
+	switch {
+	case id != "" && !hasMiddleware: // A test can call a handler without any middleware.
+		return value, errors.New("Once requires ReceiptMiddleware")
+	case tx == nil:
+		return value, errors.New("Once requires a transaction")
+	case hasResponded:
+		return value, errors.New("Once must precede the response")
+	case !stepName.MatchString(step):
+		return value, errors.New("a step name must match [a-z0-9_-]{1,64}")
+	}
 
-// Wrap commits the handler's writes together with its response. Wrap the result in the authentication.
-func (c Receipts) Wrap(handler TxHandler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		id := r.Header.Get("Idempotency-Operation")
-		if id != "" {
-			// This value remains if the handler panics and other middleware responds.
-			w.Header().Set("Idempotency-Receipt", "rolled-back")
+	var body []byte
+	if exists, err := insertReceipt(tx, id); err != nil {
+		return value, err
+	} else if exists && isUsed { // A retry loop does not get here, because its rollback has removed the row.
+		return value, fmt.Errorf("this request has already used the receipt %s", id)
+	} else if exists {
+		var status *int
+		err = tx.QueryRow(`SELECT status, body FROM `+ReceiptsTable+` WHERE id = $1`, id).Scan(&status, &body)
+		if err != nil {
+			return value, err
+		} else if status != nil || body == nil {
+			return value, fmt.Errorf("Once did not save the receipt %s", id)
 		}
-		res, err := c.execute(id, handler, r)
-		w.Header().Del("Idempotency-Receipt")
-		if errors.Is(err, errBusy) {
-			w.Header().Set("Retry-After", "1")
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		} else if err != nil {
-			log.Printf("%s %q: %v", r.Method, r.URL.Path, err)
-			http.Error(w, "internal server error", http.StatusInternalServerError)
-			return
-		}
-		for name, values := range res.header {
-			if name == "Set-Cookie" || name == "Vary" {
-				values = append(w.Header()[name], values...)
+		err = json.Unmarshal(body, &value)
+		a.locked(func() {
+			if a.usedIDs[id] = true; err == nil && step == "" {
+				a.state = "committed"
 			}
-			w.Header()[name] = values
+		})
+		return value, err
+	}
+
+	// The release of this savepoint fails if the transaction has failed or ended in the meantime.
+	if _, err = tx.Exec(`SAVEPOINT receipt`); err != nil {
+		return value, err
+	}
+	hasFailed := true
+	defer func() {
+		// The caller may commit after an error or a panic. If the release fails, tx can no longer commit the row.
+		if hasFailed {
+			if _, err := tx.Exec(`RELEASE SAVEPOINT receipt`); err == nil && id != "" {
+				tx.Exec(`DELETE FROM `+ReceiptsTable+` WHERE id = $1`, id)
+			}
 		}
-		if id != "" {
-			w.Header().Set("Idempotency-Receipt", res.outcome)
+	}()
+	if id != operation {
+		if isFinished, err := hasReceipt(tx, operation); err != nil {
+			return value, err
+		} else if isFinished {
+			return value, fmt.Errorf("the operation %s has finished without the step %s", operation, step)
 		}
-		w.WriteHeader(res.status)
-		w.Write(res.body)
+	}
+	result, err := work()
+	if err != nil {
+		a.locked(func() {
+			if !a.hasSteps {
+				a.state = "not-saved"
+			}
+		})
+		return value, err
+	}
+	hasFailed = false
+	if _, err = tx.Exec(`RELEASE SAVEPOINT receipt`); err == nil {
+		body, err = json.Marshal(&result)
+	}
+	if err == nil {
+		err = json.Unmarshal(body, &value)
+	}
+	if err == nil && id != "" {
+		// An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
+		_, err = tx.Exec(`INSERT INTO `+ReceiptsTable+` (id, body, created_at) VALUES ($1, $2, $3)
+			ON CONFLICT (id) DO UPDATE SET body = excluded.body`, id, body, time.Now().UTC())
+	}
+	if err == nil && step == "" && !ReceiptsOnSQLite {
+		_, err = tx.Exec(`SET LOCAL receipts.pending = 'on'`) // Commit reads this instead of the row, for that reason.
+	}
+	a.locked(func() {
+		if a.usedIDs[id] = true; err == nil && step == "" {
+			a.pending = tx
+		}
+	})
+	return value, err
+}
+
+// Commit commits tx, and confirms the receipt that Once has saved in it, if any. Call it instead of tx.Commit.
+// The transaction has ended when Commit returns, even with an error.
+func Commit(r *http.Request, tx *sql.Tx) (err error) {
+	defer tx.Rollback()
+	a, _ := attemptOf(r)
+	var isSaved bool
+	a.locked(func() { isSaved = a.pending == tx })
+	// A rollback to a savepoint may have removed the receipt.
+	if id := r.Header.Get("Idempotency-Operation"); isSaved && !ReceiptsOnSQLite {
+		err = tx.QueryRow(`SELECT current_setting('receipts.pending') = 'on'`).Scan(&isSaved)
+	} else if isSaved && id != "" {
+		isSaved, err = hasReceipt(tx, id)
+	}
+	if err == nil {
+		err = tx.Commit()
+	}
+	if err == nil && isSaved {
+		a.locked(func() { a.state = "committed" })
+	}
+	return err
+}
+
+func hasReceipt(tx *sql.Tx, id string) (exists bool, err error) {
+	err = tx.QueryRow(`SELECT count(body) > 0 FROM `+ReceiptsTable+` WHERE id = $1`, id).Scan(&exists)
+	return exists, err
+}
+
+// insertReceipt does nothing without an ID. On PostgreSQL, the wait for an overlapping attempt fails after a second.
+func insertReceipt(tx *sql.Tx, id string) (exists bool, err error) {
+	if id == "" {
+		return false, nil
+	}
+	var previous string
+	if !ReceiptsOnSQLite {
+		// The application keeps an idle timeout that is shorter.
+		err = tx.QueryRow(`SELECT current_setting('lock_timeout'),
+			CASE WHEN current_setting(name)::interval NOT BETWEEN '1ms' AND value::interval
+				THEN set_config(name, value, true) END
+			FROM (VALUES ('idle_in_transaction_session_timeout', $1)) AS idle (name, value)`,
+			fmt.Sprint(ReceiptsIdleSeconds, "s")).Scan(&previous, new(any))
+		if err == nil {
+			_, err = tx.Exec(`SET LOCAL lock_timeout = '1s'`)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	result, err := tx.Exec(`INSERT INTO `+ReceiptsTable+` (id, created_at) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+		id, time.Now().UTC())
+	if err != nil {
+		return false, err
+	}
+	inserted, err := result.RowsAffected()
+	if err == nil && !ReceiptsOnSQLite {
+		_, err = tx.Exec(`SELECT set_config('lock_timeout', $1, true)`, previous)
+	}
+	return inserted == 0, err
+}
+
+// ReceiptMiddleware sets Idempotency-Receipt, or replaces the response with a 500 if the commit of a receipt is not
+// confirmed. Put it around the router and all other middleware, so that it sees the final response.
+func ReceiptMiddleware(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		a := &receiptAttempt{ResponseWriter: w, usedIDs: map[string]bool{}}
+		a.hasKey = r.Header.Get("Idempotency-Operation") != ""
+		hasReturned := false
+		// Without a response, net/http sends 200, and a recovery from a panic can send any status.
+		defer func() {
+			var isCommitted bool
+			a.locked(func() {
+				if isCommitted = a.state == "committed"; a.state == "not-saved" {
+					a.state = "unconfirmed"
+				}
+			})
+			if hasReturned || !isCommitted {
+				a.start(http.StatusOK)
+			}
+		}()
+		next.ServeHTTP(a, r.WithContext(context.WithValue(r.Context(), receiptKey{}, a)))
+		hasReturned = true
 	})
 }
 
-var (
-	errBusy   = errors.New("another attempt is running")
-	errExists = errors.New("the receipt exists")
-)
+type receiptKey struct{}
 
-func (c Receipts) execute(id string, handler TxHandler, r *http.Request) (*response, error) {
-	// The transaction continues after a disconnect, so that a slow operation can finish before the next retry.
-	tx, err := c.DB.Begin()
-	if err != nil {
-		return nil, err
-	}
-	defer tx.Rollback()
+// A receiptAttempt has the receipts and the response of one request.
+type receiptAttempt struct {
+	http.ResponseWriter
+	mutex   sync.Mutex // http.TimeoutHandler responds while the handler is running.
+	state   string     // "", "unconfirmed", or a value of Idempotency-Receipt
+	pending *sql.Tx    // the transaction whose commit confirms the receipt
+	usedIDs map[string]bool
 
-	if c.SQLite {
-		err = beginOnSQLite(tx, id, r.Method)
-	} else {
-		err = beginOnPostgres(tx, id, c.IdleTimeout)
+	hasKey, hasSteps, hasResponded, isReplaced bool
+}
+
+func attemptOf(r *http.Request) (a *receiptAttempt, hasMiddleware bool) {
+	if a, ok := r.Context().Value(receiptKey{}).(*receiptAttempt); ok {
+		return a, true
 	}
-	if errors.Is(err, errExists) {
-		return loadResponse(tx, id)
-	} else if err != nil {
-		return nil, err
-	}
-	if _, err := tx.Exec(`SAVEPOINT receipt`); err != nil {
-		return nil, err
-	}
-	res := &response{header: http.Header{}, outcome: "rolled-back"}
-	handler(res, r, tx)
+	return &receiptAttempt{usedIDs: map[string]bool{}}, false
+}
+
+func (a *receiptAttempt) locked(access func()) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	access()
+}
+
+// start sets the header or replaces the response in its first call. It reports whether the handler's output is sent.
+func (a *receiptAttempt) start(status int) bool {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
 	switch {
-	case res.streamed:
-		return nil, errors.New("a receipt cannot hold a streamed response")
-	case res.status == 0: // A handler often returns without a response when its context is canceled.
-		return nil, errors.New("the handler wrote no response")
-	case res.status >= 500:
-		return res, nil
-	}
-	// This statement fails if the transaction has failed or ended.
-	if _, err := tx.Exec(`RELEASE SAVEPOINT receipt`); err != nil && res.status >= 400 {
-		return res, nil
-	} else if err != nil {
-		return nil, fmt.Errorf("the handler returned a success, but its transaction has failed: %w", err)
-	}
-	if id != "" {
-		if err := finishReceipt(tx, id, res); err != nil {
-			return nil, fmt.Errorf("cannot finish the receipt: %w", err)
+	case a.hasResponded || a.state == "" || status >= 500:
+	case a.state == "unconfirmed":
+		log.Printf("replacing the status %d with 500, because the commit of the receipt is not confirmed", status)
+		for name := range a.Header() {
+			delete(a.Header(), name)
 		}
+		a.Header().Set("Content-Length", "0")
+		a.ResponseWriter.WriteHeader(http.StatusInternalServerError)
+		a.isReplaced = true
+	case a.hasKey && (a.state == "not-saved" || status < 400 || a.hasSteps):
+		// A 4xx after a commit has no header. Otherwise, Oncegate would replay even a 429 from another service.
+		a.Header().Set("Idempotency-Receipt", a.state)
 	}
-	return res, tx.Commit()
+	a.hasResponded = true
+	return !a.isReplaced
 }
 
-func beginOnSQLite(tx *sql.Tx, id, method string) (err error) {
-	if id != "" {
-		err = insertReceipt(tx, id)
-	} else if method != "GET" && method != "HEAD" && method != "OPTIONS" {
-		_, err = tx.Exec(`DELETE FROM receipts WHERE 0`) // This takes the write lock, as the insert does.
+func (a *receiptAttempt) WriteHeader(status int) {
+	if isInterim := status < 200 && status != http.StatusSwitchingProtocols; isInterim || a.start(status) {
+		a.ResponseWriter.WriteHeader(status)
 	}
+}
+
+func (a *receiptAttempt) Write(data []byte) (int, error) {
+	if !a.start(http.StatusOK) {
+		return len(data), nil
+	}
+	return a.ResponseWriter.Write(data)
+}
+
+func (a *receiptAttempt) Flush() {
+	a.start(http.StatusOK)
+	if flusher, ok := a.ResponseWriter.(http.Flusher); ok {
+		flusher.Flush()
+	}
+}
+
+func (a *receiptAttempt) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	if hijacker, ok := a.ResponseWriter.(http.Hijacker); ok && a.start(http.StatusSwitchingProtocols) {
+		return hijacker.Hijack()
+	}
+	return nil, nil, http.ErrNotSupported
+}
+
+// Unwrap lets http.ResponseController set deadlines.
+func (a *receiptAttempt) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+
+// CreateReceipts creates the table unless it exists. Call it from a migration.
+func CreateReceipts(db *sql.DB) error {
+	_, err := db.Exec(fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %[1]s (
+		id varchar(128) PRIMARY KEY, status smallint, headers text, body bytea, created_at timestamp NOT NULL);
+		CREATE INDEX IF NOT EXISTS %[1]s_created_at ON %[1]s (created_at)`, ReceiptsTable))
 	return err
 }
 
-func beginOnPostgres(tx *sql.Tx, id string, idleTimeout time.Duration) error {
-	if idleTimeout == 0 {
-		idleTimeout = time.Minute
-	}
-	var lockTimeout, ignored string
-	err := tx.QueryRow(`SELECT current_setting('lock_timeout'),
-		set_config('idle_in_transaction_session_timeout', $1, true)`,
-		fmt.Sprint(idleTimeout.Milliseconds())).Scan(&lockTimeout, &ignored)
-	if err != nil || id == "" {
-		return err
-	}
-	if _, err := tx.Exec(`SET LOCAL lock_timeout = '1s'`); err != nil {
-		return err
-	}
-	if err := insertReceipt(tx, id); err != nil {
-		return err
-	}
-	_, err = tx.Exec(`SELECT set_config('lock_timeout', $1, true)`, lockTimeout)
-	return err
-}
-
-// insertReceipt waits for an overlapping attempt. Its errors include errExists and errBusy.
-func insertReceipt(tx *sql.Tx, id string) error {
-	err := tx.QueryRow(`INSERT INTO receipts (id, created_at) VALUES ($1, $2) ON CONFLICT DO NOTHING RETURNING id`,
-		id, time.Now().UTC()).Scan(&id)
-	var postgres interface{ SQLState() string }
-	if errors.Is(err, sql.ErrNoRows) {
-		return errExists
-	} else if errors.As(err, &postgres) {
-		switch postgres.SQLState() {
-		case "55P03", "40001", "40P01": // lock timeout, serialization failure, deadlock
-			return errBusy
-		}
-	}
-	return err
-}
-
-// finishReceipt saves the response, or deletes the row if the status is a 4xx.
-func finishReceipt(tx *sql.Tx, id string, res *response) error {
-	if res.status >= 400 {
-		res.outcome = "not-saved"
-		_, err := tx.Exec(`DELETE FROM receipts WHERE id = $1`, id)
-		return err
-	}
-	res.outcome = "committed"
-	headers, err := json.Marshal(res.header)
-	if err != nil {
-		return err
-	}
-	_, err = tx.Exec(`UPDATE receipts SET status = $1, headers = $2, body = $3 WHERE id = $4`,
-		res.status, string(headers), res.body, id)
-	return err
-}
-
-func loadResponse(tx *sql.Tx, id string) (*response, error) {
-	res := response{outcome: "committed"}
-	var headers []byte
-	row := tx.QueryRow(`SELECT status, headers, body FROM receipts WHERE id = $1`, id)
-	if err := row.Scan(&res.status, &headers, &res.body); err != nil {
-		return nil, err
-	}
-	return &res, json.Unmarshal(headers, &res.header)
-}
-
-// DeleteOldReceipts deletes the receipts that are older than age. Their operations can then execute again.
+// DeleteOldReceipts deletes the receipts of the operations that finished more than age ago, which can then execute
+// again. The steps of an unfinished operation are kept.
 func DeleteOldReceipts(db *sql.DB, age time.Duration) error {
-	_, err := db.Exec(`DELETE FROM receipts WHERE created_at < $1`, time.Now().UTC().Add(-age))
+	_, err := db.Exec(`DELETE FROM `+ReceiptsTable+` WHERE created_at < $1
+		AND substr(id, 1, 32) IN (SELECT id FROM `+ReceiptsTable+` WHERE created_at < $1)`, time.Now().UTC().Add(-age))
 	return err
-}
-
-// response is an http.ResponseWriter that sends nothing.
-type response struct {
-	status   int
-	header   http.Header
-	body     []byte
-	streamed bool
-	outcome  string // the value of Idempotency-Receipt
-}
-
-func (r *response) Header() http.Header { return r.header }
-func (r *response) Flush()              { r.streamed = true }
-
-func (r *response) WriteHeader(status int) {
-	if r.status == 0 && status >= 200 {
-		r.status = status
-	}
-}
-
-func (r *response) Write(data []byte) (int, error) {
-	if r.streamed {
-		return 0, http.ErrNotSupported
-	}
-	r.WriteHeader(http.StatusOK)
-	r.body = append(r.body, data...)
-	return len(data), nil
 }

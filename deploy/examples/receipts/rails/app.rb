@@ -21,10 +21,12 @@ class Service < Rails::Application
   config.secret_key_base = SecureRandom.hex(64) # This service signs nothing.
 end
 
-Service.initialize!
-Service.routes.draw { resources :payments, only: :create }
-
 require_relative "receipts"
+Receipts.table = ENV.fetch("RECEIPTS_TABLE", Receipts.table)
+Receipts.idle_seconds = Integer(ENV.fetch("IDLE_TRANSACTION_SECONDS", Receipts.idle_seconds))
+
+Service.initialize!
+Service.routes.draw { resources :payments, only: %i[create destroy] }
 
 class Payment < ActiveRecord::Base
   validates :reference, presence: true
@@ -33,7 +35,6 @@ end
 
 class ApplicationController < ActionController::API
   AUTHORIZATION = "Bearer #{ENV.fetch('API_TOKEN')}"
-  IDLE_TIMEOUT = Float(ENV.fetch("IDLE_TRANSACTION_SECONDS", 60)).seconds
 
   include Receipts
 
@@ -49,15 +50,22 @@ class ApplicationController < ActionController::API
 end
 
 class PaymentsController < ApplicationController
-  with_receipt only: :create, idle_timeout: IDLE_TIMEOUT
-
   def create
-    payment = Payment.new(reference: params[:reference], amount: params[:amount])
-    if payment.save
-      render json: { id: payment.id }, status: :created
-    else
-      render json: { error: "reference and amount are required" }, status: 422
+    reference, amount = params.require(%i[reference amount])
+    payment = Payment.transaction do
+      once { Payment.create!(reference: reference, amount: amount).slice(:id) }
     end
+    render json: payment, status: :created
+  rescue ActionController::ParameterMissing, ActiveRecord::RecordInvalid
+    render json: { error: "reference and amount are required" }, status: 422
+  end
+
+  # The lookup is inside the block. In a `before_action`, it would respond to the retry of a deletion with 404.
+  def destroy
+    Payment.transaction do
+      once { Payment.find(params[:id]).destroy!.id }
+    end
+    head :no_content
   end
 end
 

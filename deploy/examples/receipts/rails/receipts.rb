@@ -1,263 +1,211 @@
 # frozen_string_literal: true
 
-# Executes an action once for each Idempotency-Operation header that Oncegate sends. It requires PostgreSQL.
-# Copy this file to app/controllers/concerns, and see ../README.md.
+# Receipts for Rails, on PostgreSQL. The table and the writes must be in the primary database.
+# Copy this file to config/initializers, and add `include Receipts` to ApplicationController.
 module Receipts
-  extend ActiveSupport::Concern
+  # Each service needs its own table. With a shared table, one service can return the receipt of another.
+  mattr_accessor :table, default: "receipts", instance_accessor: false
+  # PostgreSQL ends a transaction with a receipt if it receives no statement for this time, so that a frozen process
+  # cannot block the retries.
+  mattr_accessor :idle_seconds, default: 60, instance_accessor: false
 
-  # The operation could not be committed, or its outcome is unknown. Rails responds with 500.
   class Error < StandardError; end
 
-  # The response of a committed operation. The response columns are null only while the action runs.
-  class Row < ActiveRecord::Base
-    self.table_name = "receipts"
+  # Runs the block and saves its value in the current transaction, or returns what an earlier attempt committed.
+  #
+  #   payment = Payment.transaction { once { Payment.create!(payment_params).slice(:id) } }
+  #   render json: payment, status: :created
+  #
+  # All code outside the block runs again in a retry, including each `before_action`, so put every write and every check
+  # of stored data inside it. The value always passes through `to_json`, and its hashes accept symbol and string keys.
+  # If the block raises an exception, nothing is saved. The block must not render, or end with `return`, `break` or
+  # `throw`. This method never begins or ends a transaction, and database errors propagate unchanged.
+  #
+  # If an operation has several transactions, give each call except the last a `step` name.
+  private def once(step: nil)
+    attempt = request.env["receipts.attempt"]
+    attempt ||= Attempt.new(request.env) if Rails.env.test? # A controller test runs without any middleware.
+    raise Error, "once() requires Receipts::Middleware, so receipts.rb must be in config/initializers" unless attempt
+
+    ActiveRecord::Base.connection_pool.with_connection do |connection|
+      attempt.once(self, Store.new(connection), step.presence) { yield }
+    end
   end
 
   # Creates the table. Call this method from a migration, as `Receipts.create_table(self)`.
   def self.create_table(migration)
-    migration.create_table :receipts, id: { type: :string, limit: 128 } do |table|
-      table.integer :status, limit: 2
-      table.text :headers
-      table.binary :body
-      table.datetime :created_at, null: false, index: true
+    migration.create_table table, id: { type: :string, limit: 128 } do |columns|
+      columns.integer :status, limit: 2
+      columns.text :headers
+      columns.binary :body
+      columns.datetime :created_at, null: false, index: true
     end
   end
 
-  # Deletes the receipts that are older than `age`, such as `30.days`. Their operations can then execute again.
+  # Deletes the receipts of the operations that finished more than `age` ago, such as `30.days`. These operations can
+  # then execute again. The steps of an unfinished operation are kept.
   def self.prune(age)
-    Row.where(created_at: ...age.ago).delete_all
+    ActiveRecord::Base.connection_pool.with_connection { |connection| Store.new(connection).execute(<<~SQL, age.ago) }
+      DELETE FROM #{table} WHERE created_at < $1
+        AND substr(id, 1, 32) IN (SELECT id FROM #{table} WHERE created_at < $1)
+    SQL
   end
 
-  class_methods do
-    # Commits an action's writes to the primary database together with its response. Declare it after the callbacks
-    # that authenticate, and before those that load records. The options, such as `only`, are those of `around_action`.
-    # PostgreSQL ends a transaction that is idle for `idle_timeout`, so that a frozen process releases its locks.
-    def with_receipt(idle_timeout: 60.seconds, **options)
-      around_action(**options) do |controller, action|
-        @receipt_attempt = Attempt.new(controller, idle_timeout)
-        @receipt_attempt.run(&action)
+  # Sets Idempotency-Receipt, or replaces the response with a 500 if the commit of a receipt is not confirmed.
+  class Middleware
+    def initialize(app)
+      @app = app
+    end
+
+    def call(env)
+      attempt = env["receipts.attempt"] = Attempt.new(env)
+      status, headers, body = response = @app.call(env)
+      state = attempt.state
+      return response if state.nil? || status >= 500
+
+      if state == "unconfirmed"
+        Rails.logger.error("replacing the status #{status} with 500, " \
+                           "because the commit of the receipt is not confirmed")
+        body.close if body.respond_to?(:close) # This returns the database connection to the pool.
+        return [500, { "content-length" => "0" }, []]
       end
-      # Rails halts the chain here if the response is already set, and then skips every `after_action`.
-      before_action {}
+      # A 4xx after a commit has no header. Otherwise, Oncegate would replay even a 429 from another service.
+      return response unless attempt.operation && (state == "not-saved" || status < 400 || attempt.has_steps)
+
+      [status, headers.merge("idempotency-receipt" => state), body]
     end
   end
 
-  private
-
-  def send_action(*)
-    @receipt_attempt&.action_started = true
-    super
-  end
-
-  # A `rescue_from` handler could respond with a 4xx or a redirect, although the operation may have committed.
-  def rescue_with_handler(exception)
-    super unless exception.is_a?(Error)
-  end
-
-  # Applies the receipt protocol to one request.
+  # The receipts of one request. `state` is nil, "unconfirmed", or a value of Idempotency-Receipt.
   class Attempt
-    STREAMED = "a receipt cannot hold a streamed response"
+    attr_reader :operation, :state, :has_steps
 
-    attr_writer :action_started
-
-    delegate :request, :response, to: :@controller
-
-    def initialize(controller, idle_timeout)
-      @controller = controller
-      @idle_milliseconds = (idle_timeout.to_f * 1000).ceil
-      @id = request.headers["Idempotency-Operation"].presence
+    def initialize(env)
+      @operation = env["HTTP_IDEMPOTENCY_OPERATION"].presence
+      @used_ids = []
     end
 
-    def run(&action)
-      raise Error, STREAMED if @controller.is_a?(ActionController::Live)
+    def once(controller, store, step)
+      id = operation && [operation, *step].join(":")
+      @state = "unconfirmed"
+      @has_steps = true if step
+      raise Error, "once() requires a transaction" unless store.in_transaction?
+      raise Error, "once() must precede the response" if controller.performed?
+      raise Error, "a step name must match [a-z0-9_-]{1,64}" if step && !step.match?(/\A[a-z0-9_-]{1,64}\z/)
 
-      Row.connection_pool.with_connection do |connection|
-        @connection = connection.extend(Connection)
-        connection.receipt_transaction { execute(&action) }
-      end
-      confirm(@outcome)
-      # The action does not run now, but this halts the chain. A check such as Pundit's `verify_authorized` would fail.
-      action.call if @skipped && @controller.performed?
-    rescue StandardError => error
-      raise Error, "cannot commit the operation: #{error.message}" unless error.equal?(@action_error)
+      store.connection.clear_query_cache # Another attempt can commit changes to rows that this request has read.
+      if id && !store.insert(id)
+        # A retry loop does not reach this check, because its rollback has removed the row.
+        raise Error, "this request has already used the receipt #{id}" if @used_ids.include?(id)
 
-      confirm("rolled-back")
-      raise
-    end
-
-    private
-
-    # Returns whether to commit.
-    def execute(&action)
-      @connection.execute("SET LOCAL idle_in_transaction_session_timeout = #{@idle_milliseconds}")
-      @connection.create_savepoint("receipt")
-      @skipped = @id && !insert_row
-      return false if @skipped
-
-      call_action(&action)
-      commit = response.status < 500 && release_savepoint
-      if commit
-        finish_row if @id
-        @outcome = rejected? ? "not-saved" : "committed"
+        json = store.read(id) or raise Error, "once() did not save the receipt #{id}"
+        @state = "committed" unless step
       else
-        check_connection
-        @outcome = "rolled-back"
+        json = run_block(store, id) do
+          finished = id && step && store.exists?(operation)
+          raise Error, "the operation #{operation} has finished without the step #{step}" if finished
+
+          yield
+        end.to_json
+        raise Error, "the block of once() must not render, because a retry skips it" if controller.performed?
+
+        store.write(id, json) if id
+        store.after_commit { @state = "committed" } unless step
       end
-      commit
-    end
-
-    def call_action
-      thrown = true
-      yield
-      thrown = false
-      raise Error, STREAMED unless [nil, String, Array].any? { |type| type === @controller.response_body }
-    rescue Exception => error
-      thrown = false
-      raise Error, "the action raised #{error.class} outside a transaction block" if error.is_a?(ActiveRecord::Rollback)
-
-      check_connection
-      raise @action_error = error
-    ensure
-      # Rails commits when `throw` leaves a transaction block, as it does after a failed login with Devise.
-      @connection.rollback_to_savepoint("receipt") if thrown
-    end
-
-    # Raises an error if the connection is lost, because another attempt may then have saved a receipt. Rails 7.2
-    # ignores that error in a rollback. PostgreSQL accepts an empty statement even in a failed transaction.
-    def check_connection
-      @connection.execute(";")
-    end
-
-    # A redirect from a callback that halts the chain, such as a login check, is not the result of the operation.
-    def rejected?
-      response.status >= (@action_started ? 400 : 300)
-    end
-
-    # The release fails if the transaction has failed or ended. PostgreSQL would still accept a COMMIT.
-    def release_savepoint
-      @connection.release_savepoint("receipt")
-      true
-    rescue ActiveRecord::StatementInvalid
-      rejected? ? false : raise
-    end
-
-    # Returns true if the operation is new. Otherwise, it sets the saved response or a 503, and returns false.
-    def insert_row
-      previous = @connection.exec_query("SHOW lock_timeout").rows.dig(0, 0)
-      @connection.execute("SET LOCAL lock_timeout = '1s'")
-      inserted = Row.insert({ id: @id, created_at: Time.current }).any? # This waits for an overlapping attempt.
-      @connection.execute("SET LOCAL lock_timeout = #{@connection.quote(previous)}")
-      load_response unless inserted
-      inserted
-    rescue ActiveRecord::LockWaitTimeout, ActiveRecord::TransactionRollbackError
-      response.set_header("Retry-After", "1")
-      @controller.render(plain: "another attempt is still running", status: :service_unavailable)
-      false
-    end
-
-    def finish_row
-      row = Row.where(id: @id)
-      return row.delete_all if rejected?
-
-      # Rails adds the contents of `cookies` to the headers only after the controller has returned.
-      copy = Rack::Response.new(nil, response.status, response.headers.to_hash.deep_dup)
-      request.cookie_jar.write(copy)
-      row.update_all(status: response.status, headers: copy.headers.to_hash.to_json, body: response.body.b)
-    end
-
-    def load_response
-      row = Row.where.not(status: nil).find(@id)
-      response.status = row.status
-      JSON.parse(row.headers).each { |name, value| response.set_header(name, value) }
-      @controller.response_body = row.body
-      @outcome = "committed"
-    end
-
-    def confirm(outcome)
-      response.set_header("Idempotency-Receipt", outcome) if @id && outcome
-    end
-  end
-
-  # Extends a database connection, so that the action's transactions are savepoints whose hooks wait for the commit.
-  #
-  # Rails has no option for this. By default, an inner `transaction` or `save` joins the outer transaction, so its
-  # rollback undoes nothing. With `joinable: false`, its hooks run before other connections can see its writes.
-  # This module and DeferredHooks therefore override internal methods of Active Record.
-  module Connection
-    # The transactions that have ended without running their `after_commit` hooks, or nil outside a receipt.
-    attr_reader :deferred_transactions
-
-    # Runs the block in a transaction, commits if the block returns true, and then runs the hooks.
-    def receipt_transaction
-      raise Error, "with_receipt cannot run inside another transaction" if current_transaction.joinable?
-
-      deferred = @deferred_transactions = []
-      outer = completed = nil
-      begin
-        transaction do
-          outer = @receipt_outer = current_transaction.extend(DeferredHooks)
-          raise ActiveRecord::Rollback unless yield
-
-          completed = true
-        ensure
-          @receipt_outer = nil
-        end
-      ensure
-        @deferred_transactions = nil
-        # The transaction has no final state if the connection was lost. No hook runs then, as usual in Rails.
-        if outer&.state&.completed?
-          deferred.each { |ended| ended.run_hooks(completed && outer.state.committed?) }
-        end
-      end
-    end
-
-    def transaction(**options)
-      return super unless current_transaction.equal?(@receipt_outer)
-
-      super(**options, requires_new: true) do |*arguments|
-        current_transaction.extend(DeferredHooks)
-        yield(*arguments)
-      end
-    end
-
-    # Rails discards the connection if it does not roll a savepoint back, as after a deadlock in Rails 6.1. An action
-    # that rescued the error would then continue on a new connection, and commit its writes without a receipt.
-    def throw_away!
-      super unless @receipt_outer
-    end
-  end
-
-  # Extends a transaction, so that it runs the hooks of an outermost transaction, but only in `run_hooks`.
-  module DeferredHooks
-    def before_commit_records
-      @run_commit_callbacks = true
-      super
-    end
-
-    # The hooks receive copies of the records, because another `save` changes which hooks apply and what they see.
-    def commit_records
-      return super unless connection.deferred_transactions
-
-      records&.uniq!(&:__id__)
-      records&.map! { |record| record.is_a?(ActiveRecord::Base) ? detach(record) : record }
-      connection.deferred_transactions << self
-    end
-
-    # An error in a hook must not replace the response, because the transaction has already ended.
-    def run_hooks(committed)
-      committed ? commit_records : rollback_records
-    rescue StandardError => error
-      Rails.logger.error("a transaction hook failed: #{error.full_message(highlight: false)}")
-      Rails.error.report(error, handled: true) if Rails.respond_to?(:error)
+      @used_ids << id
+      { value: JSON.parse(json) }.with_indifferent_access[:value]
     end
 
     private
 
-    def detach(record)
-      copy = record.clone
-      copy.instance_exec { @attributes, @mutations_from_database = @attributes.deep_dup, nil }
-      record.committed!(should_run_callbacks: false)
-      copy
+    def run_block(store, id)
+      store.execute("SAVEPOINT receipt") # The release fails if the transaction has failed or ended in the meantime.
+      begin
+        value = yield
+        completed = true
+      rescue Exception => error
+        # The caller may rescue the exception and commit. After an error here, this transaction cannot commit the row.
+        suppress(ActiveRecord::ActiveRecordError) do
+          store.execute("RELEASE SAVEPOINT receipt")
+          store.delete(id) if id
+        end
+        @state = "not-saved" unless has_steps
+        raise
+      ensure
+        # Without this exception, Rails would commit the writes of the block without a value.
+        unless completed || error || Thread.current.status == "aborting"
+          raise Error, "the block of once() must end with a value, next or raise instead of return, break or throw"
+        end
+      end
+      store.execute("RELEASE SAVEPOINT receipt")
+      value
     end
+  end
+
+  # Runs all statements of one call on the same connection, even if Rails replaces that connection after an error.
+  Store = Struct.new(:connection) do
+    delegate :table, :idle_seconds, to: "Receipts"
+
+    # The transaction around a test is not joinable, so a test also detects a missing transaction.
+    def in_transaction? = connection.current_transaction.joinable?
+
+    # Runs a statement without the query cache, and returns its first value or nil.
+    def execute(statement, *values) = connection.exec_query(statement, "Receipts", values).rows.dig(0, 0)
+
+    def exists?(id) = execute("SELECT true FROM #{table} WHERE id = $1", id)
+    def read(id) = execute("SELECT convert_from(body, 'UTF8') FROM #{table} WHERE id = $1 AND status IS NULL", id)
+    def delete(id) = execute("DELETE FROM #{table} WHERE id = $1", id)
+
+    # Returns nil if the receipt exists. Raises an error after waiting one second for an overlapping attempt.
+    def insert(id)
+      # The application keeps an idle timeout that is shorter.
+      previous = execute(<<~SQL, "#{idle_seconds}s")
+        SELECT current_setting('lock_timeout'),
+          CASE WHEN current_setting(name)::interval NOT BETWEEN '1ms' AND value::interval
+            THEN set_config(name, value, true) END
+        FROM (VALUES ('idle_in_transaction_session_timeout', $1)) AS idle (name, value)
+      SQL
+      execute("SET LOCAL lock_timeout = '1s'")
+      inserted = execute("INSERT INTO #{table} (id, created_at) VALUES ($1, CURRENT_TIMESTAMP) " \
+                         "ON CONFLICT DO NOTHING RETURNING true", id)
+      execute("SELECT set_config('lock_timeout', $1, true)", previous)
+      inserted
+    end
+
+    # An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
+    def write(id, json)
+      execute("INSERT INTO #{table} (id, body, created_at) VALUES ($1, convert_to($2, 'UTF8'), CURRENT_TIMESTAMP) " \
+              "ON CONFLICT (id) DO UPDATE SET body = excluded.body", id, json)
+    end
+
+    # Runs the block when the current transaction and all transactions around it have committed.
+    def after_commit
+      transaction_id = execute("SELECT txid_current()")
+      callback = proc { yield if committed?(transaction_id) }
+      if ActiveRecord::Base.respond_to?(:current_transaction)
+        ActiveRecord::Base.current_transaction.after_commit(&callback)
+      else
+        connection.add_transaction_record(CommitListener.new(callback))
+      end
+    end
+
+    # Rails also runs its callbacks if PostgreSQL has turned the COMMIT of a failed transaction into a rollback.
+    def committed?(transaction_id)
+      status = execute("SELECT txid_status($1)", transaction_id)
+      status == "committed" || (status == "in progress" && Rails.env.test?) # A transactional test never commits.
+    rescue ActiveRecord::ActiveRecordError
+      false # An exception would skip the callbacks of the application.
+    end
+  end
+
+  # Before Rails 7.2, only an object with these methods of a record can observe a commit.
+  CommitListener = Struct.new(:callback) do
+    def committed!(should_run_callbacks: true) = should_run_callbacks && callback.call
+    def trigger_transactional_callbacks? = true
+    def before_committed! = nil
+    def rolledback!(**) = nil
   end
 end
+
+# The first middleware receives the final response, with the cookies and after all error handlers.
+Rails.application.config.middleware.unshift Receipts::Middleware

@@ -1,1 +1,0 @@
-"""Receipts for Django. Add this package to INSTALLED_APPS, and create its migration."""

@@ -1,0 +1,35 @@
+package example;
+
+import com.zaxxer.hikari.HikariDataSource;
+import java.net.URI;
+import javax.sql.DataSource;
+import org.springframework.jdbc.core.JdbcTemplate;
+
+class Database {
+    /** Returns a pool for a URL such as postgresql://user:password@host/shop or mysql://user:password@host/shop. */
+    static HikariDataSource connect(String url, int idleSeconds) {
+        var pool = new HikariDataSource();
+        pool.setJdbcUrl("jdbc:" + url.replaceFirst("^mysql:", "mariadb:").replaceFirst("//[^/]*@", "//"));
+        String userInfo = URI.create(url).getUserInfo();
+        if (userInfo != null) {
+            String[] parts = userInfo.split(":", 2);
+            pool.setUsername(parts[0]);
+            if (parts.length == 2) pool.setPassword(parts[1]);
+        }
+        // MariaDB cannot set an idle timeout for a single transaction.
+        if (url.startsWith("mysql:")) pool.setConnectionInitSql("SET idle_transaction_timeout = " + idleSeconds);
+        return pool;
+    }
+
+    static void runCommand(String command, DataSource dataSource, Receipts receipts) {
+        switch (command) {
+            case "init" -> {
+                receipts.createTable();
+                new JdbcTemplate(dataSource).execute("CREATE TABLE payments "
+                        + "(id serial PRIMARY KEY, reference varchar(255) NOT NULL, amount integer NOT NULL)");
+            }
+            case "prune" -> receipts.deleteOldReceipts(30);
+            default -> throw new IllegalArgumentException("the command must be init or prune");
+        }
+    }
+}

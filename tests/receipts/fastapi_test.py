@@ -1,0 +1,100 @@
+"""Runs the conformance cases on the FastAPI example, and tests what is specific to FastAPI and SQLAlchemy."""
+
+import unittest
+
+import pytest
+
+from conformance import OnPostgres
+from examples import FromExample
+from harness.waiting import wait_until
+from probe import ROLLBACK, action, catch, once, sql, throw, transaction, with_and_without_key
+
+pytestmark = [pytest.mark.full, pytest.mark.needs(modules=["fastapi", "uvicorn"])]
+COMMIT, SESSION_ROLLBACK = action("session-commit"), action("session-rollback")
+ADD_INVALID = action("add", reference=None)
+
+
+def session(*actions):
+    """Performs actions in a session that begins its transactions implicitly."""
+    return action("session", *actions)
+
+
+class FastapiPostgres(OnPostgres, FromExample, unittest.TestCase):
+    queries_before_commit = True
+
+    def test_dependency_commits_after_the_response(self):
+        self.assert_replaced(self.attempt(once(self.pay, self.violate_at_commit()), target="/dependency"))
+        wait_until(lambda: not self.database.has_open_transaction(), "the commit fails")
+        self.assert_rows(0, 0)
+        self.assert_replaced(self.attempt(self.pay_once, target="/dependency"))
+        wait_until(self.count_payments, "the dependency commits")
+        self.assert_saved(self.attempt(self.pay_once, target="/dependency"), self.attempt())
+
+    @with_and_without_key
+    def test_commit_inside_the_function_is_refused(self):
+        for call in (once(self.pay, COMMIT), once(transaction(self.pay, COMMIT)), transaction(once(self.pay, COMMIT)),
+                     once(SESSION_ROLLBACK, self.pay, COMMIT), once(self.pay, catch(COMMIT), throw(400))):
+            self.assert_replaced(self.attempt(session(call, COMMIT), error_status=400))
+        self.assertIn("instead of session.commit()", self.service.log_text())
+        self.assert_retry_executes()
+
+    @with_and_without_key
+    def test_function_can_commit_its_own_savepoint(self):
+        self.assert_response(self.attempt(session(once(transaction(self.pay)), COMMIT)), 201, "committed")
+        self.assert_rows(1, 1)
+
+    @with_and_without_key
+    def test_commit_without_the_receipt_confirms_nothing(self):
+        for actions in ([self.pay_once, SESSION_ROLLBACK], [self.pay_once, catch(self.violate_key)],
+                        [sql("SAVEPOINT raw"), self.pay_once, sql("ROLLBACK TO raw")],
+                        [catch(once(SESSION_ROLLBACK, self.pay))]):
+            self.assert_replaced(self.attempt(session(*actions, COMMIT), error_status=400))
+        self.assert_retry_executes()
+
+    @with_and_without_key
+    def test_pending_objects_are_flushed(self):
+        self.assert_response(self.attempt(transaction(once(ADD_INVALID)), error_status=409), 409, "not-saved")
+        self.assert_response(self.attempt(transaction(once(action("add", reference=self.operation)))), 201, "committed")
+        self.assert_rows(1, 1)
+
+    @with_and_without_key
+    def test_session_is_usable_after_the_function_has_failed(self):
+        calls = transaction(once(ADD_INVALID)), once(SESSION_ROLLBACK, throw(409)), once(action("cancel"))
+        for count, call in enumerate(calls, 1):
+            self.assert_response(self.attempt(session(catch(call), self.pay, COMMIT), status=409), 409, "not-saved")
+            self.assert_rows(count, 0)
+
+    @with_and_without_key
+    def test_transaction_of_a_test_suite_works_only_without_a_key(self):
+        response = self.attempt(action("joined-session", self.pay_once, COMMIT))
+        self.assert_response(response, 500 if self.keyed else 201, None)
+        self.assert_rows(0, 0)
+
+    @with_and_without_key
+    def test_middleware_is_required_only_with_a_key(self):
+        self.assert_response(self.attempt(target="/no-middleware"), 500 if self.keyed else 201, None)
+        self.assert_rows(0 if self.keyed else 1, 0)
+
+    def test_other_middleware_and_a_handler_for_all_exceptions(self):
+        """An inner BaseHTTPMiddleware commits. Another one and CORSMiddleware are outside."""
+        options = {"target": "/layered", "fields": [("Origin", "https://shop.example")], "error_status": 400}
+        self.assert_replaced(self.attempt(once(self.pay, self.violate_at_commit()), **options))
+        replaced = self.attempt(transaction(self.pay_once, ROLLBACK), **options)
+        self.assert_replaced(replaced)
+        self.assertEqual(replaced.get("Access-Control-Allow-Origin"), "*")
+        self.assert_saved(self.attempt(self.pay_once, **options), self.attempt(self.pay_once, **options))
+
+    def test_background_task_follows_the_response_and_cannot_call_once(self):
+        gate = self.gate()
+        self.assert_response(self.attempt(background=[gate, transaction(self.pay_once)]), 201, "committed")
+        gate.open()
+        wait_until(lambda: "must precede the response" in self.service.log_text(), "the call fails")
+        self.assert_rows(1, 1)
+
+    def test_table_of_version_1_0(self):
+        self.database.rows("CREATE TABLE old (id varchar(128) PRIMARY KEY, status smallint, headers bytea[][], "
+                           "body bytea, created_at timestamptz NOT NULL DEFAULT now())")
+        service = self.another_instance(RECEIPTS_TABLE="old")
+        for _ in range(2):
+            self.assert_response(self.attempt(service=service), 201, "committed")
+        self.assert_rows(1, 0)
