@@ -128,6 +128,10 @@ class Errors(Probe):
                 self.assert_replaced(self.attempt(transaction(catch(transaction(self.pay_once, end))), status=status))
         self.assert_retry_executes()
 
+    def test_savepoint_that_the_framework_does_not_know_is_rolled_back(self):
+        self.assert_replaced(self.attempt(transaction(sql("SAVEPOINT own"), self.pay_once, sql("ROLLBACK TO own"))))
+        self.assert_retry_executes()
+
     @with_and_without_key
     def test_savepoint_around_the_call_is_not_a_commit(self):
         self.assert_replaced(self.attempt(transaction(transaction(self.pay_once), ROLLBACK)))
@@ -450,6 +454,10 @@ class OnPostgres(WithDeferredConstraints, OnServer):
     def start_service(cls, resources, url, environment):
         cls.database.rows("ALTER DATABASE postgres SET lock_timeout = '100s'")  # `once` must not restore 0.
         return super().start_service(resources, url, environment)
+
+    def test_database_error_that_is_ignored_after_the_call_is_not_confirmed(self):
+        self.assert_replaced(self.attempt(transaction(self.pay_once, catch(self.violate_key)), error_status=400))
+        self.assert_retry_executes()
 
     def test_timeouts_do_not_remain_on_pooled_connections(self):
         for actions in ([transaction(catch(once(throw(402))))], [], []):

@@ -84,10 +84,13 @@ class RestFramework(StartsExample, unittest.TestCase):
             self.assert_response(second, status, "committed")
             self.assertEqual((second.body, second.get("Content-Type")), (first.body, first.get("Content-Type")))
 
-    def test_additional_action_keeps_its_headers_and_decimals(self):
+    def test_listed_action_keeps_its_headers_and_decimals(self):
         first, second = (self.attempt(self.pay, action("decimal"), target="/mixin/probe") for _ in range(2))
         self.assert_saved(first, second)
         self.assertEqual(second.get("Location"), "/payments/1")
+
+    def test_other_action_calls_once_itself(self):
+        self.assert_saved(self.attempt(target="/mixin/custom"), self.attempt(target="/mixin/custom"))
 
     def test_permission_check_precedes_the_saved_response(self):
         self.create()

@@ -151,6 +151,12 @@ if "PROBE_REST_FRAMEWORK" in os.environ:
         queryset, serializer_class, permission_classes = Payment.objects.all(), PaymentSerializer, (IsLoggedIn,)
 
     class PaymentsWithMixin(OnceMixin, Payments):
+        once_actions = (*OnceMixin.once_actions, "probe")
+
+        @decorators.action(detail=False, methods=["post"])
+        def custom(self, request):
+            return self.probe(request)
+
         @decorators.action(detail=False, methods=["post"])
         def probe(self, request):
             value = perform_all(request, request.data["actions"])

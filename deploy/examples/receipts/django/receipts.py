@@ -94,7 +94,13 @@ def once(request, work, *, step=None):
         _execute(f"INSERT INTO {TABLE} (id, body, created_at) VALUES (%s, %s, CURRENT_TIMESTAMP) "
                  "ON CONFLICT (id) DO UPDATE SET body = excluded.body", receipt_id, body)
     attempt.used_ids.add(receipt_id)
-    transaction.on_commit(confirm, DATABASE)
+
+    def confirm_if_saved():
+        # Django also runs this hook if an ignored database error or savepoint_rollback() has undone the receipt.
+        if not receipt_id or _execute(f"SELECT 1 FROM {TABLE} WHERE id = %s AND body = %s", receipt_id, body):
+            confirm()
+
+    transaction.on_commit(confirm_if_saved, DATABASE)
     return json.loads(body)
 
 
@@ -122,7 +128,7 @@ def middleware(get_response):
 
 
 class OnceMixin:
-    """Runs the POST, PUT, PATCH and DELETE handlers of a Django REST framework view inside `once`.
+    """Runs the standard actions of a Django REST framework view that change data inside `once`.
 
         class Payments(OnceMixin, ModelViewSet): ...
 
@@ -130,14 +136,18 @@ class OnceMixin:
     checks and the validation run inside `once`, so they cannot reject the retry of a finished operation. The receipt
     has the status, data and headers of the Response. A returned 4xx commits its writes, but is not saved.
 
-    The mixin begins a transaction around the handler, as ATOMIC_REQUESTS does. A handler that sets an isolation level,
-    retries a transaction, or holds a lock outside the database must call `once` itself, in a view without the mixin."""
+    The mixin begins a transaction around the handler, as ATOMIC_REQUESTS does. That would disable an isolation level,
+    a retry loop or a mutex of the handler, so any other action of a view set must call `once` itself."""
+
+    once_actions = ("create", "update", "partial_update", "destroy")
 
     def initial(self, request, *args, **kwargs):
         super().initial(request, *args, **kwargs)
         method = request.method.lower()
-        if method in ("post", "put", "patch", "delete") and hasattr(self, method):
-            # The framework looks up the handler after this call, so this covers overridden and additional actions.
+        standard = {"post": "create", "put": "update", "patch": "partial_update", "delete": "destroy"}.get(method)
+        action = getattr(self, "action", standard)  # A view such as CreateAPIView has no attribute `action`.
+        if standard and action in self.once_actions and hasattr(self, method):
+            # The framework looks up the handler after this call, so this also covers an overridden action.
             handler = getattr(self, method)
             setattr(self, method, lambda *args, **kwargs: _respond_once(request, lambda: handler(*args, **kwargs)))
 

@@ -90,20 +90,23 @@ async function insertReceipt(trx, id) {
   return rowCount === 1;
 }
 
-// Calls `callback` when `trx` and all transactions around it have committed.
+// Calls `callback` when the current writes of `trx` have committed. Knex also resolves the promise of a transaction after
+// a rollback without an error, and after the COMMIT of a failed transaction, so this function watches the statements.
 function afterCommit(trx, callback) {
-  let open = 0;
-  let isRolledBack = false;
-  for (let level = trx; level; level = level.parentTransaction) {
-    // Knex also resolves the promise after a call of rollback() without an error.
-    const { rollback } = level;
-    level.rollback = (error) => {
-      isRolledBack = true;
-      return rollback(error);
-    };
-    open += 1;
-    level.executionPromise.then(() => { if (--open === 0 && !isRolledBack) callback(); }, () => {});
-  }
+  if (trx.parentTransaction) return afterCommit(trx.parentTransaction, callback);
+  const laterSavepoints = new Set();
+  let isUndone = false;
+  let hasFailed = false;
+  trx.client.on('query', ({ sql }) => {
+    const [, command, name] = /^\s*(savepoint|rollback)\b.*?(\w*)\W*$/s.exec(sql.toLowerCase()) ?? [];
+    if (command === 'savepoint') laterSavepoints.add(name);
+    if (command === 'rollback') [isUndone, hasFailed] = [isUndone || !laterSavepoints.has(name), false];
+  });
+  trx.client.on('query-error', ({ code }) => {
+    hasFailed = !isMariadb(trx);
+    isUndone ||= code === 'ER_LOCK_DEADLOCK' || code === 'ER_CHECKREAD';
+  });
+  trx.executionPromise.then(() => { if (!isUndone && !hasFailed) callback(); }, () => {});
 }
 
 // Sets Idempotency-Receipt or replaces the response. This happens when the response starts, after all error handlers.

@@ -110,7 +110,7 @@ module Receipts
         raise Error, "the block of once() must not render, because a retry skips it" if controller.performed?
 
         store.write(id, json) if id
-        store.after_commit { @state = "committed" } unless step
+        store.after_commit(id, json) { @state = "committed" } unless step
       end
       @used_ids << id
       { value: JSON.parse(json) }.with_indifferent_access[:value]
@@ -178,10 +178,10 @@ module Receipts
               "ON CONFLICT (id) DO UPDATE SET body = excluded.body", id, json)
     end
 
-    # Runs the block when the current transaction and all transactions around it have committed.
-    def after_commit
+    # Runs the block when the current transaction and all transactions around it have committed with the receipt.
+    def after_commit(id, json)
       transaction_id = execute("SELECT txid_current()")
-      callback = proc { yield if committed?(transaction_id) }
+      callback = proc { yield if committed?(transaction_id, id, json) }
       if ActiveRecord::Base.respond_to?(:current_transaction)
         ActiveRecord::Base.current_transaction.after_commit(&callback)
       else
@@ -190,7 +190,9 @@ module Receipts
     end
 
     # Rails also runs its callbacks if PostgreSQL has turned the COMMIT of a failed transaction into a rollback.
-    def committed?(transaction_id)
+    def committed?(transaction_id, id, json)
+      return false if id && read(id) != json # A ROLLBACK TO in SQL has undone the receipt.
+
       status = execute("SELECT txid_status($1)", transaction_id)
       status == "committed" || (status == "in progress" && Rails.env.test?) # A transactional test never commits.
     rescue ActiveRecord::ActiveRecordError
