@@ -51,6 +51,7 @@ TrafficSample take_sample(const Metrics& metrics) {
         for (const auto& [name, route] : view.routes) {
             for (std::size_t i = 0; i < sample.outcomes.size(); ++i)
                 sample.outcomes[i] += add_buckets(sample.requests, route.requests.values[i]);
+            sample.delivered += route.deliveries.values[static_cast<std::size_t>(Metrics::Delivery::delivered)];
         }
         add_buckets(sample.claims, view.claims);
         sample.store_errors = view.store_errors;
@@ -94,7 +95,8 @@ json::object interval_json(const TrafficSample& from, const TrafficSample& to) {
             {"outcomes", outcomes_json(increase(from.outcomes, to.outcomes))},
             {"latency_ms", latency_json(increase(from.requests, to.requests))},
             {"store_latency_ms", latency_json(increase(from.claims, to.claims))},
-            {"store_errors", to.store_errors - from.store_errors}};
+            {"store_errors", to.store_errors - from.store_errors},
+            {"delivered", to.delivered - from.delivered}};
 }
 
 json::array route_totals_json(const Metrics::View& view, const config::Config& config) {
@@ -146,11 +148,14 @@ json::value record_counts_json(const std::optional<store::RecordCounts>& counts)
     if (!counts) return nullptr;
     // The store's counts overlap. The API reports each record once, except that `blocked` is a part of `unknown`.
     const auto except = [](std::uint64_t all, std::uint64_t part) { return all - std::min(all, part); };
+    json::value oldest;
+    if (counts->oldest_queued_age) oldest = counts->oldest_queued_age->count() / 1000;
     return json::object{{"unknown", except(counts->unknown, counts->dead_letters)},
                         {"undelivered", counts->dead_letters},
                         {"blocked", counts->blocked()},
                         {"running", except(counts->in_flight, counts->queued)},
-                        {"queued", counts->queued}};
+                        {"queued", counts->queued},
+                        {"oldest_queued_seconds", std::move(oldest)}};
 }
 
 json::object overview_json(const Services& services, std::size_t stride) {

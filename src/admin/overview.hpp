@@ -22,6 +22,7 @@ struct TrafficSample {
     Buckets requests{};
     Buckets claims{};
     std::uint64_t store_errors = 0;
+    std::uint64_t delivered = 0;  ///< Successful background deliveries.
 };
 
 /// The samples of the last hour, about 300 KiB. Use it only on the admin listener's thread.

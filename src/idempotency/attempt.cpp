@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "core/credentials/binding.hpp"
+#include "core/record/retry_schedule.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/upstream_request.hpp"
 #include "upstream/health.hpp"
@@ -97,7 +98,20 @@ Ending ending_for(const Finished& finished, const UpstreamResult& result) {
         case Disposition::retryable:
         case Disposition::permanent_failure: break;
     }
-    return UnknownOutcome{finished.cause};
+    return UnknownOutcome{finished.cause, finished.schedule};
+}
+
+std::optional<store::Schedule> next_delivery(const core::Policy& policy, const core::Fingerprint& stored,
+                                             const Finished& finished, std::uint32_t attempts) {
+    using Kind = core::RetryDecision::Kind;
+    const auto decision = core::decide_retry(policy, stored, finished.disposition, attempts, finished.retry_after);
+    if (decision.kind == Kind::done) return std::nullopt;
+    store::Schedule schedule{decision.pause, finished.cause, core::dequeue_count_after(policy, attempts)};
+    if (decision.kind == Kind::dead_letter) {
+        schedule.after = std::nullopt;
+        schedule.maybe_executed = finished.disposition == Disposition::unknown;
+    }
+    return schedule;
 }
 
 }  // namespace
@@ -139,8 +153,7 @@ void Attempt::charge_storage(async::ClientId client, std::chrono::milliseconds t
                              const store::StoredRequest* stored) {
     auto& storage = engine_.shared.storage;
     record_storage_ = storage.add(client, token().attempt == 1 ? stored_record_bytes : 0, ttl);
-    if (stored != nullptr)
-        request_storage_ = storage.add(client, with_page_overhead(stored->head.size() + stored->body.size()), ttl);
+    if (stored != nullptr) request_storage_ = storage.add(client, with_page_overhead(stored->size()), ttl);
 }
 
 std::string Attempt::operation_id() const { return core::operation_id(fingerprint_); }
@@ -193,6 +206,7 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
         result.response = error_response(request, result.error().problem);
     if (const auto bytes = stored_response_bytes(result, finished.disposition); bytes > 0)
         engine_.shared.storage.add(record_storage_.client, with_page_overhead(bytes), request.route.policy->ttl);
+    if (delivery_ > 0) finished.schedule = next_delivery(*request.route.policy, fingerprint_, finished, delivery_);
     auto ending = ending_for(finished, result);
     auto pending = result.failure ? nullptr : result.response->take_pending();
     finished.write = co_await end(request, std::move(ending), std::move(pending));

@@ -43,6 +43,8 @@ struct Finished {
     core::Cause cause;
     std::chrono::seconds retry_after{0};  ///< The upstream's Retry-After.
     bool is_blocking_response = false;    ///< The result of core::blocks_key(), if a response arrived.
+    /// The next step for the stored request, if a background attempt has not finished the record.
+    std::optional<store::Schedule> schedule;
 };
 
 /// Owns a claim. Until the attempt ends, its lease is renewed, and other requests in this process with the same key do
@@ -60,6 +62,9 @@ class Attempt {
     core::AttemptFacts facts() const { return {token().attempt, is_acknowledged_}; }
     /// Declares that the sender has received an acknowledgment, so that an error must not complete the record.
     void mark_acknowledged() { is_acknowledged_ = true; }
+    /// Declares that this is the proxy's attempt `number` to deliver the stored request, so that finish() also
+    /// schedules the next one.
+    void mark_delivery(std::uint32_t number) { delivery_ = number; }
     const core::Fingerprint& fingerprint() const { return fingerprint_; }
     /// Returns the ID that every attempt of this record sends, or an empty string.
     std::string operation_id() const;
@@ -117,6 +122,7 @@ class Attempt {
     async::KeyedLimiter::Permit permit_;
     Throttles::Permit throttle_;
     bool is_acknowledged_ = false;
+    std::uint32_t delivery_ = 0;  ///< Zero for the attempt of a client.
     std::optional<core::OwnRecord> winner_;
     StorageBudget::Entry record_storage_;
     StorageBudget::Entry request_storage_;

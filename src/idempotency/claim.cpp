@@ -12,7 +12,7 @@ Task<store::StoreResult<store::WriteResult>> Claim::end(const Ending& ending) co
     }
     if (std::holds_alternative<Release>(ending)) return store_->execute(store::Release{token_});
     if (const auto* unknown = std::get_if<UnknownOutcome>(&ending))
-        return store_->execute(store::MarkUnknown{token_, unknown->cause});
+        return store_->execute(store::MarkUnknown{token_, unknown->cause, std::nullopt, unknown->schedule});
     base::require(previous_ != nullptr, "only a takeover can be given back");
     const auto& cause = std::get<GiveBack>(ending).cause;
     return store_->execute(

@@ -22,6 +22,7 @@ struct Release {};
 /// The request may have been executed.
 struct UnknownOutcome {
     core::Cause cause;
+    std::optional<store::Schedule> schedule = std::nullopt;  ///< For the stored request of a background attempt.
 };
 /// The record returns to the attempt from which it was taken over, which can then still record a late response. An
 /// empty `cause` keeps the previous one.

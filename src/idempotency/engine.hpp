@@ -4,6 +4,7 @@
 #include <functional>
 
 #include "async/counters.hpp"
+#include "async/shared_semaphore.hpp"
 #include "idempotency/finalizer.hpp"
 #include "idempotency/limits/storage_budget.hpp"
 #include "idempotency/limits/throttles.hpp"
@@ -16,6 +17,7 @@ struct SharedState {
     async::KeyedLimiter in_flight_per_scope;
     StorageBudget storage;
     Throttles throttles{};
+    async::SharedSemaphore deliveries{};  ///< Applies `completer.concurrency`, by route ID.
 };
 
 struct QueuedRequest;

@@ -68,18 +68,6 @@ Task<void> Finalizer::retry_write(Claim claim, PendingWrite pending) {
     give_up("the store was unavailable for an hour");
 }
 
-Task<void> Finalizer::retry_reschedule(store::Reschedule command) {
-    async::Reservation slot(pending_);
-    if (!slot.grow_to(1, max_pending_writes))
-        co_return process_.log.error("too many pending store writes: cannot reschedule a stored request");
-    for (Backoff backoff; !backoff.expired();) {
-        co_await backoff.wait();
-        const auto result = co_await store_.execute(command);
-        if (result) co_return;
-    }
-    process_.log.error("the store was unavailable for an hour: cannot reschedule a stored request");
-}
-
 Task<void> Finalizer::retry_undo(Claim claim) {
     async::Reservation slot(pending_);
     if (!slot.grow_to(1, max_pending_writes)) co_return;

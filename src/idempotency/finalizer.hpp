@@ -32,12 +32,10 @@ class Finalizer final : public ClaimCleanup {
         : store_(store), tasks_(tasks), process_(process), draining_(draining) {}
 
     void retry(const Claim& claim, PendingWrite pending) { tasks_.spawn(retry_write(claim, std::move(pending))); }
-    void retry(store::Reschedule command) { tasks_.spawn(retry_reschedule(std::move(command))); }
     void abandon(const Claim& claim) override { tasks_.spawn(retry_undo(claim)); }
 
  private:
     Task<void> retry_write(Claim claim, PendingWrite pending);
-    Task<void> retry_reschedule(store::Reschedule command);
     Task<void> retry_undo(Claim claim);
 
     store::Store& store_;

@@ -26,8 +26,10 @@ struct DueRequest {
     RecordId id{};
     std::int64_t created_ms = 0;  ///< The record's creation time, which distinguishes reuses of the same key.
     std::string route;
-    std::uint32_t tries = 0;  ///< How often the request has been dequeued, including this time.
+    std::uint32_t tries = 0;  ///< The stored count, which this dequeue has incremented. See Schedule::tries.
     StoredRequest request;
+    /// The record at the time of the dequeue, without its summary and response, or nullopt if it cannot be decoded.
+    std::optional<Record> record;
 };
 
 /// Dequeues due requests, most overdue first, and hides them from other callers for `visibility_timeout`. Dead letters
@@ -40,6 +42,8 @@ struct DequeueDue {
     std::vector<std::string> excluded_routes{};
     std::int64_t from_ms = 0;                ///< The earliest due time, inclusive.
     std::optional<std::int64_t> until_ms{};  ///< The latest due time, inclusive.
+    /// The limit on the total of StoredRequest::size(). The last request may exceed it.
+    std::size_t max_bytes = 16U << 20;
     Partition partition{};
     using Output = std::vector<DueRequest>;
     static constexpr std::string_view name = "dequeue_due";
@@ -53,59 +57,6 @@ struct FindScanBound {
     std::size_t offset = 1000;
     using Output = std::optional<std::int64_t>;
     static constexpr std::string_view name = "find_scan_bound";
-};
-
-/// Schedules the next delivery of a stored request after the delay `after`. If `after` is nullopt, the request becomes
-/// a dead letter, which the operator can redeliver until it expires. Such a redelivery resets the retry count.
-///
-/// Returns WriteResult::stale if no request matches `created_ms` and `attempt`.
-struct Reschedule {
-    enum class RetryCount : std::uint8_t { keep, reset };
-    RecordId id{};
-    std::int64_t created_ms = 0;  ///< The record's creation time, or 0 to match any.
-    std::optional<milliseconds> after;
-    core::Cause cause;  ///< The result of the last delivery attempt, or why the request waits.
-    RetryCount tries = RetryCount::keep;
-    /// The command applies only if this is still the record's attempt number. 0 disables the check.
-    std::uint32_t attempt = 0;
-    /// If true and the request is already a dead letter, the command changes nothing and returns WriteResult::stale. A
-    /// caller that does not own the claim sets this flag so that it cannot revive a request that the owner
-    /// dead-lettered, either after a failure or to prevent a second send.
-    bool unless_dead_lettered = false;
-    /// The upstream may have executed the last attempt, so redelivering this dead letter could repeat it.
-    bool maybe_executed = false;
-    /// The number of consecutive times that the request became due but its route was not in the configuration.
-    std::uint32_t missing_route_count = 0;
-    using Output = WriteResult;
-    static constexpr std::string_view name = "reschedule";
-};
-
-/// Deletes a stored request whose record was finished elsewhere or no longer exists. Also succeeds if there is no such
-/// request.
-struct DropRequest {
-    RecordId id{};
-    std::int64_t created_ms = 0;
-    using Output = WriteResult;
-    static constexpr std::string_view name = "drop_request";
-};
-
-/// The status of a stored request, as shown to operators.
-struct DeliveryStatus {
-    RecordId id{};
-    std::int64_t created_ms = 0;
-    std::string route;
-    std::uint32_t tries = 0;
-    bool dead_lettered = false;
-    std::int64_t due_ms = 0;  ///< The time of the next delivery attempt, or the expiry time of a dead letter.
-    core::Cause cause;
-    bool maybe_executed = false;            ///< Set by the last Reschedule.
-    std::uint32_t missing_route_count = 0;  ///< Set by the last Reschedule.
-};
-
-struct FindRequest {
-    RecordId id{};
-    using Output = std::optional<DeliveryStatus>;
-    static constexpr std::string_view name = "find_request";
 };
 
 /// Lists dead letters in ID order, starting with the first ID greater than `after`.
@@ -159,6 +110,8 @@ struct AdvanceSequence {
     /// entity has not been locked or advanced since. The sort key cannot identify that write, because an undo can
     /// commit after its connection has failed, when a retry has already stored the same key again.
     std::int64_t undoes_version = 0;
+    /// If set, the command has no effect once another record has acquired the lock.
+    std::optional<RecordId> holder{};
     struct Output {
         std::string previous;      ///< The previous sort key. Empty if there was none or it has expired.
         std::int64_t version = 0;  ///< Identifies this write. Zero if the command had no effect.
@@ -239,7 +192,7 @@ struct Reap {
 /// The number of records in each effective state. A record whose stored request awaits delivery counts as in flight.
 /// In-flight and `unknown` records are counted exactly, because even one may need an operator's attention. The other
 /// numbers may be estimated from samples. Above max_exact_count open records, all numbers are estimates on PostgreSQL
-/// and lower bounds on SQLite.
+/// and lower bounds on SQLite, where `queued` remains exact up to two million.
 struct RecordCounts {
     std::uint64_t in_flight = 0;
     std::uint64_t unknown = 0;
@@ -250,9 +203,11 @@ struct RecordCounts {
     std::uint64_t tombstones = 0;
     std::uint64_t queued = 0;        ///< The in-flight records that have a stored request to deliver.
     std::uint64_t dead_letters = 0;  ///< The `unknown` records whose stored request is a dead letter.
-    bool open_only = false;          ///< `completed`, `not_replayable` and `tombstones` were not counted.
-    std::int64_t disk_bytes = 0;     ///< The size of the file system of an SQLite store, or 0.
-    std::int64_t free_bytes = 0;     ///< The part of `disk_bytes` that new keys can still use.
+    /// The age of the oldest queued request, or nullopt if there is none or the search took too long.
+    std::optional<milliseconds> oldest_queued_age{};
+    bool open_only = false;       ///< `completed`, `not_replayable` and `tombstones` were not counted.
+    std::int64_t disk_bytes = 0;  ///< The size of the file system of an SQLite store, or 0.
+    std::int64_t free_bytes = 0;  ///< The part of `disk_bytes` that new keys can still use.
     /// The size of the data without reusable space, or 0 if it is unknown. It is an estimate on PostgreSQL.
     std::int64_t used_bytes = 0;
     milliseconds used_bytes_lag{0};  ///< How long a write can be missing from `used_bytes`.

@@ -111,6 +111,24 @@ struct StoredRequest {
     /// Whether the proxy has told the client that the request was accepted for later delivery. That client will not
     /// retry, so the record does not expire while the request awaits delivery.
     bool acknowledged = false;
+
+    std::size_t size() const { return head.size() + body.size(); }
+};
+
+/// When a stored request is next delivered.
+struct Schedule {
+    /// The delay, or nullopt to make the request a dead letter, which the operator can redeliver until it expires.
+    std::optional<milliseconds> after;
+    core::Cause cause;  ///< The result of the last delivery attempt, or why the request waits.
+    /// If set, replaces the count that each dequeue increments. See core::delivery_attempts().
+    std::optional<std::uint32_t> tries{};
+    /// If true, a request that is already a dead letter stays unchanged. Only a caller that knows why the request
+    /// became a dead letter may omit this flag.
+    bool unless_dead_lettered = false;
+    /// The upstream may have executed the last attempt, so redelivering this dead letter could repeat it.
+    bool maybe_executed = false;
+    /// The number of consecutive times that the request became due but its route was not in the configuration.
+    std::uint32_t missing_route_count = 0;
 };
 
 struct Claimed {
@@ -188,6 +206,9 @@ struct MarkUnknown {
     /// for the outcome (`unknown_outcome: ask`). If the query is inconclusive, the earlier attempt may still be running
     /// and needs ownership to record its response. The next query also needs the time at which its lease ended.
     std::optional<EndedAttempt> restore_attempt = std::nullopt;
+    /// If set, the write that ends the attempt also schedules the record's stored request. A repeated or delayed write
+    /// therefore changes neither. It cannot be combined with `restore_attempt`.
+    std::optional<Schedule> schedule = std::nullopt;
     using Output = WriteResult;
     static constexpr std::string_view name = "mark_unknown";
 };
@@ -246,6 +267,55 @@ struct Delete {
     std::int64_t created_ms = 0;
     using Output = WriteResult;
     static constexpr std::string_view name = "delete";
+};
+
+/// The state of a record's latest attempt on which a caller has based a write.
+struct ExpectedAttempt {
+    OwnerToken owner{};
+    /// The end of the lease, if the attempt had ended. If this is nullopt, the attempt must not have stored a result.
+    std::optional<std::int64_t> lease_until_ms{};
+};
+
+inline ExpectedAttempt expected_attempt(const Record& record) {
+    if (record.state == core::State::in_flight) return {record.owner};
+    return {record.owner, record.lease_until_ms};
+}
+
+/// Changes the schedule of a stored request without ending an attempt. Returns WriteResult::stale if there is no such
+/// request, or if a condition of the call or the schedule does not hold at the time of the write.
+struct Reschedule {
+    RecordId id{};
+    /// Every caller in the program sets this, because the write can be delayed until after a later delivery.
+    std::optional<ExpectedAttempt> attempt;
+    Schedule schedule;
+    using Output = WriteResult;
+    static constexpr std::string_view name = "reschedule";
+};
+
+/// Deletes a stored request if its record is finished or no longer exists. Also succeeds if it deletes nothing.
+struct DropRequest {
+    RecordId id{};
+    using Output = WriteResult;
+    static constexpr std::string_view name = "drop_request";
+};
+
+/// The status of a stored request, as shown to operators.
+struct DeliveryStatus {
+    RecordId id{};
+    std::int64_t created_ms = 0;
+    std::string route;
+    std::uint32_t tries = 0;
+    bool dead_lettered = false;
+    std::int64_t due_ms = 0;  ///< The time of the next delivery attempt, or the expiry time of a dead letter.
+    core::Cause cause;
+    bool maybe_executed = false;            ///< Set by the last Schedule.
+    std::uint32_t missing_route_count = 0;  ///< Set by the last Schedule.
+};
+
+struct FindRequest {
+    RecordId id{};
+    using Output = std::optional<DeliveryStatus>;
+    static constexpr std::string_view name = "find_request";
 };
 
 }  // namespace oncegate::store

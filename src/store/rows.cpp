@@ -93,6 +93,13 @@ DueRequest read_due_request(const RecordId& id, std::string route, RowReader& ro
     return due;
 }
 
+std::optional<Record> due_record(const RecordRow& row) {
+    auto record = decode_record(row, effective_state(row.stored, row.now_ms).value_or(core::State::tombstone), false);
+    if (!record) return std::nullopt;
+    record->summary.clear();
+    return std::move(*record);
+}
+
 DeliveryStatus read_status(RowReader& row) {
     DeliveryStatus status;
     status.id = row.full_id();

@@ -56,6 +56,9 @@ StoreResult<Record> decode_record(const RecordRow& row, core::State state, bool 
 /// Reads the columns of a due request that follow its ID and route.
 DueRequest read_due_request(const RecordId& id, std::string route, RowReader& row);
 
+/// Converts a row to the value of DueRequest::record. An expired record is reported as a tombstone.
+std::optional<Record> due_record(const RecordRow& row);
+
 DeliveryStatus read_status(RowReader& row);
 inline std::int64_t read_integer(RowReader& row) { return row.integer(); }
 inline StoredRoute read_stored_route(RowReader& row) { return {row.text(), row.text()}; }

@@ -12,15 +12,14 @@ constexpr std::size_t call_overhead = 128;
 struct VariableSize {
     std::size_t operator()(const Claim& call) const {
         const auto* request = call.request.get();
-        return call.route.size() + call.fingerprint.spec.size() +
-               (request == nullptr ? 0 : request->head.size() + request->body.size());
+        return call.route.size() + call.fingerprint.spec.size() + (request == nullptr ? 0 : request->size());
     }
     std::size_t operator()(const Complete& call) const {
         return call.cause.note.size() + (call.response ? call.response->body.size() : 0);
     }
     std::size_t operator()(const MarkUnknown& call) const { return call.cause.note.size(); }
     std::size_t operator()(const PutChunk& call) const { return call.bytes.size(); }
-    std::size_t operator()(const Reschedule& call) const { return call.cause.note.size(); }
+    std::size_t operator()(const Reschedule& call) const { return call.schedule.cause.note.size(); }
     template <class SmallCall>
     std::size_t operator()(const SmallCall&) const {
         return 0;

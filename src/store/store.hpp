@@ -32,8 +32,8 @@ inline constexpr bool is_call_among = (std::is_same_v<C, Calls> || ...);
 
 /// Whether a call can share a batch with other calls. This is true of all calls in store/operation.hpp.
 template <class C>
-inline constexpr bool is_batched_call =
-    is_call_among<C, Claim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete>;
+inline constexpr bool is_batched_call = is_call_among<C, Claim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk,
+                                                      GetChunk, Delete, Reschedule, DropRequest, FindRequest>;
 
 /// Holds the error of a call or its `Output`.
 using CallResult =

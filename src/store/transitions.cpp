@@ -160,6 +160,26 @@ Transition transition_for(const Delete& operation, const StoredRecord* row, std:
     return is_running(*row, now_ms) ? Transition::stale : Transition::write;
 }
 
+Transition transition_for(const Reschedule& operation, const StoredRecord* row) {
+    if (row == nullptr) return Transition::stale;
+    if (!operation.attempt) return Transition::write;
+    // The attempt number would not suffice: an attempt whose lease has expired can renew it and send the request.
+    const auto& [owner, lease_until_ms] = *operation.attempt;
+    const bool is_unchanged = lease_until_ms ? row->lease_until_ms == *lease_until_ms : row->state == State::in_flight;
+    return row->owner == owner && is_unchanged ? Transition::write : Transition::stale;
+}
+
+Transition transition_for(const DropRequest&, const StoredRecord* row) {
+    return row != nullptr && !is_open(row->state) ? Transition::write : Transition::repeat;
+}
+
+Transition transition_for(const AdvanceSequence& command, const StoredLock& lock) {
+    if (command.holder && lock.expires_ms != 0 && lock.holder != *command.holder) return Transition::stale;
+    const bool applies =
+        command.undoes_version == 0 ? lock.sequence <= command.sequence : lock.expires_ms == command.undoes_version;
+    return applies ? Transition::write : Transition::stale;
+}
+
 Removal decide_removal(const StoredRecord& row, std::int64_t now_ms) {
     if (!is_expired(row, now_ms)) return Removal::keep;
     return purge_at(row) <= now_ms ? Removal::remove : Removal::make_tombstone;

@@ -78,10 +78,23 @@ Transition transition_for(const Release& operation, const StoredRecord* row);
 Transition transition_for(const MarkUnknown& operation, const StoredRecord* row);
 Transition transition_for(const Renew& operation, const StoredRecord* row);
 Transition transition_for(const PutChunk& operation, const StoredRecord* row);
+Transition transition_for(const Reschedule& operation, const StoredRecord* row);
+Transition transition_for(const DropRequest& operation, const StoredRecord* row);
 /// Returns `row` with `operation` applied.
 StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std::int64_t now_ms);
 /// Returns the effect of deleting `row`.
 Transition transition_for(const Delete& operation, const StoredRecord* row, std::int64_t now_ms);
+
+/// A row of the table of entity locks. An entity without a row has the default values.
+struct StoredLock {
+    std::string sequence;  ///< Empty if it has expired.
+    RecordId holder{};
+    bool is_held = false;         ///< The holder is in flight under a valid lease.
+    std::int64_t expires_ms = 0;  ///< Every write increases it, so it serves as the version of the row.
+};
+
+/// Returns the effect of raising the sort key of an entity, or of undoing that.
+Transition transition_for(const AdvanceSequence& command, const StoredLock& lock);
 
 /// Returns the result to report to the caller after any required write has succeeded.
 WriteResult write_result(Transition transition);

@@ -201,6 +201,10 @@ void Metrics::collect_store(Scrape& scrape) const {
     scrape.gauge("records", help, records_->unknown, {{"state", "unknown"}});
     scrape.gauge("blocked_keys", "Unknown outcomes without an operation ID or a stored request", records_->blocked());
     scrape.gauge("queued_requests", "Stored requests that await delivery", records_->queued);
+    if (records_->oldest_queued_age || records_->queued == 0) {
+        scrape.gauge("oldest_queued_request_age_seconds", "Age of the oldest request that awaits delivery",
+                     records_->oldest_queued_age.value_or(std::chrono::seconds(0)).count() / 1000);
+    }
     scrape.gauge("dead_letters", "Stored requests that need redelivery by an operator", records_->dead_letters);
     if (records_->disk_bytes > 0) {
         scrape.gauge("store_disk_bytes", "Size of the file system of the SQLite store", records_->disk_bytes);

@@ -24,6 +24,11 @@ def test_partly_failing_upstream():
     run_script("bench/partial_failure.py", binary(), "--seconds", "2")
 
 
+@pytest.mark.needs("node", "npm")
+def test_backlog():
+    run_script("bench/backlog.py", binary(), "--smoke")
+
+
 def test_failed_requests_and_missed_targets_are_reported():
     run_script("bench/controls.py")
 

@@ -6,7 +6,6 @@
 #include "async/event.hpp"
 #include "core/key/fingerprint.hpp"
 #include "simulation/examples/driver.hpp"
-#include "simulation/faults.hpp"
 #include "simulation/world.hpp"
 #include "store/sqlite/session.hpp"
 #include "support/store/sqlite_session.hpp"
@@ -47,17 +46,19 @@ bool is_undo(const store::Call& call) {
     return advance != nullptr && advance->undoes_version != 0;
 }
 
-/// Applies `undo` whatever the version of its row. This deliberate bug has no production function to wrap.
-void force_undo(store::AdvanceSequence undo) {
-    undo.undoes_version = execute(store::AdvanceSequence{undo.entity, "\xff", undo.retention}).version;
-    execute(std::move(undo));
+/// Returns the delay that the current example has set for a call in `batch`, and removes it.
+std::optional<Time> take_write_delay(const store::Batch& batch) {
+    auto& state = example::state();
+    if (std::ranges::any_of(batch, is_undo)) return std::exchange(state.undo_delay, std::nullopt);
+    const auto is_reschedule = [](const store::Call& call) { return std::holds_alternative<store::Reschedule>(call); };
+    return std::ranges::any_of(batch, is_reschedule) ? std::exchange(state.reschedule_delay, std::nullopt)
+                                                     : std::nullopt;
 }
 
 Results commit(Instance& instance, const store::Batch& batch, bool is_uncertain) {
     auto results = test::apply_batch(session(), batch, store_time_ms());
     for (std::size_t index = 0; index < batch.size(); ++index) {
         const auto& call = batch[index];
-        if (active_fault == "undo-ignores-version" && is_undo(call)) force_undo(std::get<store::AdvanceSequence>(call));
         if (const auto* error = std::get_if<store::StoreError>(&results[index]))
             fail_run(all_keys, fmt::format("SQLite failed in {}: {}", store::call_name(call), error->detail));
         if (const auto* reaped = std::get_if<store::Reaped>(&results[index]); reaped && reaped->records > 0) {
@@ -135,8 +136,8 @@ Transfer plan_transfer(Instance& instance, const store::Batch& batch) {
     if (now() < instance.store_down_until) {
         transfer.commit_after.reset();
         transfer.error = store::not_applied(unreachable, "connection refused");
-    } else if (example::state().undo_delay && std::ranges::any_of(batch, is_undo)) {
-        transfer.commit_after = std::exchange(example::state().undo_delay, std::nullopt);
+    } else if (const auto write_delay = take_write_delay(batch)) {
+        transfer.commit_after = write_delay;
         transfer.error = store::maybe_applied(unreachable, "connection lost");
     } else if (world().injects(scenario.store_error_rate) ||
                (has_rare_call(instance, batch) && world().injects(scenario.rare_call_error_rate)) ||

@@ -278,6 +278,22 @@ WRAP("_ZN8oncegate5store14transition_forERKNS0_5RenewEPKNS0_12StoredRecordE", Tr
     return active_fault == "lease-not-renewed" ? Transition::repeat : real_renew(operation, row);
 }
 
+WRAP("_ZN8oncegate5store14transition_forERKNS0_10RescheduleEPKNS0_12StoredRecordE", Transition, reschedule,
+     const Reschedule& operation, const StoredRecord* row) {
+    return active_fault == "stale-reschedule-applied" ? Transition::write : real_reschedule(operation, row);
+}
+
+WRAP("_ZN8oncegate5store14transition_forERKNS0_11DropRequestEPKNS0_12StoredRecordE", Transition, drop,
+     const DropRequest& operation, const StoredRecord* row) {
+    return active_fault == "due-message-dropped" && row != nullptr ? Transition::write : real_drop(operation, row);
+}
+
+WRAP("_ZN8oncegate5store14transition_forERKNS0_15AdvanceSequenceERKNS0_10StoredLockE", Transition, advance,
+     const AdvanceSequence& command, const StoredLock& lock) {
+    if (active_fault == "undo-ignores-version" && command.undoes_version != 0) return Transition::write;
+    return real_advance(command, lock);
+}
+
 WRAP("_ZN8oncegate5store14decide_removalERKNS0_12StoredRecordEl", Removal, decide_removal, const StoredRecord& row,
      std::int64_t now_ms) {
     return active_fault == "tombstone-removed" ? Removal::remove : real_decide_removal(row, now_ms);

@@ -71,6 +71,7 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"due-request-never-sent", Kind::completer, "liveness"},
     {"sequence-ignored", Kind::ordered, "was executed after"},
     {"undo-ignores-version", Kind::examples, "received 1 requests, not 0"},
+    {"stale-reschedule-applied", Kind::examples, "received 3 requests, not 2"},
     {"probe-precedes-late-response", Kind::ask, "was awaited", has_failures},
     {"probe-follows-status", Kind::ask, "could still be running", has_failures},
     {"probe-skips-route-checks", Kind::ask, "another caller", has_lookup<Lookup::label>},

@@ -31,12 +31,12 @@ void start_claims(Client& client, std::uint32_t first, std::uint32_t count,
                               });
 }
 
-using CommandResults = std::vector<store::StoreResult<store::FindRequest::Output>>;
+using CommandResults = std::vector<store::StoreResult<store::FindEarlierRequest::Output>>;
 
 /// Starts `count` commands. Each result is appended to `results` when it arrives.
 void start_commands(Client& client, std::uint32_t count, CommandResults& results) {
     for (std::uint32_t number = 0; number < count; ++number)
-        boost::asio::co_spawn(client.io, client.store->execute(store::FindRequest{make_id(number)}),
+        boost::asio::co_spawn(client.io, client.store->execute(store::FindEarlierRequest{make_id(number), {}}),
                               [&](const std::exception_ptr& error, CommandResults::value_type outcome) {
                                   if (!error) results.push_back(std::move(outcome));
                               });
@@ -241,18 +241,18 @@ TEST_CASE("commands and operations share one queue limit") {
     CHECK(claims.front().error().kind == StoreError::Kind::overloaded);
     database.resume();
     run_until(client, [&] { return claims.size() == 4 && commands.size() == 10; });
-    CHECK(database.call_count("find_request") == 3);
+    CHECK(database.call_count("find_earlier_request") == 3);
 }
 
-TEST_CASE("the size of a command counts towards the queue limit") {
+TEST_CASE("the size of a note counts towards the queue limit") {
     MemoryDatabase database;
     store::BatcherLimits limits;
     limits.queue_bytes = 1000;
     Client client(database, limits);
     store::Reschedule command;
-    command.cause.note.assign(600, 'x');
+    command.schedule.cause.note.assign(600, 'x');
     for (int round = 0; round < 2; ++round) CHECK(client.execute(command) == WriteResult::stale);
-    command.cause.note.assign(1001, 'x');
+    command.schedule.cause.note.assign(1001, 'x');
     const auto result = run(client.io, client.store->execute(command));
     REQUIRE(result.has_error());
     CHECK(result.error().kind == StoreError::Kind::overloaded);
@@ -279,7 +279,7 @@ TEST_CASE("the timeout applies to both queued and running commands") {
     CHECK(queued.front().error().certainty == StoreError::Certainty::not_applied);
     database.resume();
     CHECK(client.probe().has_value());
-    CHECK(database.call_count("find_request") == 1);
+    CHECK(database.call_count("find_earlier_request") == 1);
     CHECK(client.observer.errors == 2);
 }
 
@@ -287,12 +287,12 @@ TEST_CASE("commands are reported to the observer like operations") {
     MemoryDatabase database;
     Client client(database);
     require_claimed(client.claim(make_claim(make_id(1))));
-    client.execute(store::FindRequest{});
+    client.execute(store::FindEarlierRequest{});
     database.fail_next(make_error(StoreError::Kind::rejected, StoreError::Certainty::not_applied),
                        When::before_applying);
     CHECK(client.reap(1).has_error());
     using Counts = std::map<std::string_view, std::size_t>;
-    CHECK(client.observer.done == Counts{{"claim", 1}, {"find_request", 1}, {"reap", 1}});
+    CHECK(client.observer.done == Counts{{"claim", 1}, {"find_earlier_request", 1}, {"reap", 1}});
     CHECK(client.observer.started == 3);
     CHECK(client.observer.errors == 1);
 }

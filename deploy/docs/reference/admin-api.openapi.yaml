@@ -448,7 +448,7 @@ components:
       properties: {p50: {type: number}, p95: {type: number}, p99: {type: number}}
     Interval:
       type: object
-      required: [start, end, outcomes, latency_ms, store_latency_ms, store_errors]
+      required: [start, end, outcomes, latency_ms, store_latency_ms, store_errors, delivered]
       properties:
         start: {type: string, format: date-time}
         end: {type: string, format: date-time}
@@ -456,6 +456,7 @@ components:
         latency_ms: {$ref: "#/components/schemas/Latency"}
         store_latency_ms: {$ref: "#/components/schemas/Latency"}
         store_errors: {type: integer}
+        delivered: {type: integer, description: Successful background deliveries.}
     WriteCounts:
       type: object
       required: [writes, keyed, repeats, new_key, no_caller, causes]
@@ -526,13 +527,16 @@ components:
             records:
               type: [object, "null"]
               description: Store-wide counts, or null if there is no recent count. Only blocked overlaps another one.
-              required: [unknown, undelivered, blocked, running, queued]
+              required: [unknown, undelivered, blocked, running, queued, oldest_queued_seconds]
               properties:
                 unknown: {type: integer}
                 undelivered: {type: integer}
                 blocked: {type: integer, description: The unknown records that have no operation ID.}
                 running: {type: integer}
                 queued: {type: integer}
+                oldest_queued_seconds:
+                  type: [integer, "null"]
+                  description: The age of the oldest queued request, or null if there is none or it is not known.
         routes:
           type: array
           description: Totals since startup. The name is empty for the requests that matched no route.

@@ -22,6 +22,31 @@ export function make_tile(title, count, note, { href, warn = false } = {}) {
   return href ? make(`a.${classes}`, content, { href }) : make(`div.${classes}`, content);
 }
 
+/** Formats a duration in the largest unit of which it has at least two, so that 90 minutes do not appear as 1 h. */
+function format_age(seconds) {
+  const [size, unit] = [[86400, 'd'], [3600, 'h'], [60, 'min']].find(([size]) => seconds >= 2 * size) ?? [1, 's'];
+  return `${Math.floor(seconds / size)}\u00a0${unit}`;
+}
+
+/** Returns this instance's deliveries per second in the intervals that overlap the last minute. */
+function recent_delivery_rate({ history, window }) {
+  const end = Date.parse(window.end);
+  const recent = history.filter((interval) => Date.parse(interval.end) > end - 60_000);
+  const seconds = (end - Date.parse(recent[0]?.start ?? window.end)) / 1000;
+  return sum(recent.map((interval) => interval.delivered)) / Math.max(1, seconds);
+}
+
+function make_backlog_note(overview) {
+  const { queued, oldest_queued_seconds: age } = overview.store.records;
+  const rate = recent_delivery_rate(overview);
+  if (queued === 0 && rate === 0) return 'queued requests';
+  return [
+    make('div', age === null ? 'queued requests' : `oldest: ${format_age(age)}`),
+    make('div', `${format_count(Number(rate.toPrecision(2)))}/s delivered`,
+      { title: 'Deliveries by this instance in about the last minute' }),
+  ];
+}
+
 function show_store_tiles(overview) {
   const { up, records } = overview.store;
   fill($('#store-note'), up ? 'Current records of all instances' : 'Last known values');
@@ -30,7 +55,7 @@ function show_store_tiles(overview) {
     make_tile('Keys that need attention', count_attention(overview),
       records && `${format_count(records.blocked)} blocked, ${format_count(records.undelivered)} undelivered`,
       { href: records_url({ state: attention_states }), warn: true }),
-    make_tile('Delivery backlog', records?.queued, 'queued requests', in_flight),
+    make_tile('Delivery backlog', records?.queued, records && make_backlog_note(overview), in_flight),
     make_tile('In progress', records?.running, 'keys with a valid lease', in_flight),
   ]);
 }

@@ -299,11 +299,10 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
     }
     store::Reschedule reschedule;
     reschedule.id = record.id;
-    reschedule.created_ms = record.created_ms;
-    reschedule.attempt = record.attempt;  // A later attempt may have been executed.
-    reschedule.after = std::chrono::milliseconds(0);
-    reschedule.cause = {.kind = core::Cause::Kind::redelivered, .note = event.reason};
-    reschedule.tries = store::Reschedule::RetryCount::reset;
+    reschedule.attempt = store::expected_attempt(record);  // A later attempt may have been executed.
+    reschedule.schedule.after = std::chrono::milliseconds(0);
+    reschedule.schedule.cause = {.kind = core::Cause::Kind::redelivered, .note = event.reason};
+    reschedule.schedule.tries = 0;
     const auto outcome = co_await services.store.execute(std::move(reschedule));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
         co_return rejected(409, "no stored request",

@@ -285,6 +285,8 @@ constexpr Setting<CompleterRule> completer_settings[] = {
     {"backoff", member<&CompleterRule::min_backoff, read_backoff, show_backoff>(),
      duration_range(duration(1ms, 24h, "duration range ({}, below `ttl`)")),
      "The initial and maximum delay between background attempts, written as `MIN..MAX`."},
+    {"concurrency", member<&CompleterRule::concurrency>(), integer(0, 1000),
+     "The maximum number of background attempts of this route that an Oncegate process runs at the same time."},
 };
 
 constexpr Setting<AcceptedResponse> accepted_settings[] = {

@@ -259,6 +259,8 @@ struct CompleterRule {
     std::uint32_t attempts = 5;         ///< Background attempts before the request becomes a dead letter.
     milliseconds min_backoff{5'000};    ///< Delay before the second attempt; doubles after each attempt.
     milliseconds max_backoff{300'000};  ///< Upper limit of the delay.
+    /// The limit on a route's concurrent background attempts in one process, or 0 for 32 in each thread.
+    std::uint32_t concurrency = 0;
 
     friend bool operator==(const CompleterRule&, const CompleterRule&) = default;
 };

@@ -48,11 +48,18 @@ std::optional<milliseconds> delay_without_route(std::uint32_t count) {
     return std::chrono::minutes(1);
 }
 
-std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt) {
+std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt,
+                                Cause::Kind previous) {
+    using enum Cause::Kind;
+    if (dequeue_count == 1 && (previous == backlog || previous == requeued || previous == waiting)) return 1;
     // With asynchronous delivery, the proxy makes the first attempt without dequeuing the request, so add one to
     // `dequeue_count`. Otherwise the first attempt was the client's own request, so subtract one from `attempt`.
     if (policy.delivery == Delivery::async) return std::min(dequeue_count + 1, attempt);
     return std::min(dequeue_count, attempt - 1);
+}
+
+std::uint32_t dequeue_count_after(const Policy& policy, std::uint32_t attempts) {
+    return policy.delivery == Delivery::async && attempts > 0 ? attempts - 1 : attempts;
 }
 
 RetryDecision decide_retry(const Policy& policy, const Fingerprint& stored, Disposition disposition,

@@ -35,7 +35,13 @@ std::optional<milliseconds> delay_without_route(std::uint32_t count);
 /// Estimates how many times the proxy has tried to deliver a stored request, including the attempt about to start. Both
 /// inputs can overcount: `dequeue_count` includes times when the request was dequeued but not sent, and the record's
 /// `attempt` number includes retries by the client. The function therefore uses the lower estimate.
-std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt);
+/// `previous` is the cause with which the record's previous attempt ended.
+std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt,
+                                Cause::Kind previous = Cause::Kind::none);
+
+/// Returns the dequeue count to store once the proxy has tried to deliver a request `attempts` times, so that waiting
+/// in the queue does not use up attempts.
+std::uint32_t dequeue_count_after(const Policy& policy, std::uint32_t attempts);
 
 /// The next step after a background delivery attempt.
 struct RetryDecision {

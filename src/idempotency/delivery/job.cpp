@@ -21,8 +21,8 @@ using std::chrono::milliseconds;
 using DeliveryLabel = telemetry::Metrics::Delivery;
 using EntityLock = store::LockEntity::Status;
 
-/// The maximum number of concurrent background deliveries per route and thread.
-constexpr std::size_t max_concurrent_deliveries = 32;
+/// The maximum number of concurrent background deliveries per route and thread, unless the policy sets a limit.
+constexpr std::size_t default_concurrency = 32;
 constexpr milliseconds min_lock_backoff{20};
 constexpr milliseconds max_lock_backoff{500};
 /// A message that waits for an earlier one is normally made due by wake_next(). It also becomes due after a delay in
@@ -37,22 +37,14 @@ std::size_t route_share(const proxy::RouteContext& request, std::size_t connecti
     const auto routes = std::ranges::count_if(request.config().routes, [&](const config::Route& route) {
         return route.upstream == request.route.upstream && route.policy && route.policy->stores_requests();
     });
-    return std::min(max_concurrent_deliveries, connections / std::clamp<std::size_t>(routes, 1, 4));
+    const auto share = connections / std::clamp<std::size_t>(routes, 1, 4);
+    return request.route.policy->completer->concurrency > 0 ? share : std::min(share, default_concurrency);
 }
 
 core::RecordId entity_of(const store::StoredRequest& request) {
     core::RecordId id{};
     std::copy_n(request.entity.begin(), id.size(), id.begin());
     return id;
-}
-
-/// Builds a Reschedule command. If `delay` is nullopt, the command marks the request as a dead letter.
-store::Reschedule reschedule(const store::FencingToken& token, std::optional<milliseconds> delay, core::Cause cause) {
-    return {.id = token.id,
-            .created_ms = token.created_ms,
-            .after = delay,
-            .cause = std::move(cause),
-            .attempt = token.attempt};
 }
 
 /// Sets the fields of the access log that describe the response, as they would be for a client.
@@ -72,24 +64,12 @@ void describe_result(telemetry::RequestInfo& info, const UpstreamResult& result)
     }
 }
 
-/// Ends the attempt of an unsent message. Without `delay`, the message becomes a dead letter.
-Task<void> return_to_queue(QueuedRequest message, std::optional<milliseconds> delay, core::Cause cause) {
-    auto& store = message.attempt.engine().store;
-    const Ending unsent = UnknownOutcome{cause};
-    // An error can be ignored, because the record also enters the `unknown` state when its lease expires.
-    co_await message.attempt.claim().end(unsent);
-    auto command = reschedule(message.attempt.token(), delay, cause);
-    command.tries = message.count_if_unsent;
-    command.unless_dead_lettered = true;
-    // After an error, the request keeps its previous due time.
-    co_await store.execute(command);
-}
-
 }  // namespace
 
 DeliveryJob::DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route,
-                         QueuedRequest message)
-    : message_(std::move(message)),
+                         JobQueues& queues, QueuedRequest message)
+    : queues_(queues),
+      message_(std::move(message)),
       stored_(store::decode_request_head(message_.request->head).value_or(store::StoredRequestHead())),
       request_{process, config, stored_.head, info_, route} {
     http::remove_reserved_fields(
@@ -101,15 +81,22 @@ DeliveryJob::DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConf
     info_.attempt = token_.attempt;
     info_.outcome = telemetry::Outcome::accepted;
     info_.bytes_in = message_.request->body.size();
+    message_.attempt.mark_delivery(message_.attempts);
 }
 
-Task<void> DeliveryJob::run(JobQueues& queues) {
-    const bool is_retry = token_.attempt > 1;
+template <class Command>
+Task<store::StoreResult<typename Command::Output>> DeliveryJob::run_command(const Command& command) {
+    const auto permit = co_await queues_.command_permit();
+    co_return co_await call_store(request_, engine_.store, command);
+}
+
+Task<void> DeliveryJob::run() {
     bool allowed = true;
-    if (is_retry) allowed = co_await may_send_again(engine_.store, policy_, message_.attempt.fingerprint(), token_.id);
-    if (!allowed) co_return co_await requeue(std::move(message_));
+    if (token_.attempt > 1) allowed = co_await may_send_again();
+    if (!allowed) co_return co_await postpone();
     if (stored_.head.method.empty()) co_return co_await give_up_unreadable();
-    if (message_.request->entity.empty()) co_return co_await send(queues);
+    if (message_.request->entity.empty()) co_return co_await send();
+    const bool is_retry = token_.attempt > 1 && !message_.was_in_backlog;
     if (is_retry) {
         // Many waiting messages can become due together, and they must not compete with the first one for the lock.
         const auto earlier = co_await find_earlier();
@@ -120,40 +107,56 @@ Task<void> DeliveryJob::run(JobQueues& queues) {
     // message that waits for this lock.
     std::optional<EntityLock> lock = EntityLock::busy;
     if (is_retry) lock = co_await try_lock_entity(std::vector<core::RecordId>());
-    if (lock != EntityLock::busy) co_return co_await send_in_order(queues, lock);
+    if (lock != EntityLock::busy) co_return co_await send_in_order(lock);
     // Messages for the same entity queue locally, so that only one of them polls the store for the lock. A message
     // behind it may be the holder, because the lock belongs to a record and a superseded attempt can still acquire it.
     // Only in that case does the first message move to the end, because the messages that pass it supersede it.
     for (;;) {
-        const auto entry = queues.waiting.emplace(entity(), token_.id);
-        const auto permit = co_await queues.permits.acquire("order " + message_.request->entity, 1);
-        queues.waiting.erase(entry);
+        const auto entry = queues_.waiting.emplace(entity(), token_.id);
+        const auto permit = co_await queues_.permits.acquire("order " + message_.request->entity, 1);
+        queues_.waiting.erase(entry);
         lock.reset();
-        if (permit) lock = co_await lock_entity(queues);
-        if (lock != EntityLock::deadlock) co_return co_await send_in_order(queues, lock);
+        if (permit) lock = co_await lock_entity();
+        if (lock != EntityLock::deadlock) co_return co_await send_in_order(lock);
     }
 }
 
-Task<void> DeliveryJob::send_in_order(JobQueues& queues, std::optional<EntityLock> lock) {
-    if (!lock) co_return co_await requeue(std::move(message_));
+Task<void> DeliveryJob::send_in_order(std::optional<EntityLock> lock) {
+    if (!lock) co_return co_await postpone();
     if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
     // Only the result under the lock is reliable, because mark_sending() can mark a message for one attempt.
     const auto earlier = co_await find_earlier();
-    if (!earlier) co_return co_await requeue(std::move(message_));
+    if (!earlier) co_return co_await postpone();
     if (*earlier && !(*earlier)->dead_lettered) co_return co_await wait_in_queue();
     follows_dead_letter_ = earlier->has_value();
-    co_await send(queues);
+    co_await send();
 }
 
 Task<store::StoreResult<store::FindEarlierRequest::Output>> DeliveryJob::find_earlier() {
     const store::FindEarlierRequest command{entity(), message_.request->sequence, token_.created_ms};
-    co_return co_await call_store(request_, engine_.store, command);
+    co_return co_await run_command(command);
 }
 
 Task<void> DeliveryJob::wait_in_queue() {
     const milliseconds age(base::unix_time_ms() - token_.created_ms);
     const auto delay = std::clamp(age, min_waiting_delay, max_waiting_delay);
-    return return_to_queue(std::move(message_), delay, {core::Cause::Kind::waiting});
+    return return_to_queue(std::move(message_), delay, core::Cause::Kind::waiting, request_.process.log);
+}
+
+/// Returns the unsent message to the queue after an error or during shutdown. The delay prevents a busy loop.
+Task<void> DeliveryJob::postpone() {
+    const milliseconds delay(engine_.draining.is_set() ? 0 : 500);
+    return return_to_queue(std::move(message_), delay, core::Cause::Kind::requeued, request_.process.log);
+}
+
+/// Returns false if the policy forbids duplicates and the request is no longer queued, or the store cannot confirm that
+/// it is. The result is final, because this job owns the claim.
+Task<bool> DeliveryJob::may_send_again() {
+    if (!core::sends_once(policy_, message_.attempt.fingerprint())) co_return true;
+    const store::FindRequest find{token_.id};
+    const auto status = co_await call_store(request_, engine_.store, find);
+    if (!status || !*status) co_return false;
+    co_return !(*status)->dead_lettered;
 }
 
 core::RecordId DeliveryJob::entity() const { return entity_of(*message_.request); }
@@ -162,19 +165,19 @@ core::RecordId DeliveryJob::entity() const { return entity_of(*message_.request)
 Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity(std::vector<core::RecordId> waiting) {
     const auto sort_key = core::arrival_sort_key(message_.request->sequence, token_.created_ms);
     const store::LockEntity command{entity(), sort_key, token_.id, policy_.ttl, std::move(waiting)};
-    const auto lock = co_await call_store(request_, engine_.store, command);
+    const auto lock = co_await run_command(command);
     if (!lock) co_return std::nullopt;
     co_return *lock;
 }
 
 /// Repeats try_lock_entity() while another message holds the lock. Also returns nullopt during shutdown.
-Task<std::optional<EntityLock>> DeliveryJob::lock_entity(const JobQueues& queues) {
+Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
     Timer timer(engine_.executor);
     for (auto delay = min_lock_backoff; !engine_.draining.is_set(); delay = std::min(delay * 2, max_lock_backoff)) {
         std::vector<core::RecordId> waiting;
         // A deadlock is rare, so the list is sent only after the lock has been busy for some time.
         if (delay == max_lock_backoff) {
-            for (auto [entry, end] = queues.waiting.equal_range(entity()); entry != end; ++entry)
+            for (auto [entry, end] = queues_.waiting.equal_range(entity()); entry != end; ++entry)
                 waiting.push_back(entry->second);
         }
         const auto lock = co_await try_lock_entity(std::move(waiting));
@@ -185,16 +188,21 @@ Task<std::optional<EntityLock>> DeliveryJob::lock_entity(const JobQueues& queues
     co_return std::nullopt;
 }
 
-Task<void> DeliveryJob::send(JobQueues& queues) {
+Task<void> DeliveryJob::send() {
     // The other half of the pool remains for client requests.
     const auto limit = request_.worker_config.pool(request_.route.upstream).capacity() / 2;
     const auto share = route_share(request_, limit);
-    const auto route_permit = co_await queues.permits.acquire("route " + request_.route.id(), share);
-    if (!route_permit) co_return co_await requeue(std::move(message_));
-    const auto permit = co_await queues.permits.acquire("upstream " + request_.upstream().name, limit);
-    if (!permit) co_return co_await requeue(std::move(message_));
+    const auto route_permit = co_await queues_.permits.acquire("route " + request_.route.id(), share);
+    if (!route_permit) co_return co_await postpone();
+    async::SharedSemaphore::Permit process_permit;
+    if (const auto concurrency = policy_.completer->concurrency; concurrency > 0) {
+        process_permit = co_await engine_.shared.deliveries.acquire(message_.route, concurrency, engine_.draining);
+        if (!process_permit) co_return co_await postpone();
+    }
+    const auto permit = co_await queues_.permits.acquire("upstream " + request_.upstream().name, limit);
+    if (!permit) co_return co_await postpone();
     auto head = co_await proxy::head_for_delivery(request_, stored_.verified_scheme, message_.request->body);
-    if (!head) co_return co_await requeue(std::move(message_));
+    if (!head) co_return co_await postpone();
     if (token_.attempt > 1) ++request_.metrics().takeovers;
     Exchange exchange(request_, message_.attempt);
     auto delivery = deliver(exchange, std::move(*head));
@@ -212,14 +220,11 @@ Task<void> DeliveryJob::deliver(Exchange& exchange, http::RequestHead head) {
     }
     auto result = co_await exchange.send();
     if (result.stays_in_flight) co_await read_late_response(request_, attempt, result, WhenPoolFull::keep);
-    if (previous_sequence_) co_await undo_marks(attempt.classify(request_, result));
+    if (previous_sequence_) co_await undo_sequence(attempt.classify(request_, result));
     const auto finished = co_await attempt.finish(request_, result);
     describe_result(info_, result);
-    // The decision reads the attempt, which the next call can move to a background task.
-    const auto decision = core::decide_retry(policy_, attempt.fingerprint(), finished.disposition, message_.attempts,
-                                             finished.retry_after);
     continue_if_timed_out(request_, std::move(attempt), result, finished);
-    co_await schedule_next(finished, decision);
+    report(finished);
 }
 
 /// Stores what other instances must know if this one crashes during the attempt. Returns false if that fails.
@@ -229,55 +234,49 @@ Task<bool> DeliveryJob::mark_sending() {
         // discard a concurrent message whose earlier claim was not yet visible to find_earlier().
         const auto sort_key =
             core::arrival_sort_key(message_.request->sequence, follows_dead_letter_ ? token_.created_ms : 0);
-        const store::AdvanceSequence advance{entity(), sort_key, policy_.ttl};
-        const auto advanced = co_await call_store(request_, engine_.store, advance);
+        const store::AdvanceSequence advance{entity(), sort_key, policy_.ttl, 0, token_.id};
+        const auto advanced = co_await run_command(advance);
         if (!advanced) co_return false;
+        const bool has_lost_lock = advanced->version == 0 && advanced->previous <= sort_key;
+        if (has_lost_lock) co_return false;
         previous_sequence_ = store::AdvanceSequence{advance.entity, advanced->previous, policy_.ttl, advanced->version};
         message_.attempt.require_continuous_lease();
     }
     if (!core::sends_once(policy_, message_.attempt.fingerprint())) co_return true;
     // This route must never execute a request twice. Mark the request as a dead letter before sending it, so that no
     // instance resends it if this process crashes during the attempt.
-    auto command = reschedule(token_, std::nullopt, {core::Cause::Kind::sending});
-    command.maybe_executed = true;
+    store::Reschedule command{
+        token_.id, store::ExpectedAttempt{token_.owner}, {std::nullopt, {core::Cause::Kind::sending}}};
+    command.schedule.maybe_executed = true;
     const auto marked = co_await call_store(request_, engine_.store, command);
     co_return marked.has_value() && *marked == store::WriteResult::applied;
 }
 
-/// Undoes mark_sending() for an ordered message whose attempt had no effect. This needs the entity lock, which the
-/// attempt's final write releases: the next message compares the sequence value, and does not wait for a dead letter.
-Task<void> DeliveryJob::undo_marks(core::Disposition disposition) {
+/// Restores the entity's sequence value if the attempt had no effect. This needs the entity lock, which the attempt's
+/// final write releases.
+Task<void> DeliveryJob::undo_sequence(core::Disposition disposition) {
     const bool is_retryable = disposition == core::Disposition::retryable;
     if ((is_retryable || disposition == core::Disposition::permanent_failure) && message_.attempt.has_valid_lease())
-        co_await call_store(request_, engine_.store, *previous_sequence_);
-    if (!is_retryable || !core::sends_once(policy_, message_.attempt.fingerprint())) co_return;
-    const auto unmark = reschedule(token_, policy_.lease, {core::Cause::Kind::no_effect});
-    co_await call_store(request_, engine_.store, unmark);
+        co_await run_command(*previous_sequence_);
 }
 
-Task<void> DeliveryJob::schedule_next(const Finished& finished, core::RetryDecision decision) {
-    using Kind = core::RetryDecision::Kind;
-    if (decision.kind == Kind::done) co_return log(DeliveryLabel::delivered);
-    if (finished.write == Finished::Write::superseded) co_return log(DeliveryLabel::rescheduled);
-
-    auto command = reschedule(token_, decision.pause, finished.cause);
-    if (decision.kind == Kind::dead_letter) {
-        command.after = std::nullopt;
-        command.maybe_executed = finished.disposition == core::Disposition::unknown;
-        request_.warn("delivery on route", fmt::format("request marked as a dead letter{}: {}; key_hash {}",
-                                                       command.maybe_executed ? " (it may have been executed)" : "",
-                                                       core::cause_text(finished.cause), info_.key_hash));
-    }
-    const auto written = co_await call_store(request_, engine_.store, command);
-    if (!written) engine_.finalizer.retry(command);
-    log(command.after ? DeliveryLabel::rescheduled : DeliveryLabel::undelivered);
+void DeliveryJob::report(const Finished& finished) {
+    const auto& next = finished.schedule;
+    if (!next)
+        return log(finished.disposition == core::Disposition::unknown ? DeliveryLabel::rescheduled
+                                                                      : DeliveryLabel::delivered);
+    if (next->after || finished.write == Finished::Write::superseded) return log(DeliveryLabel::rescheduled);
+    request_.warn("delivery on route", fmt::format("request marked as a dead letter{}: {}; key_hash {}",
+                                                   next->maybe_executed ? " (it may have been executed)" : "",
+                                                   core::cause_text(finished.cause), info_.key_hash));
+    log(DeliveryLabel::undelivered);
 }
 
 Task<void> DeliveryJob::give_up_unreadable() {
     const core::Cause cause{core::Cause::Kind::unreadable};
     request_.warn("delivery on route", fmt::format("request marked as a dead letter: {}; key_hash {}",
                                                    core::cause_text(cause), info_.key_hash));
-    auto ending = return_to_queue(std::move(message_), std::nullopt, cause);
+    auto ending = return_to_queue(std::move(message_), std::nullopt, cause.kind, request_.process.log);
     co_await std::move(ending);
     log(DeliveryLabel::undelivered);
 }
@@ -297,20 +296,20 @@ void DeliveryJob::log(DeliveryLabel result) {
     proxy::log_request_end(request_.process, request_.config(), stored_.head, nullptr, info_);
 }
 
-Task<bool> may_send_again(store::Store& store, const core::Policy& policy, const core::Fingerprint& stored,
-                          core::RecordId id) {
-    if (!core::sends_once(policy, stored)) co_return true;
-    const store::FindRequest find{id};
-    const auto status = co_await store.execute(find);
-    if (!status || !*status) co_return false;
-    co_return !(*status)->dead_lettered;
+Task<void> return_to_queue(QueuedRequest message, std::optional<milliseconds> delay, core::Cause::Kind cause,
+                           telemetry::Logger& log) {
+    store::Schedule schedule{delay, {cause}, message.tries_if_unsent};
+    schedule.unless_dead_lettered = true;
+    const Ending unsent = UnknownOutcome{{cause}, std::move(schedule)};
+    const auto written = co_await message.attempt.claim().end(unsent);
+    if (!written) {
+        log.warn_throttled("delivery on route " + message.route,
+                           "a request can be delayed until its lease expires: " + written.error().detail);
+    }
 }
 
-Task<void> requeue(QueuedRequest message) {
-    return return_to_queue(std::move(message), milliseconds(0), {core::Cause::Kind::requeued});
-}
-
-Task<bool> wake_next(store::Store& store, const store::StoredRequest& request) {
+Task<bool> wake_next(store::Store& store, JobQueues& queues, const store::StoredRequest& request) {
+    const auto permit = co_await queues.command_permit();
     const store::FindEarlierRequest find{entity_of(request), request.sequence,
                                          std::numeric_limits<std::int64_t>::max()};
     const auto first = co_await store.execute(find);
@@ -320,9 +319,11 @@ Task<bool> wake_next(store::Store& store, const store::StoredRequest& request) {
     const store::Lookup lookup{(*first)->id};
     const auto record = co_await store.execute(lookup);
     if (!record || !*record || (*record)->state != core::State::unknown) co_return false;
-    store::Reschedule command{lookup.id, (*record)->created_ms, milliseconds(0), {core::Cause::Kind::next_in_order}};
-    command.attempt = (*record)->attempt;
-    command.unless_dead_lettered = true;
+    // The message may have been attempted, and delayed, since the first read.
+    if ((*record)->cause.kind != core::Cause::Kind::waiting) co_return false;
+    store::Reschedule command{
+        lookup.id, store::expected_attempt(**record), {milliseconds(0), {core::Cause::Kind::next_in_order}}};
+    command.schedule.unless_dead_lettered = true;
     const auto written = co_await store.execute(command);
     co_return written.has_value() && *written == store::WriteResult::applied;
 }

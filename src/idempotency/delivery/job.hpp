@@ -18,6 +18,10 @@ struct JobQueues {
     async::KeyedSemaphore permits;
     /// The IDs of the records whose jobs wait for such a permit, by entity.
     std::multimap<core::RecordId, core::RecordId> waiting{};
+
+    /// Waits until the caller may run a store command for `order`. These commands run one after another, so those of a
+    /// whole backlog would exceed `store.timeout` in the store's queue.
+    auto command_permit() { return permits.acquire("commands", 8); }
 };
 
 /// Sends a stored request to the upstream. The caller must already have claimed its idempotency key. Depending on the
@@ -25,28 +29,33 @@ struct JobQueues {
 class DeliveryJob {
  public:
     /// `route` is an index into the routes of `config`. All references must outlive the job.
-    DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route,
+    DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConfig& config, std::size_t route, JobQueues& queues,
                 QueuedRequest message);
 
-    /// Runs the delivery attempt. `queues` must outlive the task.
-    Task<void> run(JobQueues& queues);
+    /// Runs the delivery attempt.
+    Task<void> run();
 
  private:
+    template <class Command>
+    Task<store::StoreResult<typename Command::Output>> run_command(const Command& command);
+    Task<bool> may_send_again();
+    Task<void> postpone();
     core::RecordId entity() const;
     Task<store::StoreResult<store::FindEarlierRequest::Output>> find_earlier();
     Task<void> wait_in_queue();
     Task<std::optional<store::LockEntity::Status>> try_lock_entity(std::vector<core::RecordId> waiting);
-    Task<std::optional<store::LockEntity::Status>> lock_entity(const JobQueues& queues);
-    Task<void> send_in_order(JobQueues& queues, std::optional<store::LockEntity::Status> lock);
-    Task<void> send(JobQueues& queues);
+    Task<std::optional<store::LockEntity::Status>> lock_entity();
+    Task<void> send_in_order(std::optional<store::LockEntity::Status> lock);
+    Task<void> send();
     Task<void> deliver(Exchange& exchange, http::RequestHead head);
     Task<bool> mark_sending();
-    Task<void> undo_marks(core::Disposition disposition);
-    Task<void> schedule_next(const Finished& finished, core::RetryDecision decision);
+    Task<void> undo_sequence(core::Disposition disposition);
+    void report(const Finished& finished);
     Task<void> give_up_unreadable();
     Task<void> drop_superseded();
     void log(telemetry::Metrics::Delivery result);
 
+    JobQueues& queues_;
     QueuedRequest message_;
     Engine& engine_ = message_.attempt.engine();
     store::FencingToken token_ = message_.attempt.token();
@@ -59,18 +68,14 @@ class DeliveryJob {
     bool follows_dead_letter_ = false;  ///< An earlier message with the same sequence value is a dead letter.
 };
 
-/// Returns false if the policy forbids duplicates and the request `id` is no longer queued, or the store cannot confirm
-/// that it is. Another attempt may have sent the request since it was dequeued. The result is final only if the caller
-/// owns the claim.
-Task<bool> may_send_again(store::Store& store, const core::Policy& policy, const core::Fingerprint& stored,
-                          core::RecordId id);
-
-/// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it.
-Task<void> requeue(QueuedRequest message);
+/// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it after
+/// `delay`. Without `delay`, the message becomes a dead letter. A store error is written to `log`.
+Task<void> return_to_queue(QueuedRequest message, std::optional<std::chrono::milliseconds> delay,
+                           core::Cause::Kind cause, telemetry::Logger& log);
 
 /// Makes the first message with the entity and sequence value of `request` due if it still waits for an earlier one,
 /// and returns true in that case. Call this after every job for an ordered message, even if the job only began to wait,
 /// because the earlier message may have finished at the same time.
-Task<bool> wake_next(store::Store& store, const store::StoredRequest& request);
+Task<bool> wake_next(store::Store& store, JobQueues& queues, const store::StoredRequest& request);
 
 }  // namespace oncegate::idempotency

@@ -86,9 +86,8 @@ Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext
     if (action != core::ResendAction::deliver) co_return false;
 
     // Queue the message before the takeover, because other duplicates are acknowledged while the record is in flight.
-    store::Reschedule command{id, record.created_ms, core::first_due_delay(policy), {core::Cause::Kind::resent}};
-    command.tries = store::Reschedule::RetryCount::reset;
-    command.attempt = record.attempt;
+    const store::Reschedule command{
+        id, store::expected_attempt(record), {core::first_due_delay(policy), {core::Cause::Kind::resent}, 0}};
     const auto queued = co_await call_store(request, store, command);
     if (!queued) co_return core::ProblemKind::store_unavailable;
     co_return true;

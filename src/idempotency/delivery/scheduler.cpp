@@ -11,13 +11,17 @@ namespace {
 
 using std::chrono::milliseconds;
 
-constexpr milliseconds delay_while_full{2'000};
 constexpr milliseconds delay_while_busy{1'000};
 /// The number of queue rows that one query scans while skipping requests for routes whose backlog is full. A longer
 /// query would delay the store operations of client requests.
 constexpr std::size_t scan_window = 1000;
 constexpr int max_windows_per_poll = 4;
-constexpr std::size_t max_requests_per_poll = 256;
+/// Each request without a route is hidden for a minute, also from the instances that have its route.
+constexpr std::size_t max_orphans_per_poll = 256;
+constexpr int max_dequeue_requests = 64;
+constexpr std::uint64_t max_dequeue_bytes = 4U << 20;
+/// A dequeue can miss its limit because of concurrent dequeues, so a result of this size counts as full.
+constexpr std::size_t min_full_dequeue = 8;
 constexpr int max_backlog_requests = 500;
 /// The estimated memory of a delivery without its stored request.
 constexpr std::uint64_t delivery_job_bytes = 16U << 10;
@@ -45,29 +49,25 @@ milliseconds visibility_timeout(const config::Config& config) {
 /// Hides the request of `attempt` only for `lease`. After an error, the longer visibility timeout remains.
 Task<void> shorten_visibility(const Attempt& attempt, milliseconds lease, core::Cause cause) {
     const auto& token = attempt.token();
-    store::Reschedule command{token.id, token.created_ms, lease, std::move(cause)};
-    command.attempt = token.attempt;
-    command.unless_dead_lettered = true;
+    store::Reschedule command{token.id, store::ExpectedAttempt{token.owner}, {lease, std::move(cause)}};
+    command.schedule.unless_dead_lettered = true;
     co_await attempt.engine().store.execute(command);
 }
 
-/// Returns how to correct the attempt count of a request that was dequeued but not sent. Dequeuing increments the
-/// count and the store cannot decrement it, so only a count of 1 can be undone, by resetting it.
-store::Reschedule::RetryCount count_if_unsent(const store::DueRequest& due) {
-    return due.tries > 1 ? store::Reschedule::RetryCount::keep : store::Reschedule::RetryCount::reset;
-}
-
-/// Restarts the TTL of an `unknown` record by starting an attempt and ending it unsent. Without this, a
-/// request that was queued for longer than the TTL would expire on becoming a dead letter. Returns false on failure.
-Task<bool> restart_ttl(Engine& engine, const core::Record& record) {
+/// Applies `schedule` by starting an attempt and ending it unsent, which restarts the TTL of the `unknown` record.
+/// Otherwise, a request that was queued for longer than the TTL would expire on becoming a dead letter.
+Task<store::StoreResult<store::WriteResult>> reschedule_with_new_ttl(Engine& engine, const core::Record& record,
+                                                                     const store::Schedule& schedule) {
     const store::Claim operation;
     const auto outcome = co_await take_over(engine.store, &engine.finalizer, operation, record);
-    const auto* claim = outcome ? std::get_if<Claim>(&*outcome) : nullptr;
-    if (claim == nullptr) co_return false;
-    const Ending unsent = UnknownOutcome{record.cause};
-    co_await claim->end(unsent);
-    co_return true;
+    if (!outcome) co_return outcome.error();
+    const auto* claim = std::get_if<Claim>(&*outcome);
+    if (claim == nullptr) co_return store::WriteResult::stale;
+    const Ending unsent = UnknownOutcome{record.cause, schedule};
+    co_return co_await claim->end(unsent);
 }
+
+int concurrency_of(const config::Route& route) { return static_cast<int>(route.policy->completer->concurrency); }
 
 }  // namespace
 
@@ -81,10 +81,27 @@ std::uint64_t DeliveryScheduler::spare_memory() const {
                     limit - std::min(limit, budget.total(memory)));
 }
 
-/// A backlog is full when it holds more than the spare memory, so that a slow route does not delay the others. An
-/// empty backlog always accepts a request, so that deliveries continue under any load.
-bool DeliveryScheduler::is_full(const Backlog& backlog) const {
-    return backlog.requests >= max_backlog_requests || backlog.bytes > spare_memory();
+/// Returns whether a new request can wait in memory. A backlog may hold no more than the spare memory, so that a slow
+/// route does not delay the others. An empty backlog always accepts a request, so that deliveries continue under any
+/// load.
+bool DeliveryScheduler::accepts_new(const config::Route& route) {
+    const auto& held = backlog(route);
+    return held.requests < max_backlog_requests + concurrency_of(route) && held.bytes <= spare_memory();
+}
+
+/// Returns whether the route can take the result of another dequeue. New requests do not count here, because they would
+/// otherwise keep the oldest requests in the store for as long as the receiver is overloaded.
+bool DeliveryScheduler::has_room(const config::Route& route) {
+    // With `order`, many requests can wait for one entity while those of other entities could be sent.
+    const int reserve = route.policy->order ? max_backlog_requests : 2 * max_dequeue_requests;
+    const auto& held = backlog(route);
+    return held.dequeued < reserve + concurrency_of(route) && held.bytes <= spare_memory();
+}
+
+void DeliveryScheduler::poll_if_room(const std::string& route_id) {
+    if (!backlogs_[route_id].has_more) return;
+    const auto index = find_delivery_route(config_->config(), route_id);
+    if (index && has_room(config_->config().routes[*index])) wakeup_.notify();
 }
 
 async::Account DeliveryScheduler::charge(const store::StoredRequest& request) const {
@@ -99,6 +116,7 @@ void DeliveryScheduler::apply_config(std::shared_ptr<proxy::WorkerConfig> config
 }
 
 void DeliveryScheduler::start(async::Services& services, milliseconds interval) {
+    interval_ = interval;
     const auto step = [this] { return poll(); };
     services.every("delivery poll", interval, step, {.wakeup = &wakeup_});
 }
@@ -115,165 +133,189 @@ Task<void> DeliveryScheduler::poll() {
     co_await dequeue_due();
 }
 
-Task<void> DeliveryScheduler::dequeue_due() {
-    std::size_t requested = 0;
-    for (int window = 0;
-         requested < max_requests_per_poll && window < max_windows_per_poll && !engine_.draining.is_set();) {
-        store::DequeueDue command;
-        // The sizes are unknown until the requests arrive, and the driver holds a second copy of each.
-        const auto fitting = spare_memory() / index_.workers / (2 * max_stored_request_bytes);
-        command.limit = std::clamp<std::uint64_t>(fitting, 1, command.limit);
-        requested += command.limit;
-        command.visibility_timeout = visibility_timeout(config_->config());
-        for (const auto& route : config_->config().routes) {
-            if (stores_requests(route) && is_full(backlog(route))) command.excluded_routes.push_back(route.id());
+/// Returns the next dequeue, or nullopt if none is useful until a delivery ends or the interval has passed.
+std::optional<store::DequeueDue> DeliveryScheduler::plan_dequeue() {
+    store::DequeueDue command;
+    // Skipping the requests of a route is expensive, so it is done often only for a route that is known to have more.
+    const bool is_search_due = base::SteadyClock::now() >= searched_at_ + interval_;
+    bool is_useful = false;
+    for (const auto& route : config_->config().routes) {
+        if (!stores_requests(route)) continue;
+        if (has_room(route)) {
+            is_useful = is_useful || is_search_due || backlog(route).has_more;
+        } else {
+            command.excluded_routes.push_back(route.id());
         }
-        if (!command.excluded_routes.empty()) {
-            const store::FindScanBound find_bound{scan_from_ms_, scan_window};
+    }
+    if (!is_useful && !command.excluded_routes.empty()) return std::nullopt;
+    // The driver holds a second copy of each request.
+    const auto memory = spare_memory() / index_.workers / 4;
+    command.limit = std::clamp<std::uint64_t>(memory / delivery_job_bytes, 1, max_dequeue_requests);
+    command.max_bytes = std::clamp<std::uint64_t>(memory, 1, max_dequeue_bytes);
+    command.visibility_timeout = visibility_timeout(config_->config());
+    return command;
+}
+
+/// Dequeues requests until none are due or their routes have no room.
+Task<void> DeliveryScheduler::dequeue_due() {
+    std::size_t orphans = 0;
+    for (int window = 0; orphans < max_orphans_per_poll && window < max_windows_per_poll;) {
+        auto command = plan_dequeue();
+        if (!command || engine_.draining.is_set()) co_return;
+        const auto& excluded = command->excluded_routes;
+        if (!excluded.empty()) {
+            const store::FindScanBound find_bound{scan_from_ms_[excluded], scan_window};
             const auto bound = co_await engine_.store.execute(find_bound);
             if (!bound) co_return process_.log.warn_throttled("store", bound.error().detail);
-            command.from_ms = scan_from_ms_;
-            command.until_ms = *bound;
+            command->from_ms = find_bound.from_ms;
+            command->until_ms = *bound;
         }
-        auto dequeued = co_await engine_.store.execute(command);
+        auto dequeued = co_await engine_.store.execute(*command);
         if (!dequeued) co_return process_.log.warn_throttled("store", dequeued.error().detail);
+        std::size_t bytes = 0;
         for (auto& due : *dequeued) {
-            auto memory = charge(due.request);
-            tasks_.spawn(deliver_due(std::move(due), std::move(memory)));
+            bytes += due.request.size();
+            if (!find_delivery_route(config_->config(), due.route)) ++orphans;
+            auto entry = std::make_unique<BacklogEntry>(backlogs_[due.route], charge(due.request), true);
+            entry->backlog.has_more = true;
+            tasks_.spawn(run_due(std::move(due), std::move(entry)));
         }
-        if (dequeued->size() == command.limit) continue;
-        scan_from_ms_ = command.until_ms ? std::max(*command.until_ms, command.from_ms + 1) : 0;
-        if (!command.until_ms) co_return;
+        if (dequeued->size() >= std::min(command->limit, min_full_dequeue) || bytes >= command->max_bytes) continue;
+        if (!command->until_ms) co_return end_search(excluded);
+        scan_from_ms_[excluded] = std::max(*command->until_ms, command->from_ms + 1);
         ++window;
     }
+    searched_at_ = base::SteadyClock::now();
     // More requests may be due. This count reaches both ratios, so the next poll runs even without a delivery route.
     skipped_polls_ = idle_poll_ratio;
 }
 
+/// Records that no request is due, except for those of the routes in `excluded`.
+void DeliveryScheduler::end_search(const std::vector<std::string>& excluded) {
+    searched_at_ = base::SteadyClock::now();
+    scan_from_ms_.erase(excluded);
+    if (excluded.empty()) scan_from_ms_.clear();
+    for (auto& [id, held] : backlogs_) held.has_more = std::ranges::count(excluded, id) > 0;
+}
+
 Task<void> DeliveryScheduler::deliver_new(QueuedRequest message) {
     const auto config = config_;
-    const auto& routes = config->config().routes;
-    const auto index = find_delivery_route(config->config(), message.route);
-    if (!index || is_full(backlog(routes[*index]))) {
+    const auto route_id = message.route;
+    const auto index = find_delivery_route(config->config(), route_id);
+    if (index && accepts_new(config->config().routes[*index])) {
+        const BacklogEntry entry(backlogs_[route_id], charge(*message.request), false);
+        co_await run_job(*config, *index, std::move(message));
+    } else {
         message.request.reset();
-        co_return co_await requeue(std::move(message));
+        auto ending = return_to_queue(std::move(message), milliseconds(0), core::Cause::Kind::backlog, process_.log);
+        co_await std::move(ending);
+        backlogs_[route_id].has_more = true;
     }
-    const auto memory = charge(*message.request);
-    const BacklogEntry entry(backlog(routes[*index]), memory.held(async::Resource::memory));
-    co_await run_job(*config, *index, std::move(message));
+    poll_if_room(route_id);
 }
 
 Task<void> DeliveryScheduler::run_job(const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message) {
     const auto request = message.request;
-    DeliveryJob job(process_, config, route, std::move(message));
-    co_await job.run(queues_);
+    DeliveryJob job(process_, config, route, queues_, std::move(message));
+    co_await job.run();
     if (request->entity.empty()) co_return;
-    const bool is_due = co_await wake_next(engine_.store, *request);
-    if (is_due) wakeup_.notify();
+    const bool is_due = co_await wake_next(engine_.store, queues_, *request);
+    if (is_due) backlog(config.config().routes[route]).has_more = true;
 }
 
-/// Processes a dequeued request. After a store error, the request is due again when its visibility timeout expires.
-Task<void> DeliveryScheduler::deliver_due(store::DueRequest due, async::Account memory) {
+Task<void> DeliveryScheduler::run_due(store::DueRequest due, std::unique_ptr<BacklogEntry> entry) {
+    co_await deliver_due(due);
+    entry.reset();
+    poll_if_room(due.route);
+}
+
+/// Processes a dequeued request. Each write applies only if the record has not changed since the dequeue, so that a
+/// request whose attempt has failed in the meantime keeps its backoff.
+Task<void> DeliveryScheduler::deliver_due(store::DueRequest& due) {
+    if (!due.record) co_return warn_about_delay(due, "its record cannot be decoded");
+    const auto& record = *due.record;
+    const auto action = core::due_action(&record, due.created_ms);
+    if (action.kind == core::DueAction::Kind::drop) {
+        const store::DropRequest drop{due.id};
+        co_await engine_.store.execute(drop);
+        co_return;
+    }
     const auto config = config_;
     const auto index = find_delivery_route(config->config(), due.route);
     if (!index) co_return co_await handle_missing_route(due);
-    const auto& route = config->config().routes[*index];
-    if (is_full(backlog(route))) co_return co_await defer(due, delay_while_full, core::Cause::Kind::backlog);
-    const BacklogEntry entry(backlog(route), memory.held(async::Resource::memory));
+    if (action.kind == core::DueAction::Kind::wait) co_return co_await defer(due, action.pause);
 
-    const store::Lookup lookup{due.id};
-    const auto record = co_await engine_.store.execute(lookup);
-    if (!record) co_return;
-    const auto action = core::due_action(*record ? &**record : nullptr, due.created_ms);
-    switch (action.kind) {
-        case core::DueAction::Kind::send: {
-            // The job checks this too, but a takeover would prevent the previous attempt from storing its result.
-            const bool allowed = co_await may_send_again(engine_.store, *route.policy, (*record)->fingerprint, due.id);
-            if (!allowed) co_return;
-            auto attempt = co_await start_attempt(route, due, **record);
-            if (!attempt) co_return;
-            if (route.policy->lease < visibility_timeout(config->config()))
-                co_await shorten_visibility(*attempt, route.policy->lease, (*record)->cause);
-            if ((*record)->awaits_delivery) attempt->mark_acknowledged();
-            const auto attempts = core::delivery_attempts(*route.policy, due.tries, attempt->token().attempt);
-            auto request = std::make_shared<const store::StoredRequest>(std::move(due.request));
-            QueuedRequest message{due.route, std::move(*attempt), std::move(request), attempts, count_if_unsent(due)};
-            co_return co_await run_job(*config, *index, std::move(message));
-        }
-        case core::DueAction::Kind::wait: co_return co_await defer(due, action.pause, core::Cause::Kind::busy);
-        case core::DueAction::Kind::drop: {
-            const store::DropRequest drop{due.id, due.created_ms};
-            co_await engine_.store.execute(drop);
-        }
-    }
+    const auto& route = config->config().routes[*index];
+    auto attempt = co_await start_attempt(route, due);
+    if (!attempt) co_return co_await defer(due, delay_while_busy);
+    if (route.policy->lease < visibility_timeout(config->config()))
+        co_await shorten_visibility(*attempt, route.policy->lease, record.cause);
+    if (record.awaits_delivery) attempt->mark_acknowledged();
+    const auto attempts =
+        core::delivery_attempts(*route.policy, due.tries, attempt->token().attempt, record.cause.kind);
+    auto request = std::make_shared<const store::StoredRequest>(std::move(due.request));
+    QueuedRequest message{due.route, std::move(*attempt), std::move(request),
+                          attempts,  due.tries - 1,       record.cause.kind == core::Cause::Kind::backlog};
+    co_await run_job(*config, *index, std::move(message));
 }
 
 /// Claims the key for a delivery. Returns nullopt if another request owns the key, the key expired, or the store fails.
-Task<std::optional<Attempt>> DeliveryScheduler::start_attempt(const config::Route& route, const store::DueRequest& due,
-                                                              const core::Record& record) {
+Task<std::optional<Attempt>> DeliveryScheduler::start_attempt(const config::Route& route,
+                                                              const store::DueRequest& due) {
     auto role = engine_.shared.single_flight.join(due.id, engine_.executor);
-    if (auto* leader = std::get_if<SingleFlight::Leader>(&role)) {
-        auto operation = claim_for(route, due.id, record.fingerprint);
-        auto result = co_await take_over(engine_.store, &engine_.finalizer, std::move(operation), record);
-        if (!result) co_return std::nullopt;
-        if (auto* claim = std::get_if<Claim>(&*result))
-            co_return Attempt(engine_, std::move(*claim), route.policy->lease, record.fingerprint, std::move(*leader));
-        if (!std::get<RecordPtr>(*result)) {
-            // The record that this stored request belongs to has expired or was deleted.
-            const store::DropRequest drop{due.id, due.created_ms};
-            co_await engine_.store.execute(drop);
-            co_return std::nullopt;
-        }
-    }
-    co_await defer(due, delay_while_busy, core::Cause::Kind::busy);
-    co_return std::nullopt;
+    auto* leader = std::get_if<SingleFlight::Leader>(&role);
+    if (leader == nullptr) co_return std::nullopt;
+    const auto& record = *due.record;
+    auto operation = claim_for(route, due.id, record.fingerprint);
+    auto result = co_await take_over(engine_.store, &engine_.finalizer, std::move(operation), record);
+    if (!result) warn_about_delay(due, result.error().detail);
+    auto* claim = result ? std::get_if<Claim>(&*result) : nullptr;
+    if (claim == nullptr) co_return std::nullopt;
+    co_return Attempt(engine_, std::move(*claim), route.policy->lease, record.fingerprint, std::move(*leader));
 }
 
-/// Postpones a dequeued request without an attempt. `cause` is stored only if no attempt has left one, because the
+/// Reports a request that may stay hidden until its visibility timeout expires.
+void DeliveryScheduler::warn_about_delay(const store::DueRequest& due, std::string_view reason) {
+    process_.log.warn_throttled("delivery on route " + due.route,
+                                fmt::format("a request can be delayed by up to a minute: {}; key_hash {}", reason,
+                                            process_.log_ids.encode_record(due.id)));
+}
+
+/// Postpones a dequeued request without an attempt. The cause that an attempt has left is kept, because the
 /// operator needs to see why the last one failed.
-Task<void> DeliveryScheduler::defer(const store::DueRequest& due, milliseconds delay, core::Cause::Kind cause) {
+Task<void> DeliveryScheduler::defer(const store::DueRequest& due, milliseconds delay) {
     const store::FindRequest find{due.id};
     const auto status = co_await engine_.store.execute(find);
-    if (!status || !*status) co_return;
-    store::Reschedule command{due.id, due.created_ms, delay, (*status)->cause};
-    if (command.cause.empty()) command.cause.kind = cause;
-    command.tries = count_if_unsent(due);
-    command.unless_dead_lettered = true;
-    co_await engine_.store.execute(std::move(command));
+    if (!status) co_return warn_about_delay(due, status.error().detail);
+    if (!*status) co_return;
+    store::Reschedule command{due.id, store::expected_attempt(*due.record), {delay, (*status)->cause, due.tries - 1}};
+    if (command.schedule.cause.empty()) command.schedule.cause.kind = core::Cause::Kind::busy;
+    command.schedule.unless_dead_lettered = true;
+    const auto written = co_await engine_.store.execute(command);
+    if (!written) warn_about_delay(due, written.error().detail);
 }
 
 Task<void> DeliveryScheduler::handle_missing_route(const store::DueRequest& due) {
     const store::FindRequest find{due.id};
     const auto status = co_await engine_.store.execute(find);
     if (!status || !*status) co_return;
-    // The sender's retry may have finished the record.
-    const store::Lookup lookup{due.id};
-    const auto record = co_await engine_.store.execute(lookup);
-    if (!record) co_return;
-    if (core::due_action(*record ? &**record : nullptr, due.created_ms).kind == core::DueAction::Kind::drop) {
-        const store::DropRequest drop{due.id, due.created_ms};
-        co_await engine_.store.execute(drop);
-        co_return;
-    }
     // While a change of the route is refused, the request stays queued, so that a rollback delivers it.
     const bool is_refused = config_->snapshot().closed_routes()->has_conflict(due.route);
     const auto count = is_refused ? 0 : (*status)->missing_route_count + 1;
-    store::Reschedule command{
-        due.id, due.created_ms, core::delay_without_route(count), {core::Cause::Kind::route_missing}};
-    command.missing_route_count = count;
-    command.unless_dead_lettered = true;
-    if (!command.after) {
-        const bool is_retained = co_await restart_ttl(engine_, **record);
-        if (!is_retained) co_return;
-    }
+    store::Schedule next{core::delay_without_route(count), {core::Cause::Kind::route_missing}, due.tries - 1};
+    next.missing_route_count = count;
+    next.unless_dead_lettered = true;
+    const store::Reschedule command{due.id, store::expected_attempt(*due.record), next};
+    auto writing = next.after ? engine_.store.execute(command) : reschedule_with_new_ttl(engine_, *due.record, next);
+    const auto written = co_await std::move(writing);
+    if (!written) co_return warn_about_delay(due, written.error().detail);
+    if (*written == store::WriteResult::stale) co_return;
     process_.log.warn_throttled(
         "delivery on route " + due.route,
-        fmt::format("cannot deliver a stored request because {}; it {}", core::cause_text(command.cause),
-                    command.after ? "remains queued" : "is now a dead letter"));
-    const auto written = co_await engine_.store.execute(command);
+        fmt::format("cannot deliver a stored request because {}; it {}", core::cause_text(next.cause),
+                    next.after ? "remains queued" : "is now a dead letter"));
     using Label = telemetry::Metrics::Delivery;
-    if (written)
-        ++process_.metrics.route(due.route).deliveries[command.after ? Label::rescheduled : Label::undelivered];
+    ++process_.metrics.route(due.route).deliveries[next.after ? Label::rescheduled : Label::undelivered];
 }
 
 }  // namespace oncegate::idempotency

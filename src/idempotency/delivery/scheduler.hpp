@@ -19,7 +19,8 @@ class DeliveryScheduler {
     /// Starts the background delivery of a request accepted on a `delivery: async` route. If too many deliveries of the
     /// route are already pending, the request stays in the store and is delivered later.
     void enqueue(QueuedRequest&& message) { tasks_.spawn(deliver_new(std::move(message))); }
-    /// Starts a service that polls the store for requests that are due for delivery. It skips most polls unless
+    /// Starts a service that polls the store for requests that are due for delivery. While requests remain, it
+    /// polls whenever their route has room, and otherwise once per `interval`. It skips most polls unless
     /// the configuration has a route that stores requests (`completer` or `delivery: async`).
     void start(async::Services& services, std::chrono::milliseconds interval = std::chrono::seconds(1));
     void apply_config(std::shared_ptr<proxy::WorkerConfig> config);
@@ -28,29 +29,42 @@ class DeliveryScheduler {
     /// The requests that this thread holds in memory for one route.
     struct Backlog {
         std::atomic<int> requests = 0;
-        std::atomic<std::uint64_t> bytes = 0;
+        std::atomic<int> dequeued = 0;  ///< The requests that came from the store, and not directly from their sender.
+        std::uint64_t bytes = 0;
+        bool has_more = false;  ///< The store probably has further due requests of the route.
     };
-    /// Counts a request in a backlog until it is destroyed.
+    /// Counts a request in a backlog and in the memory budget until it is destroyed.
     struct BacklogEntry {
-        BacklogEntry(Backlog& backlog, std::uint64_t size) : request(&backlog.requests), bytes(backlog.bytes) {
-            bytes.grow_to(size, UINT64_MAX);
+        BacklogEntry(Backlog& owner, async::Account account, bool is_dequeued)
+            : backlog(owner),
+              memory(std::move(account)),
+              request(&owner.requests),
+              dequeued(is_dequeued ? &owner.dequeued : nullptr) {
+            backlog.bytes += memory.held(async::Resource::memory);
         }
-        async::CounterGuard request;
-        async::Reservation bytes;
+        ~BacklogEntry() { backlog.bytes -= memory.held(async::Resource::memory); }
+        Backlog& backlog;
+        async::Account memory;
+        async::CounterGuard request, dequeued;
     };
 
     Backlog& backlog(const config::Route& route) { return backlogs_[route.id()]; }
-    bool is_full(const Backlog& backlog) const;
+    bool accepts_new(const config::Route& route);
+    bool has_room(const config::Route& route);
+    void poll_if_room(const std::string& route_id);
     std::uint64_t spare_memory() const;
     async::Account charge(const store::StoredRequest& request) const;
     Task<void> poll();
+    std::optional<store::DequeueDue> plan_dequeue();
     Task<void> dequeue_due();
+    void end_search(const std::vector<std::string>& excluded);
     Task<void> deliver_new(QueuedRequest message);
     Task<void> run_job(const proxy::WorkerConfig& config, std::size_t route, QueuedRequest message);
-    Task<void> deliver_due(store::DueRequest due, async::Account memory);
-    Task<std::optional<Attempt>> start_attempt(const config::Route& route, const store::DueRequest& due,
-                                               const core::Record& record);
-    Task<void> defer(const store::DueRequest& due, std::chrono::milliseconds delay, core::Cause::Kind cause);
+    Task<void> run_due(store::DueRequest due, std::unique_ptr<BacklogEntry> entry);
+    Task<void> deliver_due(store::DueRequest& due);
+    Task<std::optional<Attempt>> start_attempt(const config::Route& route, const store::DueRequest& due);
+    Task<void> defer(const store::DueRequest& due, std::chrono::milliseconds delay);
+    void warn_about_delay(const store::DueRequest& due, std::string_view reason);
     Task<void> handle_missing_route(const store::DueRequest& due);
 
     Engine& engine_;
@@ -64,9 +78,10 @@ class DeliveryScheduler {
     JobQueues queues_{{engine_.executor, engine_.draining}};
     async::Wakeup wakeup_{engine_.executor};  ///< Starts the next poll early.
     std::map<std::string, Backlog> backlogs_;
-    /// The due time at which the next scan of the queue starts. Requests that were due earlier have been skipped
-    /// because their route's backlog is full.
-    std::int64_t scan_from_ms_ = 0;
+    /// For each list of excluded routes, the due time at which the next scan of the queue starts.
+    std::map<std::vector<std::string>, std::int64_t> scan_from_ms_;
+    std::chrono::milliseconds interval_{0};
+    base::SteadyClock::time_point searched_at_;  ///< When a poll last looked for the requests of all routes with room.
     /// Without a route that stores requests, the first worker runs one poll in this many. The first number applies
     /// while the record counts, which can be estimates, show queued requests.
     static constexpr int orphan_poll_ratio = 10, idle_poll_ratio = 60;

@@ -34,6 +34,7 @@ CountRecords::Output merge_partitions(const CountRecords&, std::vector<CountReco
         total.not_replayable += part->not_replayable;
         total.tombstones += part->tombstones;
         total.queued += part->queued;
+        total.oldest_queued_age = std::max(total.oldest_queued_age, part->oldest_queued_age);
         total.dead_letters += part->dead_letters;
     }
     return total;

@@ -193,9 +193,10 @@ class Router {
     }
 
     /// Runs `command` on one partition after another, starting after `last`, until `add` has counted `command.limit`
-    /// items in their outputs. Returns an error only if no partition succeeded.
+    /// items in their outputs. `add` may change `command` for the remaining partitions. Returns an error only if no
+    /// partition succeeded.
     template <class C, class Add>
-    static Task<StoreResult<void>> visit_partitions(Self self, PlacementPtr placement, C command, std::size_t& last,
+    static Task<StoreResult<void>> visit_partitions(Self self, PlacementPtr placement, C& command, std::size_t& last,
                                                     Add add) {
         const auto count = placement->nodes.size();
         auto remaining = command.limit;
@@ -237,9 +238,10 @@ class Router {
 
     static Task<CallResult> run(Self self, PlacementPtr placement, DequeueDue command) {
         std::vector<DueRequest> all;
-        const auto add = [&all](std::vector<DueRequest>& due) {
+        const auto add = [&all, &command](std::vector<DueRequest>& due) {
+            for (const auto& each : due) command.max_bytes -= std::min(command.max_bytes, each.request.size());
             std::ranges::move(due, std::back_inserter(all));
-            return due.size();
+            return command.max_bytes == 0 ? command.limit : due.size();
         };
         const auto visited = co_await visit_partitions(self, placement, command, self->last_dequeued_, add);
         if (!visited) co_return visited.error();

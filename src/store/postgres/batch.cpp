@@ -20,7 +20,8 @@ constexpr unsigned max_restarts = 32;
 constexpr std::size_t min_storm_claims = 4;
 
 bool is_read(const Call& operation) {
-    return std::holds_alternative<Lookup>(operation) || std::holds_alternative<GetChunk>(operation);
+    return std::holds_alternative<Lookup>(operation) || std::holds_alternative<GetChunk>(operation) ||
+           std::holds_alternative<FindRequest>(operation);
 }
 
 void set_saw_record(Call& operation) {
@@ -34,7 +35,7 @@ void add_cleanup(const RecordId& id, std::vector<PgQuery>& queries) {
     queries.push_back(make_query(Sql::delete_orphaned_chunks, id));
 }
 
-/// Appends the statements of a fenced write or a chunk read. The first one returns the operation's row.
+/// Appends the statements of an operation that shares none with others. The first one returns the operation's row.
 struct AddQueries {
     std::vector<PgQuery>& queries;
 
@@ -43,15 +44,23 @@ struct AddQueries {
         queries.push_back(make_query(statement, token.id, token.owner, token.attempt, values...));
     }
 
-    void operator()(const Complete& op) const {
-        queries.push_back(complete_query({&op}));
-        queries.push_back(make_query(Sql::delete_orphaned_requests, std::vector{op.token.id}));
+    template <class... Values>
+    void add_schedule(Sql statement, const RecordId& id, const Schedule& next, const Values&... values) const {
+        queries.push_back(make_query(statement, id, next.unless_dead_lettered, next.after.value_or(milliseconds(0)),
+                                     !next.after, PgText(core::cause_name(next.cause.kind)), next.cause.status,
+                                     PgText(next.cause.note), next.tries, next.maybe_executed, next.missing_route_count,
+                                     values...));
     }
+
     void operator()(const Release& op) const {
         add(Sql::release, op.token);
         add_cleanup(op.token.id, queries);
     }
     void operator()(const MarkUnknown& op) const {
+        if (op.schedule) {
+            return add_schedule(Sql::end_delivery, op.token.id, *op.schedule, op.token.owner, op.token.attempt,
+                                PgText(core::cause_name(op.cause.kind)), op.cause.status, PgText(op.cause.note));
+        }
         const auto& earlier = op.restore_attempt;
         add(Sql::mark_unknown, op.token, PgText(core::cause_name(op.cause.kind)), op.cause.status,
             PgText(op.cause.note), earlier ? std::optional(earlier->owner) : std::nullopt,
@@ -63,7 +72,15 @@ struct AddQueries {
     void operator()(const GetChunk& op) const {
         queries.push_back(make_query(Sql::get_chunk, op.id, op.attempt, op.created_ms, op.index));
     }
-    /// The statements of Claim, Delete and Lookup depend on their step, so PgBatch builds them.
+    void operator()(const Reschedule& op) const {
+        add_schedule(Sql::reschedule, op.id, op.schedule, op.attempt ? std::optional(op.attempt->owner) : std::nullopt,
+                     op.attempt ? op.attempt->lease_until_ms : std::nullopt);
+    }
+    void operator()(const DropRequest& op) const {
+        queries.push_back(make_query(Sql::delete_orphaned_requests, std::vector{op.id}));
+    }
+    void operator()(const FindRequest& op) const { queries.push_back(make_query(Sql::find_request, op.id)); }
+    /// The statements of the other operations are shared or depend on their step, so PgBatch builds them.
     template <class Other>
     void operator()(const Other&) const {}
 };
@@ -115,8 +132,8 @@ PgBatch::PgBatch(Batch& batch, ClaimStrategy strategy, std::span<const std::stri
     : batch_(&batch), partitions_(partitions), progress_(batch.size()), results_(batch.size()) {
     pending_.reserve(batch.size());
     for (std::size_t index = 0; index < batch.size(); ++index) {
-        const bool is_likely_retry =
-            strategy == ClaimStrategy::lookup_first && std::holds_alternative<Claim>(batch[index]);
+        const auto* claim = std::get_if<Claim>(&batch[index]);
+        const bool is_likely_retry = claim != nullptr && (strategy == ClaimStrategy::lookup_first || claim->previous);
         if (is_likely_retry || std::holds_alternative<Delete>(batch[index])) progress_[index].step = Step::inspect;
         const auto* lookup = std::get_if<Lookup>(&batch[index]);
         if (lookup != nullptr && lookup->must_be_durable) progress_[index].step = Step::confirm;
@@ -132,8 +149,7 @@ PgBatch::Stage PgBatch::stage(std::size_t index) const {
     if (step != Step::run) return step == Step::inspect ? Stage::lookups : Stage::other_writes;
     if (std::holds_alternative<Lookup>(operation)) return Stage::lookups;
     if (const auto* claim = std::get_if<Claim>(&operation)) return claim->request ? Stage::other_claims : Stage::claims;
-    const auto* complete = std::get_if<Complete>(&operation);
-    if (complete != nullptr && !complete->token.stores_request) return Stage::completions;
+    if (std::holds_alternative<Complete>(operation)) return Stage::completions;
     return is_read(operation) ? Stage::other_reads : Stage::other_writes;
 }
 
@@ -209,7 +225,13 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
     if (job_stage == Stage::claims) {
         queries.push_back(claim_query(operations<Claim>(job), !partitions_.empty()));
     } else if (job_stage == Stage::completions) {
-        queries.push_back(complete_query(operations<Complete>(job), !partitions_.empty()));
+        const auto completions = operations<Complete>(job);
+        queries.push_back(complete_query(completions, !partitions_.empty()));
+        std::vector<RecordId> with_request;
+        for (const auto* completion : completions) {
+            if (completion->token.stores_request) with_request.push_back(completion->token.id);
+        }
+        if (!with_request.empty()) queries.push_back(make_query(Sql::delete_orphaned_requests, with_request));
     } else if (job_stage == Stage::lookups) {
         std::vector<RecordId> ids;
         for (const auto index : job.indexes) ids.push_back(id(index));
@@ -223,6 +245,9 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
     } else if (std::holds_alternative<Delete>((*batch_)[first])) {
         add_delete_queries(first, queries);
     } else {
+        if (std::holds_alternative<Reschedule>((*batch_)[first]))
+            queries.push_back(make_query(Sql::lock_record, id(first)));
+        job.result_query = queries.size();
         std::visit(AddQueries{queries}, (*batch_)[first]);
     }
 }
@@ -300,7 +325,11 @@ void PgBatch::handle_row(std::size_t index, PgRow* row) {
         inspect(index, record ? &*record : nullptr);
     } else if (std::holds_alternative<GetChunk>(operation)) {
         results_[index] = row == nullptr ? std::optional<std::string>() : std::string(row->bytes());
-    } else if (row == nullptr) {
+    } else if (std::holds_alternative<FindRequest>(operation)) {
+        results_[index] = row == nullptr ? FindRequest::Output() : read_status(*row);
+    } else if (row == nullptr && std::holds_alternative<Reschedule>(operation)) {
+        results_[index] = WriteResult::stale;
+    } else if (row == nullptr && !std::holds_alternative<DropRequest>(operation)) {
         set_saw_record((*batch_)[index]);  // A claim affects no row only if a record exists.
         progress_[index].step = Step::inspect;
         pending_.push_back(index);

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 #include <functional>
-#include <numeric>
+#include <map>
 #include <span>
 #include <type_traits>
 
@@ -19,10 +19,6 @@ constexpr milliseconds queue_overlap{1'000};
 /// The stored requests may need longer than the store's timeout to arrive, and would then never be delivered.
 constexpr milliseconds dequeue_input_grace{1'000};
 
-WriteResult applied_if_any_row(const PgResult& rows) {
-    return row_count(rows) > 0 ? WriteResult::applied : WriteResult::stale;
-}
-
 template <auto read>
 auto all_rows(const PgResult& rows) {
     std::vector<std::invoke_result_t<decltype(read), PgRow&>> items;
@@ -36,16 +32,11 @@ auto first_row(const PgResult& rows) {
     return row_count(rows) > 0 ? std::optional(read(row)) : std::nullopt;
 }
 
-/// A row of find_due_requests.sql.
-struct DueCandidate {
-    RecordId id{};
-    std::int64_t due_ms = 0;
-    std::uint32_t tries = 0;
-    std::string route;
-};
-
-DueCandidate read_candidate(ScanRow row) {
-    return {row.rest.full_id(), row.time_ms, row.rest.count(), row.rest.text()};
+/// Indexes rows by the ID in their first column, which remains to be read.
+std::map<RecordId, PgRow> rows_by_id(const PgResult& result) {
+    std::map<RecordId, PgRow> rows;
+    for (const auto& row : pg_rows(result)) rows.emplace(PgRow(row).id(), row);
+    return rows;
 }
 
 /// Executes one command. The object and the command must outlive the task that run() returns.
@@ -59,39 +50,20 @@ class PgCommand {
         const std::vector<PgText> excluded_routes(command.excluded_routes.begin(), command.excluded_routes.end());
         const auto now_ms = co_await database_.read_clock();
         if (!now_ms) co_return now_ms.error();
-        std::vector<DueRequest> due;
+        Dequeued due;
         Scan scan{Sql::find_due_requests, {pg_parameter(excluded_routes)}, *now_ms, *now_ms, queue_overlap};
-        scan.process = [&](std::span<const ScanRow> rows) { return dequeue(rows, command.visibility_timeout, due); };
-        for (int searches = 0; searches < max_dequeue_searches && due.size() < command.limit; ++searches) {
-            scan.limit = command.limit - due.size();
+        scan.process = [&](std::span<const ScanRow> rows) { return dequeue(rows, command, *now_ms, due); };
+        for (int searches = 0; searches < max_dequeue_searches && due.requests.size() < command.limit; ++searches) {
+            scan.limit = command.limit - due.requests.size();
             const auto more = co_await maintenance_.scan_queue(database_, scan, command.excluded_routes);
-            if (!more && due.empty()) co_return more.error();
-            if (!more || !*more) break;
+            if (!more && due.requests.empty()) co_return more.error();
+            if (!more || !*more || due.bytes >= command.max_bytes) break;
         }
-        co_return due;
+        co_return std::move(due.requests);
     }
 
     /// DequeueDue limits its own work, so it needs no bounds.
     static Reply run(const FindScanBound&) { co_return FindScanBound::Output(); }
-
-    Reply run(const Reschedule& command) {
-        return convert(
-            database_.query(Sql::reschedule, command.id, command.created_ms, command.attempt,
-                            command.unless_dead_lettered, command.after.value_or(milliseconds(0)), !command.after,
-                            PgText(core::cause_name(command.cause.kind)), command.cause.status,
-                            PgText(command.cause.note), command.tries == Reschedule::RetryCount::reset,
-                            command.maybe_executed, command.missing_route_count),
-            applied_if_any_row);
-    }
-
-    Reply run(const DropRequest& command) {
-        return convert(database_.query(Sql::drop_request, command.id, command.created_ms),
-                       [](const PgResult&) { return WriteResult::applied; });
-    }
-
-    Reply run(const FindRequest& command) {
-        return convert(database_.query(Sql::find_request, command.id), first_row<read_status>);
-    }
 
     Reply run(const ListDeadLetters& command) {
         std::string after;
@@ -134,7 +106,7 @@ class PgCommand {
     Reply run(const AdvanceSequence& command) {
         auto transaction = make_transaction(make_query(Sql::get_entity_lock, command.entity),
                                             make_query(Sql::advance_sequence, command.entity, command.sequence,
-                                                       command.retention, command.undoes_version));
+                                                       command.retention, command.undoes_version, command.holder));
         const auto results = co_await database_.execute(std::move(transaction));
         if (!results) co_return results.error();
         AdvanceSequence::Output output;
@@ -164,31 +136,41 @@ class PgCommand {
     }
 
  private:
-    /// Dequeues the candidates that no other instance has dequeued, and appends them to `due`, most overdue first.
-    Task<StoreResult<std::size_t>> dequeue(std::span<const ScanRow> found, milliseconds visibility_timeout,
-                                           std::vector<DueRequest>& due) {
-        std::vector<DueCandidate> candidates;
-        for (const auto& row : found) candidates.push_back(read_candidate(row));
-        // One transaction saves commits, and must lock its rows in ID order.
-        std::vector<std::size_t> order(candidates.size());
-        std::iota(order.begin(), order.end(), 0);
-        std::ranges::sort(order, {}, [&](std::size_t index) { return masked_id(candidates[index].id); });
-        PgTransaction transaction;
-        transaction.input_grace = dequeue_input_grace;
-        for (const auto index : order) {
-            const auto& candidate = candidates[index];
-            transaction.queries.push_back(
-                make_query(Sql::dequeue_request, candidate.id, candidate.due_ms, candidate.tries, visibility_timeout));
+    struct Dequeued {
+        std::vector<DueRequest> requests;  ///< Most overdue first.
+        std::size_t bytes = 0;
+    };
+
+    /// Dequeues those rows of find_due_requests.sql that fit and that no other instance has dequeued, and appends them
+    /// to `due`. Returns the number of rows that fit.
+    Task<StoreResult<std::size_t>> dequeue(std::span<const ScanRow> found, const DequeueDue& command,
+                                           std::int64_t now_ms, Dequeued& due) {
+        std::vector<RecordId> ids;
+        auto bytes = due.bytes;
+        for (auto row : found) {
+            if (bytes > 0 && bytes >= command.max_bytes) break;
+            ids.push_back(row.id);
+            bytes += row.rest.count();
         }
+        // A dequeue only distributes the work, so a crash of the database may undo it.
+        auto transaction = make_transaction(make_query(Sql::commit_asynchronously),
+                                            make_query(Sql::dequeue_requests, ids, now_ms, command.visibility_timeout),
+                                            make_query(Sql::lookup_batch, ids, false));
+        transaction.input_grace = dequeue_input_grace;
         const auto results = co_await database_.execute(std::move(transaction));
         if (!results) co_return results.error();
-        for (std::size_t index = 0; index < candidates.size(); ++index) {
-            const auto& rows = (*results)[static_cast<std::size_t>(std::ranges::find(order, index) - order.begin())];
-            PgRow row(rows);
-            if (row_count(rows) > 0)
-                due.push_back(read_due_request(candidates[index].id, candidates[index].route, row));
+        auto requests = rows_by_id(results->at(1));
+        const auto records = rows_by_id(results->at(2));
+        for (const auto& id : ids) {
+            if (!requests.contains(id) || !records.contains(id)) continue;
+            const auto record = read_pg_record(records.at(id));
+            auto& row = requests.at(id);
+            row.id();
+            auto& added = due.requests.emplace_back(read_due_request(record.id, record.stored.route, row));
+            added.record = due_record(record);
+            due.bytes += added.request.size();
         }
-        co_return candidates.size();
+        co_return ids.size();
     }
 
     /// Awaits `task` and converts its value to the command's output with `read`.

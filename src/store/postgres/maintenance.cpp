@@ -276,6 +276,11 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_step(QueryRunn
         if (!is_exact) counts.unknown = std::max(counts.unknown, counts.with_receipts + state.dead_letters);
         counts.dead_letters = std::min(counts.unknown, state.dead_letters);
     }
+    if (counts.queued > 0) {
+        const auto oldest = co_await database.query_within(count_timeout, make_query(Sql::find_oldest_queued));
+        if (!oldest && !is_timeout(oldest)) co_return oldest.error();
+        if (oldest) counts.oldest_queued_age = milliseconds(std::max<std::int64_t>(0, PgRow(*oldest).integer()));
+    }
     if (database.partition_count() == 1) {
         const auto size = co_await database.query_within(count_timeout, make_query(Sql::measure_size));
         if (!size && !is_timeout(size)) co_return size.error();

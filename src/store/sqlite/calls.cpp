@@ -14,10 +14,6 @@
 namespace oncegate::store {
 namespace {
 
-/// The limit on body bytes per DequeueDue result. The last request may exceed it. Any remaining requests are left for
-/// the next call.
-constexpr std::size_t max_due_bytes = 16U << 20;
-
 /// The maximum number of rows scanned for one page of ListRecords, which takes a few milliseconds. Claims run on the
 /// same thread and wait until it returns.
 constexpr std::size_t rows_per_page = 2000;
@@ -38,14 +34,6 @@ SqliteRecord read_sqlite_record(RowReader& row) {
 }
 
 const StoredRecord* stored_or_null(const std::optional<SqliteRecord>& row) { return row ? &row->stored : nullptr; }
-
-/// A row of get_entity_lock.sql.
-struct EntityLock {
-    std::string sequence;
-    RecordId holder{};
-    bool is_held = false;
-    std::int64_t expires_ms = 0;
-};
 
 template <class T>
 CallResult call_result(StoreResult<T> result) {
@@ -126,9 +114,10 @@ class SqliteCall {
     CallResult run(const MarkUnknown& call) {
         return fenced_write(call, [&](SqliteRecord& row) {
             const auto next = marked_unknown(std::move(row.stored), call, now_ms_);
-            return db_.execute(SqliteSql::mark_unknown, row.number, next.owner, next.attempt,
-                               core::cause_name(next.cause.kind), next.cause.status, next.cause.note,
-                               next.lease_until_ms, next.expires_ms);
+            const auto marked = db_.execute(SqliteSql::mark_unknown, row.number, next.owner, next.attempt,
+                                            core::cause_name(next.cause.kind), next.cause.status, next.cause.note,
+                                            next.lease_until_ms, next.expires_ms);
+            return marked && call.schedule ? reschedule(row.id, *call.schedule) : marked;
         });
     }
 
@@ -181,17 +170,21 @@ class SqliteCall {
         const auto collect = [&](RowReader& row) {
             const auto id = row.full_id();
             requests.push_back(read_due_request(id, row.text(), row));
-            bytes += requests.back().request.body.size();
-            return bytes < max_due_bytes;
+            bytes += requests.back().request.size();
+            return bytes < call.max_bytes;
         };
         const auto until_ms = std::min(now_ms_, call.until_ms.value_or(now_ms_));
         const auto found = db_.query_while(SqliteSql::find_due_requests, collect, now_ms_, call.from_ms, until_ms,
                                            excluded_routes, call.limit);
         if (!found) return found.error();
-        for (const auto& due : requests) {
+        for (auto& due : requests) {
             const auto hidden =
                 db_.execute(SqliteSql::dequeue_request, due.id, now_ms_ + call.visibility_timeout.count());
             if (!hidden) return hidden.error();
+            auto row = find(due.id);
+            if (!row) return row.error();
+            row->value().now_ms = now_ms_;
+            due.record = due_record(**row);
         }
         return requests;
     }
@@ -201,16 +194,18 @@ class SqliteCall {
     }
 
     CallResult run(const Reschedule& call) {
-        const auto changes =
-            db_.execute(SqliteSql::reschedule, now_ms_, call.id, call.created_ms, call.attempt,
-                        call.unless_dead_lettered, call.after.value_or(milliseconds(0)).count(), !call.after,
-                        core::cause_name(call.cause.kind), call.cause.status, call.cause.note,
-                        call.tries == Reschedule::RetryCount::reset, call.maybe_executed, call.missing_route_count);
+        const auto found = find(call.id);
+        if (!found) return found.error();
+        if (transition_for(call, stored_or_null(*found)) == Transition::stale) return WriteResult::stale;
+        const auto changes = reschedule(call.id, call.schedule);
         return changes && *changes == 0 ? WriteResult::stale : applied(changes);
     }
 
     CallResult run(const DropRequest& call) {
-        return applied(db_.execute(SqliteSql::drop_request, call.id, call.created_ms));
+        const auto found = find(call.id);
+        if (!found) return found.error();
+        const auto transition = transition_for(call, stored_or_null(*found));
+        return transition == Transition::write ? applied(drop_request(**found)) : write_result(transition);
     }
 
     CallResult run(const FindRequest& call) {
@@ -242,9 +237,7 @@ class SqliteCall {
     CallResult run(const AdvanceSequence& call) {
         const auto lock = find_lock(call.entity);
         if (!lock) return lock.error();
-        const bool applies =
-            call.undoes_version == 0 ? lock->sequence <= call.sequence : lock->expires_ms == call.undoes_version;
-        if (!applies) return AdvanceSequence::Output{lock->sequence};
+        if (transition_for(call, *lock) == Transition::stale) return AdvanceSequence::Output{lock->sequence};
         const auto version = next_expiry(*lock, call.retention);
         const auto written =
             db_.execute(SqliteSql::put_entity_lock, call.entity, Blob{call.sequence}, lock->holder, version);
@@ -293,10 +286,19 @@ class SqliteCall {
             counts.queued = row.count();
             counts.dead_letters = row.count();
             counts.with_receipts = row.count();
+            if (counts.queued > 0) counts.oldest_queued_age = milliseconds(row.integer());
             counts.open_only = true;
             return counts;
         };
-        return call_result(db_.query_one(SqliteSql::count_open_records, read, now_ms_, max_exact_count));
+        auto found = db_.query_one(SqliteSql::count_open_records, read, now_ms_, max_exact_count);
+        if (found && *found && (*found)->in_flight + (*found)->unknown >= max_exact_count) {
+            const auto queued = db_.query_one(SqliteSql::count_queued_requests, read_integer);
+            if (!queued) return queued.error();
+            auto& counts = **found;
+            const auto total = static_cast<std::uint64_t>(queued->value_or(0));
+            counts.in_flight += total - std::exchange(counts.queued, total);
+        }
+        return call_result(std::move(found));
     }
 
     CallResult run(const ListRoutes&) { return call_result(db_.query_all(SqliteSql::list_routes, read_stored_route)); }
@@ -350,22 +352,29 @@ class SqliteCall {
                            request.acknowledged, Blob{request.entity}, Blob{request.sequence});
     }
 
+    Changes reschedule(const RecordId& id, const Schedule& next) {
+        return db_.execute(SqliteSql::reschedule, now_ms_, id, next.unless_dead_lettered,
+                           next.after.value_or(milliseconds(0)).count(), !next.after, core::cause_name(next.cause.kind),
+                           next.cause.status, next.cause.note, next.tries, next.maybe_executed,
+                           next.missing_route_count);
+    }
+
     Changes drop_request(const SqliteRecord& row) {
         return db_.execute(SqliteSql::drop_request, row.id, row.stored.created_ms);
     }
 
     /// Returns the lock of an entity, which is free and has no sort key if the entity has no row.
-    StoreResult<EntityLock> find_lock(const RecordId& entity) {
+    StoreResult<StoredLock> find_lock(const RecordId& entity) {
         const auto read = [](RowReader& row) {
-            return EntityLock{row.text(), row.full_id(), row.boolean(), row.integer()};
+            return StoredLock{row.text(), row.full_id(), row.boolean(), row.integer()};
         };
         const auto lock = db_.query_one(SqliteSql::get_entity_lock, read, now_ms_, entity);
         if (!lock) return lock.error();
-        return lock->value_or(EntityLock());
+        return lock->value_or(StoredLock());
     }
 
     /// Returns the expiry time for a write to `lock`. Every write increases it, so it serves as the version of the row.
-    std::int64_t next_expiry(const EntityLock& lock, milliseconds retention) const {
+    std::int64_t next_expiry(const StoredLock& lock, milliseconds retention) const {
         return std::max(lock.expires_ms + 1, now_ms_ + retention.count());
     }
 

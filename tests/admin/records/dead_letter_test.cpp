@@ -28,9 +28,8 @@ std::vector<std::string> list_states(AdminFixture& fixture, const std::string& q
 void make_dead_letter(AdminFixture& fixture, const store::FencingToken& token,
                       core::Cause cause = {core::Cause::Kind::status, 400}, bool maybe_executed = false) {
     fixture.proxy.mark_unknown(token);
-    store::Reschedule command{token.id, token.created_ms, std::nullopt, std::move(cause),
-                              store::Reschedule::RetryCount::keep};
-    command.maybe_executed = maybe_executed;
+    store::Reschedule command{token.id, {}, {std::nullopt, std::move(cause)}};
+    command.schedule.maybe_executed = maybe_executed;
     const auto result = test::run(fixture.proxy.io, fixture.proxy.store->execute(std::move(command)));
     REQUIRE(*result == store::WriteResult::applied);
 }
@@ -99,7 +98,7 @@ TEST_CASE("releasing a dead letter does not discard a concurrently requested red
     const auto token = fixture.proxy.claim_with_request(1);
     make_dead_letter(fixture, token);
     const auto redeliver = [&] {
-        const store::Reschedule command{token.id, token.created_ms, 0ms, {core::Cause::Kind::redelivered}};
+        const store::Reschedule command{token.id, {}, {0ms, {core::Cause::Kind::redelivered}}};
         test::run(fixture.proxy.io, fixture.proxy.store->execute(command));
     };
     const auto path = "/v1/records/" + hex_id(1);

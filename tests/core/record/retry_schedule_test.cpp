@@ -174,4 +174,13 @@ TEST_CASE("the delivery attempt count is bounded by the dequeue count and the at
     CHECK(delivery_attempts(policy, 500, 3) == 3);  // dequeued repeatedly while waiting for capacity
 }
 
+TEST_CASE("waiting in the queue does not use up an attempt") {
+    const auto policy = async_policy(UnknownOutcome::retry);
+    auto previous = GENERATE(Cause::Kind::backlog, Cause::Kind::requeued, Cause::Kind::waiting);
+    for (std::uint32_t sent = 0; sent < 4; ++sent) {
+        CHECK(delivery_attempts(policy, dequeue_count_after(policy, sent) + 1, sent + 9, previous) == sent + 1);
+        previous = Cause::Kind::status;
+    }
+}
+
 }  // namespace record_retry_schedule_test

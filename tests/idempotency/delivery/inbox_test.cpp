@@ -211,7 +211,7 @@ TEST_CASE("unknown_outcome 'hold' resends a message after a retryable status") {
 }
 
 TEST_CASE("a store failure at any step does not lose an acknowledged message") {
-    const auto step = GENERATE(as<std::string>{}, "claim", "complete", "mark_unknown", "lookup", "dequeue_due",
+    const auto step = GENERATE(as<std::string>{}, "claim", "complete", "mark_unknown", "find_request", "dequeue_due",
                                "reschedule", "find_earlier_request", "lock_entity", "advance_sequence");
     const auto when = GENERATE(When::before_applying, When::after_applying);
     const auto rule = GENERATE(UnknownOutcome::retry, UnknownOutcome::hold);
@@ -266,7 +266,7 @@ TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if resch
     // With `unknown_outcome: hold`, the proxy marks the message as a dead letter before sending it, so that a crash
     // cannot cause a resend. Wait until that write is done, so that the injected failures affect only later writes.
     arrived.wait();
-    proxy.store().fail_next(make_store_error(when), when, "reschedule", 3);
+    proxy.store().fail_next(make_store_error(when), when, "mark_unknown", 3);
     resume.open();
     const auto deadline = std::chrono::steady_clock::now() + seconds(20);
     while (proxy.metrics().find(delivered(1)) == std::string::npos) {
@@ -419,7 +419,8 @@ TEST_CASE("an ordered message that may have been processed is never queued again
     proxy.wait_for_metric(undelivered(1));
     // The message is marked as a dead letter before and after the attempt. A crash after any write between these two
     // would cause a second delivery.
-    CHECK(proxy.store().call_count("reschedule") == 2);
+    CHECK(proxy.store().call_count("reschedule") == 1);
+    CHECK(proxy.store().call_count("mark_unknown") == 1);
 }
 
 }  // namespace delivery_inbox_test

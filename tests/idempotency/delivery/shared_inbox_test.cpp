@@ -107,7 +107,7 @@ void attempt_from_other_instance(ProxyUnderTest& proxy, const std::vector<store:
     claim.take_over_unknown = true;
     const auto outcome = std::get<store::ClaimOutcome>(apply(claim));
     REQUIRE(std::get<store::Claimed>(outcome).attempt == 2);
-    const store::Reschedule dead_lettered{id, 0, std::nullopt, {core::Cause::Kind::sending}};
+    const store::Reschedule dead_lettered{id, {}, {std::nullopt, {core::Cause::Kind::sending}}};
     REQUIRE(std::holds_alternative<store::WriteResult>(apply(dead_lettered)));
     apply(store::MarkUnknown{store::FencingToken{id, claim.owner, 2}, {core::Cause::Kind::broken}});
 }
@@ -157,8 +157,8 @@ TEST_CASE("an ordered message whose lease expired reacquires its entity's orderi
 }
 
 TEST_CASE("messages for a saturated upstream stay in the store and do not delay other upstreams") {
-    constexpr int queue_capacity = 500;  // The size of the in-memory delivery queue.
-    constexpr int message_count = queue_capacity + 20;
+    constexpr int queue_capacity = 500;                  // The size of the in-memory delivery queue.
+    constexpr int message_count = queue_capacity + 220;  // Up to 191 more are dequeued in advance.
     Receiver hanging;
     Receiver upstream;
     upstream.first_status = 503;
@@ -183,10 +183,10 @@ TEST_CASE("messages for a saturated upstream stay in the store and do not delay 
         CHECK(status_code(sender.read_message().head) == 202);
     }
     hanging.arrived.wait();
-    wait_for_calls(proxy, "reschedule", message_count - queue_capacity);
-    const auto reschedules = proxy.store().call_count("reschedule");
+    wait_for_calls(proxy, "mark_unknown", message_count - queue_capacity);
     wait_for_calls(proxy, "find_scan_bound", proxy.store().call_count("find_scan_bound") + 3);
-    CHECK(proxy.store().call_count("reschedule") == reschedules);
+    CHECK(proxy.store().call_count("mark_unknown") == message_count - queue_capacity);
+    CHECK(proxy.store().call_count("claim") < 2 * message_count - queue_capacity);
 
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
     proxy.wait_for_metric(deliveries("rescheduled", 1));

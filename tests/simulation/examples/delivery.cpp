@@ -57,6 +57,44 @@ void slow_receivers() {
     check_received(2);
 }
 
+void delayed_writes() {
+    // The first resend fails, and its write commits only after the second resend may have been executed.
+    begin({async_policy + "hold"});
+    new_key({{400}, {500}});
+    send({}, "202");
+    wait(1s);
+    state().reschedule_delay = 9s;
+    send({}, "store-unavailable");
+    send({}, "202");
+    wait(90s);
+    check_received(2);
+
+    // The mark of an attempt that was not sent commits during the backoff. It must not create a dead letter.
+    new_key();
+    state().reschedule_delay = 1s;
+    send({}, "202");
+    wait(5s);
+    check_received(1);
+}
+
+/// More events arrive than an instance keeps in memory. Each must still have all its attempts and its backoff.
+void backlog() {
+    constexpr std::size_t events = 520;
+    begin({"delivery: async\nunknown_outcome: hold\ncompleter: { attempts: 2, backoff: 30s..30s, concurrency: 4 }"});
+    state().instance = world().running_instances().front();
+    const Answer slow{.status = 429, .delay = 10s};
+    for (std::size_t event = 0; event < events; ++event) {
+        new_key({slow, slow});
+        send({}, "202");
+    }
+    new_key(std::deque<Answer>(events, {429}));
+    wait(20s);
+    check(metric("deliveries", "rescheduled") == events && metric("deliveries", "delivered") == 0);
+    new_key();
+    wait(40s);
+    check_received(events);
+}
+
 void changed_delivery() {
     begin({});
     new_key({{502, "", "", 2s}});
@@ -159,6 +197,8 @@ void ordering() {
 void run_delivery_examples() {
     schedules();
     slow_receivers();
+    delayed_writes();
+    backlog();
     changed_delivery();
     large_requests();
     ordering();

@@ -73,6 +73,7 @@ struct State {
     std::deque<ClaimFault> claim_faults;  ///< Each of the next claims removes one.
     /// If set, the next undo of a sequence value loses its connection, and commits after this time.
     std::optional<Time> undo_delay;
+    std::optional<Time> reschedule_delay;  ///< The same for the next store::Reschedule.
     std::string log;
 };
 State& state();

@@ -70,7 +70,7 @@ TEST_CASE("a stored request keeps the cause of its last rescheduling") {
     Client client(sut->database());
     require_claimed(client.claim(with_request(make_claim(make_id(1)))));
     for (const auto& cause : causes) {
-        REQUIRE(client.execute(store::Reschedule{make_id(1), 0, std::nullopt, cause}) == WriteResult::applied);
+        REQUIRE(client.execute(store::Reschedule{make_id(1), {}, {std::nullopt, cause}}) == WriteResult::applied);
         CHECK(client.execute(store::FindRequest{make_id(1)}).value().cause == cause);
     }
 }

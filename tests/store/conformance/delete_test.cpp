@@ -90,7 +90,7 @@ TEST_CASE("unless_delivery_pending protects a record whose request awaits delive
         CHECK(delete_record(1, false) == WriteResult::applied);
     }
     SECTION("dead letter") {
-        REQUIRE(client.execute(store::Reschedule{make_id(1), 0, std::nullopt, make_cause("refused")}) ==
+        REQUIRE(client.execute(store::Reschedule{make_id(1), {}, {std::nullopt, make_cause("refused")}}) ==
                 WriteResult::applied);
         CHECK(delete_record(1) == WriteResult::applied);
     }

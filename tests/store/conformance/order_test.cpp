@@ -64,7 +64,7 @@ TEST_CASE("the first queued request with an equal sort key is found, and otherwi
     const store::FindEarlierRequest find{entity, "5", last.value().created_ms};
 
     CHECK(client.execute(find).value().id == first.id);
-    REQUIRE(client.execute(store::Reschedule{first.id, 0, std::nullopt, make_cause("rejected")}) ==
+    REQUIRE(client.execute(store::Reschedule{first.id, {}, {std::nullopt, make_cause("rejected")}}) ==
             WriteResult::applied);
     CHECK(client.execute(find).value().id == second.id);
     REQUIRE(write_status(client.complete(make_completion(make_token(second), "done"))) == WriteResult::applied);

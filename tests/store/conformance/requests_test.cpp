@@ -12,7 +12,6 @@ namespace {
 
 using core::State;
 using store::DequeueDue;
-using store::DropRequest;
 using store::FindRequest;
 using store::FindScanBound;
 using store::ListDeadLetters;
@@ -24,7 +23,8 @@ const DequeueDue all_due{100, 1h};
 
 /// Marks the stored request of `id` as a dead letter.
 void dead_letter(Client& client, const store::RecordId& id) {
-    REQUIRE(client.execute(Reschedule{id, 0, std::nullopt, make_cause("connection refused")}) == WriteResult::applied);
+    REQUIRE(client.execute(Reschedule{id, {}, {std::nullopt, make_cause("connection refused")}}) ==
+            WriteResult::applied);
 }
 
 std::vector<store::RecordId> request_ids(const std::vector<store::DueRequest>& dequeued) {
@@ -124,7 +124,7 @@ TEST_CASE("a takeover stores an acknowledged request but does not revive a dead 
     resent.take_over_unknown = true;
     REQUIRE(require_claimed(client.claim(resent)).attempt == 2);
     CHECK(client.execute(FindRequest{make_id(1)}).value().dead_lettered == had_request);
-    client.execute(Reschedule{make_id(1), 0, 0ms, make_cause("redeliver")});
+    client.execute(Reschedule{make_id(1), {}, {0ms, make_cause("redeliver")}});
     CHECK(client.execute(all_due).at(0).request.body == "resent");
 }
 
@@ -272,8 +272,7 @@ TEST_CASE("rescheduling a request sets its due time and cause") {
     const auto claimed = require_claimed(client.claim(with_request(make_claim(make_id(1)))));
     sut->advance(1h);
     REQUIRE(client.execute(all_due).size() == 1);
-    const auto created_ms = GENERATE(true, false) ? claimed.created_ms : 0;
-    CHECK(client.execute(Reschedule{make_id(1), created_ms, 3h, make_cause("503 from the upstream")}) ==
+    CHECK(client.execute(Reschedule{make_id(1), {}, {3h, make_cause("503 from the upstream")}}) ==
           WriteResult::applied);
 
     const auto status = client.execute(FindRequest{make_id(1)});
@@ -294,16 +293,12 @@ TEST_CASE("rescheduling a request sets its due time and cause") {
     CHECK(dequeued[0].tries == 2);
 }
 
-TEST_CASE("rescheduling requires a stored request with a matching creation time") {
+TEST_CASE("rescheduling requires a stored request") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     require_claimed(client.claim(make_claim(make_id(1))));
-    CHECK(client.execute(Reschedule{make_id(1), 0, 1h, make_cause("no stored request")}) == WriteResult::stale);
-    CHECK(client.execute(Reschedule{make_id(2), 0, 1h, make_cause("no record")}) == WriteResult::stale);
-    const auto claimed = require_claimed(client.claim(with_request(make_claim(make_id(3)))));
-    CHECK(client.execute(Reschedule{make_id(3), claimed.created_ms - 1, 1h, make_cause("wrong creation time")}) ==
-          WriteResult::stale);
-    CHECK(client.execute(FindRequest{make_id(3)})->cause.empty());
+    CHECK(client.execute(Reschedule{make_id(1), {}, {1h, make_cause("no stored request")}}) == WriteResult::stale);
+    CHECK(client.execute(Reschedule{make_id(2), {}, {1h, make_cause("no record")}}) == WriteResult::stale);
 }
 
 TEST_CASE("a superseded attempt cannot reschedule the request") {
@@ -317,16 +312,16 @@ TEST_CASE("a superseded attempt cannot reschedule the request") {
     REQUIRE(require_claimed(client.claim(next)).attempt == 2);
     dead_letter(client, make_id(1));
 
-    Reschedule late{make_id(1), 0, 0ms, make_cause("from the first attempt")};
-    late.attempt = 1;
+    Reschedule late{make_id(1), {}, {0ms, make_cause("from the first attempt")}};
+    late.attempt = store::ExpectedAttempt{claim.owner};
     CHECK(client.execute(late) == WriteResult::stale);
     CHECK(client.execute(FindRequest{make_id(1)})->dead_lettered);
-    Reschedule from_non_owner{make_id(1), 0, 0ms, make_cause("claimed by another instance")};
-    from_non_owner.unless_dead_lettered = true;
+    Reschedule from_non_owner{make_id(1), {}, {0ms, make_cause("claimed by another instance")}};
+    from_non_owner.schedule.unless_dead_lettered = true;
     CHECK(client.execute(from_non_owner) == WriteResult::stale);
     CHECK(client.execute(FindRequest{make_id(1)})->dead_lettered);
-    Reschedule from_owner{make_id(1), 0, 0ms, make_cause("not sent")};
-    from_owner.attempt = 2;
+    Reschedule from_owner{make_id(1), {}, {0ms, make_cause("not sent")}};
+    from_owner.attempt = store::ExpectedAttempt{next.owner};
     CHECK(client.execute(from_owner) == WriteResult::applied);
     CHECK(client.execute(from_non_owner) == WriteResult::applied);
     CHECK_FALSE(client.execute(FindRequest{make_id(1)})->dead_lettered);
@@ -387,8 +382,7 @@ TEST_CASE("a dead letter is listed and is not dequeued until it is rescheduled")
     CHECK(listed[0].dead_lettered);
     CHECK(listed[0].cause == make_cause("connection refused"));
 
-    CHECK(client.execute(Reschedule{make_id(1), 0, 0ms, make_cause("redelivered"), Reschedule::RetryCount::reset}) ==
-          WriteResult::applied);
+    CHECK(client.execute(Reschedule{make_id(1), {}, {0ms, make_cause("redelivered"), 0}}) == WriteResult::applied);
     CHECK(client.execute(ListDeadLetters{}).empty());
     const auto dequeued = client.execute(all_due);
     REQUIRE(dequeued.size() == 1);
@@ -433,7 +427,7 @@ TEST_CASE("a stored request expires with its record") {
         CHECK(status->due_ms > now_ms + 179 * 60'000);
         CHECK(status->due_ms < now_ms + 181 * 60'000);
     } else {
-        REQUIRE(client.execute(Reschedule{make_id(1), 0, 30min, make_cause("reset")}) == WriteResult::applied);
+        REQUIRE(client.execute(Reschedule{make_id(1), {}, {30min, make_cause("reset")}}) == WriteResult::applied);
     }
     sut->advance(179min);
     CHECK(client.execute(FindRequest{make_id(1)}));
@@ -442,8 +436,7 @@ TEST_CASE("a stored request expires with its record") {
     CHECK_FALSE(client.execute(FindRequest{make_id(1)}));
     CHECK(client.execute(ListDeadLetters{}).empty());
     CHECK(client.execute(all_due).empty());
-    CHECK(client.execute(Reschedule{make_id(1), 0, 0ms, make_cause("too late"), Reschedule::RetryCount::reset}) ==
-          WriteResult::stale);
+    CHECK(client.execute(Reschedule{make_id(1), {}, {0ms, make_cause("too late"), 0}}) == WriteResult::stale);
     CHECK(client.execute(all_due).empty());
 }
 
@@ -558,19 +551,51 @@ TEST_CASE("a repeatedly retried request does not outlive its record") {
     CHECK(client.execute(ListDeadLetters{}).empty());
 }
 
-TEST_CASE("DropRequest deletes the stored request but not its record") {
+TEST_CASE("a dequeue returns the current record of each request") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto claimed = require_claimed(client.claim(with_request(make_claim(make_id(1)))));
-    // With the wrong creation time, DropRequest reports success but deletes nothing.
-    CHECK(client.execute(DropRequest{make_id(1), claimed.created_ms - 1}) == WriteResult::applied);
-    CHECK(client.execute(FindRequest{make_id(1)}));
-    CHECK(client.execute(DropRequest{make_id(1), claimed.created_ms}) == WriteResult::applied);
-    CHECK_FALSE(client.execute(FindRequest{make_id(1)}));
-    CHECK(client.execute(DropRequest{make_id(1), claimed.created_ms}) == WriteResult::applied);
-    sut->advance(2h);
-    CHECK(client.execute(all_due).empty());
-    CHECK(require_record(client.lookup(make_id(1))).state == State::unknown);
+    const auto claim = with_request(make_claim(make_id(1)));
+    require_claimed(client.claim(claim));
+    const auto state = GENERATE(State::in_flight, State::unknown);
+    if (state == State::in_flight) REQUIRE(write_status(client.renew(make_token(claim), 2h)) == WriteResult::applied);
+    sut->advance(1h);
+    const auto record = client.execute(all_due).at(0).record.value();
+    CHECK(record.state == state);
+    CHECK(record.fingerprint.digest == claim.fingerprint.digest);
+    CHECK(store::ended_attempt(record) == store::ended_attempt(require_record(client.lookup(claim.id))));
+}
+
+TEST_CASE("a dequeue ends with the request that reaches its byte limit") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    for (std::uint32_t number = 0; number < 9; ++number)
+        require_claimed(client.claim(with_request(make_claim(make_id(number)), std::string(10'000, 'x'))));
+    sut->advance(1h);
+    auto command = all_due;
+    command.max_bytes = 1;
+    CHECK(client.execute(command).size() == 1);
+    command.max_bytes = 35'000;
+    CHECK(client.execute(command).size() == 4);
+    CHECK(client.execute(all_due).size() == 4);
+}
+
+TEST_CASE("the record counts include the age of the oldest queued request") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    const auto age = [&] { return client.execute(store::CountRecords()).value().oldest_queued_age; };
+    require_claimed(client.claim(make_claim(make_id(1))));
+    require_claimed(client.claim(with_request(make_claim(make_id(2)))));
+    dead_letter(client, make_id(2));
+    CHECK_FALSE(age());
+    for (const std::uint32_t number : {3U, 4U}) {
+        sut->advance(1h);
+        const auto claim = with_request(make_claim(make_id(number)));
+        require_claimed(client.claim(claim));
+        if (number == 3) REQUIRE(write_status(client.mark_unknown(make_token(claim), "reset")) == WriteResult::applied);
+    }
+    CHECK(std::chrono::floor<std::chrono::hours>(age().value()) == 1h);
+    dead_letter(client, make_id(3));
+    CHECK(age().value() < 1h);
 }
 
 TEST_CASE("rescheduling a stored request overwrites its previous delivery state") {
@@ -578,15 +603,15 @@ TEST_CASE("rescheduling a stored request overwrites its previous delivery state"
     Client client(sut->database());
     const auto status = [&] { return client.execute(store::FindRequest{make_id(1)}).value(); };
     require_claimed(client.claim(with_request(make_claim(make_id(1)))));
-    store::Reschedule command{make_id(1), 0, std::nullopt, make_cause("502")};
-    command.maybe_executed = true;
-    command.missing_route_count = 9;
+    store::Reschedule command{make_id(1), {}, {std::nullopt, make_cause("502")}};
+    command.schedule.maybe_executed = true;
+    command.schedule.missing_route_count = 9;
     client.execute(command);
     CHECK(status().maybe_executed);
     CHECK(status().missing_route_count == 9);
     CHECK(status().cause == make_cause("502"));
 
-    client.execute(store::Reschedule{make_id(1), 0, std::nullopt, make_cause("404")});
+    client.execute(store::Reschedule{make_id(1), {}, {std::nullopt, make_cause("404")}});
     CHECK_FALSE(status().maybe_executed);
     CHECK(status().missing_route_count == 0);
 }

@@ -85,7 +85,7 @@ TEST_CASE("open records, queued requests and dead letters are counted") {
     for (const std::uint32_t number : {2U, 3U, 4U})
         require_claimed(client.claim(with_request(make_claim(make_id(number)))));
     sut->advance(5min);
-    REQUIRE(client.execute(store::Reschedule{make_id(4), 0, std::nullopt, make_cause("retries exhausted")}) ==
+    REQUIRE(client.execute(store::Reschedule{make_id(4), {}, {std::nullopt, make_cause("retries exhausted")}}) ==
             WriteResult::applied);
     require_claimed(client.claim(make_claim(make_id(5))));
 
@@ -109,7 +109,7 @@ TEST_CASE("an unknown outcome with an operation ID is not counted as blocked") {
     for (const std::uint32_t number : {3U, 4U}) require_claimed(client.claim(with_request(with_receipt(number))));
     require_claimed(client.claim(make_claim(make_id(6))));
     sut->advance(30min);
-    REQUIRE(client.execute(store::Reschedule{make_id(4), 0, std::nullopt, make_cause("retries exhausted")}) ==
+    REQUIRE(client.execute(store::Reschedule{make_id(4), {}, {std::nullopt, make_cause("retries exhausted")}}) ==
             WriteResult::applied);
     require_claimed(client.claim(with_receipt(5)));
 

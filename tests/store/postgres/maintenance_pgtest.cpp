@@ -42,6 +42,20 @@ struct Fixture {
     }
 };
 
+TEST_CASE("a request is not rescheduled while a takeover of its record is uncommitted") {
+    Fixture db;
+    const auto id = db.add_unknown(1).id;
+    const store::Reschedule write{id, store::expected_attempt(require_record(db.client.lookup(id))), {0ms, {}}};
+    const store::PgConn other(PQconnectdb(db.sut->url().c_str()));
+    const auto takeover = "BEGIN; SET LOCAL search_path = " + db.sut->schema() +
+                          "; SELECT in_each_partition($$UPDATE records SET owner = 'next'$$)";
+    REQUIRE(PQresultStatus(store::PgResult(PQexec(other.get(), takeover.c_str())).get()) == PGRES_TUPLES_OK);
+    Client impatient(db.sut->database(), {.operation_timeout = 500ms});
+    CHECK(run(impatient.io, impatient.store->execute(write)).has_error());
+    REQUIRE(PQresultStatus(store::PgResult(PQexec(other.get(), "COMMIT")).get()) == PGRES_COMMAND_OK);
+    CHECK(db.client.execute(write) == WriteResult::stale);
+}
+
 TEST_CASE("no chunks or stored requests remain after their record ends") {
     Fixture db;
     auto& client = db.client;
@@ -68,7 +82,7 @@ TEST_CASE("no chunks or stored requests remain after their record ends") {
     }
     SECTION("expiry, with or without a tombstone") {
         if (GENERATE(false, true))
-            client.execute(store::Reschedule{claim.id, 0, std::nullopt, make_cause("dead letter")});
+            client.execute(store::Reschedule{claim.id, {}, {std::nullopt, make_cause("dead letter")}});
         db.sut->advance(GENERATE(1h, 3h));
         CHECK(reap_all(client) == 1);
     }

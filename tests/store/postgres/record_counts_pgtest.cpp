@@ -43,7 +43,7 @@ TEST_CASE("a few unknown records among many completed ones are counted exactly")
     require_claimed(client.claim(make_claim(make_id(1))));
     add_failed_delivery(client, 2);  // awaits a retry, so it counts as in flight
     add_failed_delivery(client, 3);
-    REQUIRE(client.execute(store::Reschedule{make_id(3), 0, std::nullopt, make_cause("retries exhausted")}) ==
+    REQUIRE(client.execute(store::Reschedule{make_id(3), {}, {std::nullopt, make_cause("retries exhausted")}}) ==
             WriteResult::applied);
 
     const auto counts = client.execute(store::CountRecords{});

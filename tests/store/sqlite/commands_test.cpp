@@ -45,7 +45,7 @@ TEST_CASE("read-only commands succeed while the database cannot be written") {
     Client client(sut->database());
     const auto claim = with_request(make_claim(make_id(1)));
     require_claimed(client.claim(claim));
-    REQUIRE(client.execute(Reschedule{make_id(1), 0, std::nullopt, make_cause("retries exhausted")}) ==
+    REQUIRE(client.execute(Reschedule{make_id(1), {}, {std::nullopt, make_cause("retries exhausted")}}) ==
             WriteResult::applied);
 
     std::optional<FullDisk> full;
@@ -56,7 +56,8 @@ TEST_CASE("read-only commands succeed while the database cannot be written") {
     } else {
         REQUIRE(other->run("BEGIN IMMEDIATE") == SQLITE_OK);
     }
-    const auto rescheduled = run(client.io, client.store->execute(Reschedule{make_id(1), 0, 1h, make_cause("again")}));
+    const auto rescheduled =
+        run(client.io, client.store->execute(Reschedule{make_id(1), {}, {1h, make_cause("again")}}));
     const auto status = run(client.io, client.store->execute(store::FindRequest{make_id(1)}));
     const auto dead_lettered = run(client.io, client.store->execute(store::ListDeadLetters{}));
     const auto page = run(client.io, client.store->execute(store::ListRecords{}));
@@ -73,7 +74,7 @@ TEST_CASE("read-only commands succeed while the database cannot be written") {
     CHECK(page->records.size() == 1);
     REQUIRE(due.has_value());  // no request is due, so the dequeue does not write
     CHECK(due->empty());
-    CHECK(client.execute(Reschedule{make_id(1), 0, 1h, make_cause("again")}) == WriteResult::applied);
+    CHECK(client.execute(Reschedule{make_id(1), {}, {1h, make_cause("again")}}) == WriteResult::applied);
 }
 
 /// Returns the total number of rows for stored requests and responses.

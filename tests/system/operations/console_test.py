@@ -175,7 +175,7 @@ class Console(SystemCase):
         self.assertEqual(routes["rest"]["unprotected"], 1)
         self.assertEqual(overview["store"], {"type": "sqlite", "up": True,
                                              "records": {"unknown": 0, "undelivered": 1, "blocked": 0,
-                                                         "running": 0, "queued": 0}})
+                                                         "running": 0, "queued": 0, "oldest_queued_seconds": None}})
         upstream, = overview["upstreams"]
         self.assertEqual(upstream["servers"], [{"address": f"127.0.0.1:{self.app.port}", "up": True}])
         self.assertEqual(upstream["failures"], 1)
@@ -220,6 +220,29 @@ class Console(SystemCase):
         self.open_console()
         self.click("[data-page=records]")
         self.assertCountEqual(self.wait_for_texts("#results td.request", 2), ["POST /pay/old", "POST /pay/new"])
+
+    @pytest.mark.needs("chromium", "node")
+    def test_the_backlog_tile_shows_the_oldest_event_and_the_recent_rate(self):
+        self.assertEqual(self.instance.post("delivered", target="/hooks").status, 202)
+        wait_until(lambda: self.overview()["window"]["delivered"] == 1, "the delivery is counted")
+        self.app.respond_with(response_bytes(503, b"", [("Retry-After", "300")]))
+        self.assertEqual(self.instance.post("queued", target="/hooks").status, 202)
+        self.open_console()
+        tile = "#store-tiles .tile:nth-child(2)"
+        wait_until(lambda: re.search(r"oldest: \d+ s [\d.]+/s delivered$", self.wait_for_texts(tile, 1)[0]), "the age")
+
+        overview = self.overview()
+        overview["store"]["records"].update(queued=9000, oldest_queued_seconds=5400)
+        overview["window"].update(start="2026-01-31T12:00:00Z", end="2026-01-31T12:03:00Z")
+        overview["history"] = [{**overview["window"], "start": f"2026-01-31T12:0{minute}:00Z",
+                                "end": f"2026-01-31T12:0{minute + 1}:00Z", "delivered": delivered}
+                               for minute, delivered in enumerate((0, 600, 72000))]
+        text = self.browser.evaluate(f"""
+            import(new URL('overview.js', document.querySelector('script[type=module]').src)).then((page) => {{
+              page.show_overview({json.dumps(overview)}, '60m');
+              return document.querySelector('{tile}').innerText;
+            }})""")
+        self.assertEqual(" ".join(text.split()), "Delivery backlog 9,000 oldest: 90 min 1,200/s delivered")
 
     def enable_receipts(self):
         self.settings["routes"][0]["idempotency"]["receipts"] = True

@@ -51,6 +51,7 @@ enum class SqliteSql : std::uint8_t {
     delete_response,
     delete_expired_locks,
     count_open_records,
+    count_queued_requests,
 
     // listing/
     list_newest,

@@ -1,7 +1,7 @@
--- Lists the requests that are due, most overdue first. It takes no locks, because dequeue_request.sql decides which
+-- Lists the requests that are due, most overdue first. It takes no locks, because dequeue_requests.sql decides which
 -- instance delivers each request.
 --   $1 earliest and $2 latest due time   $3 array of IDs to omit   $4 row limit   $5 array of excluded routes
-SELECT due_ms, id, full_id, tries, route
+SELECT due_ms, id, octet_length(head) + octet_length(body)
 FROM live_requests
 WHERE NOT dead_letter AND due_ms BETWEEN $1 AND $2 AND id <> ALL ($3) AND route <> ALL ($5)
 ORDER BY due_ms

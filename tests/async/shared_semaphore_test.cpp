@@ -1,0 +1,60 @@
+#include "async/shared_semaphore.hpp"
+
+#include <atomic>
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/detached.hpp>
+#include <boost/asio/post.hpp>
+#include <thread>
+
+#include "support/catch.hpp"
+#include "support/run.hpp"
+
+namespace oncegate::test::shared_semaphore_test {
+namespace {
+
+struct Shared {
+    async::SharedSemaphore semaphore;
+    std::atomic<int> holders = 0, violations = 0, finished = 0;
+};
+
+Task<void> hold_briefly(Shared& shared, asio::io_context& io) {
+    async::Event never;
+    const std::string key = "route";
+    const auto permit = co_await shared.semaphore.acquire(key, 3, never);
+    if (++shared.holders > 3 || !permit) ++shared.violations;
+    co_await asio::post(io, asio::use_awaitable_t<Executor>());
+    --shared.holders;
+    ++shared.finished;
+}
+
+TEST_CASE("the capacity of a shared semaphore applies to all threads together") {
+    Shared shared;
+    std::vector<std::jthread> threads;
+    for (int thread = 0; thread < 4; ++thread) {
+        threads.emplace_back([&shared] {
+            asio::io_context io;
+            for (int task = 0; task < 200; ++task) asio::co_spawn(io, hold_briefly(shared, io), asio::detached);
+            io.run();
+        });
+    }
+    threads.clear();
+    CHECK(shared.finished == 800);
+    CHECK(shared.violations == 0);
+}
+
+TEST_CASE("an interrupted caller does not keep a permit of a shared semaphore") {
+    async::SharedSemaphore semaphore;
+    asio::io_context io;
+    async::Event never, interrupt;
+    interrupt.set();
+    auto first = run(io, semaphore.acquire("route", 1, never));
+    CHECK(run(io, semaphore.acquire("other", 1, never)));
+    CHECK_FALSE(run(io, semaphore.acquire("route", 1, interrupt)));
+    CHECK_FALSE(run(io, semaphore.acquire("route", 2, interrupt)));
+    CHECK(run(io, semaphore.acquire("route", 2, never)));
+    first.reset();
+    CHECK(run(io, semaphore.acquire("route", 1, never)));
+}
+
+}  // namespace
+}  // namespace oncegate::test::shared_semaphore_test
