@@ -67,7 +67,6 @@ upstreams:                                     # required; at least one
     servers: [http://127.0.0.1:9000]           # also https://HOST[:PORT], h2c://HOST[:PORT] or unix:/run/app.sock
     # protocol: http1                          # http1 | http2 | auto (HTTP/2 if an https:// server offers it)
     max_keyed_streams: 16                      # concurrent keyed requests per connection with protocol: http2
-    throttle: false                            # experimental; true limits new keys while outcomes are unknown
     handoff: auto                              # how keyed requests are sent: auto | confirm | fresh | reuse
     timeouts:
       connect: 2s
@@ -200,7 +199,7 @@ routes:                                        # required; the first matching ro
       documentation:                           # URL; defaults to the built-in policy page
       receipts: false
       # Resends interrupted requests in the background if the client does not. Requires `unknown_outcome: retry`.
-      # completer: { after: 60s, attempts: 5, backoff: 5s..5m }
+      # completer: { after: 60s, attempts: 5, backoff: 5s..5m, concurrency: 0 }
       delivery: sync                           # sync | async (acknowledge first, then deliver with retries)
       # The response that acknowledges a request before it is delivered. Requires `delivery: async`.
       # accepted: { status: 202, content_type: application/json, body: "{}" }

@@ -40,6 +40,7 @@ oncegate_layer(core LINK oncegate_http)
 # RE2 is private because its compile flags would invalidate the precompiled header in the other layers.
 target_link_libraries(oncegate_core PRIVATE PkgConfig::re2)
 oncegate_layer(config LINK oncegate_core yaml-cpp::yaml-cpp)
+oncegate_layer(routing LINK oncegate_config)
 oncegate_layer(async PCH LINK oncegate_base)
 oncegate_layer(net PCH LINK oncegate_async)
 oncegate_layer(codec PCH LINK oncegate_http oncegate_net)
@@ -48,14 +49,14 @@ oncegate_layer(upstream PCH LINK oncegate_codec)
 oncegate_layer(store PCH LINK oncegate_net oncegate_core PkgConfig::libpq PkgConfig::sqlite3)
 oncegate_layer(telemetry PCH LINK oncegate_config oncegate_store oncegate_upstream spdlog::spdlog prometheus-cpp::core)
 oncegate_layer(observe PCH LINK oncegate_telemetry)
-oncegate_layer(proxy PCH LINK oncegate_observe)
+oncegate_layer(proxy PCH LINK oncegate_observe oncegate_routing)
 oncegate_layer(idempotency PCH LINK oncegate_proxy)
 oncegate_layer(admin PCH LINK oncegate_idempotency)
 oncegate_layer(server PCH LINK oncegate_admin)
 oncegate_layer(cli PCH LINK oncegate_server CLI11::CLI11)
 target_compile_definitions(oncegate_server PRIVATE ONCEGATE_VERSION="${PROJECT_VERSION}")
 
-foreach(folder postgres sqlite legacy)
+foreach(folder postgres sqlite)
   file(GLOB_RECURSE sources CONFIGURE_DEPENDS store/${folder}/*.cpp)
   set_source_files_properties(${sources} PROPERTIES UNITY_GROUP ${folder})
 endforeach()
@@ -68,13 +69,13 @@ set_source_files_properties(idempotency/lease_renewer.cpp PROPERTIES SKIP_UNITY_
 set_source_files_properties(core/record/match.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # The simulation replaces the functions of these files, which must therefore be separate objects.
-set_source_files_properties(base/clock.cpp telemetry/async_writer.cpp upstream/connector.cpp
+set_source_files_properties(base/clock.cpp routing/identity_change.cpp telemetry/async_writer.cpp upstream/connector.cpp
     PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
 # A unity build compiles each of these layers once, so a precompiled header would only add time.
 if(NOT CMAKE_UNITY_BUILD)
   # The layers cannot share one, because RE2 adds compile flags to core.
-  foreach(layer core config)
+  foreach(layer core config routing)
     target_precompile_headers(oncegate_${layer} PRIVATE
         <boost/system/result.hpp> <algorithm> <array> <chrono> <functional> <map> <memory> <optional> <string>
         <string_view> <variant> <vector>)

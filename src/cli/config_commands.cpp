@@ -6,17 +6,16 @@
 
 #include "cli/commands.hpp"
 #include "codec/http1/parser.hpp"
-#include "config/explain.hpp"
-#include "config/load/load.hpp"
 #include "config/schema/json_schema.hpp"
-#include "config/warnings.hpp"
 #include "http/target.hpp"
 #include "proxy/config_snapshot.hpp"
+#include "routing/explain.hpp"
+#include "routing/load.hpp"
+#include "routing/warnings.hpp"
 #include "server/route_check.hpp"
 #include "server/server.hpp"
 #include "server/store_supervisor.hpp"
 #include "store/backend.hpp"
-#include "store/legacy/convert.hpp"
 #include "store/offline/import.hpp"
 
 namespace oncegate::cli {
@@ -71,7 +70,7 @@ ExitCode fail(ExitCode code, std::string_view message) {
 }
 
 std::optional<config::Config> load_or_report(const std::string& file) {
-    auto loaded = config::load_file(file, config::process_environment());
+    auto loaded = routing::load_file(file, config::process_environment());
     for (const auto& error : loaded.errors) std::cerr << error.text() << '\n';
     return std::move(loaded.config);
 }
@@ -80,7 +79,7 @@ int run_check(const std::string& file) {
     auto config = load_or_report(file);
     if (!config) return exit_bad_input;
     for (const auto& warning : config->ignored_settings) std::cerr << file << ": warning: " << warning << '\n';
-    for (const auto& warning : config::warnings(*config)) std::cerr << file << ": warning: " << warning << '\n';
+    for (const auto& warning : routing::warnings(*config)) std::cerr << file << ": warning: " << warning << '\n';
     telemetry::Metrics metrics(server::version());
     telemetry::Logger log(config->log);
     const auto snapshot = proxy::ConfigSnapshot::make(*config, metrics, log, nullptr);
@@ -104,7 +103,7 @@ int run_explain(const std::string& file, const std::string& method, const std::s
     if (!config) return exit_bad_input;
     const auto request = make_explain_request(method, url, headers);
     if (!request) return fail(exit_bad_input, request.error().message);
-    std::cout << config::explain(*config, *request);
+    std::cout << routing::explain(*config, *request);
     return exit_ok;
 }
 
@@ -124,7 +123,6 @@ int run_migrate(const MigrateOptions& options) {
         }
         const auto report = [](const std::string& message) { std::cerr << "oncegate: " << message << '\n'; };
         server::wait_for_database(*database, target.timeout, report);
-        store::convert_legacy_store(target, config->store.encryption_key_file, std::cout);
         if (const auto migrated = database->migrate(); !migrated)
             return fail(exit_runtime_error, migrated.error().message);
         if (const auto path = database->created_path(); !path.empty())

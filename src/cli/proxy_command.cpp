@@ -31,10 +31,10 @@
 #include "cli/commands.hpp"
 #include "cli/serve.hpp"
 #include "config/addresses.hpp"
-#include "config/load/load.hpp"
-#include "config/warnings.hpp"
 #include "config/yaml/document.hpp"
 #include "core/key/syntax.hpp"
+#include "routing/load.hpp"
+#include "routing/warnings.hpp"
 
 namespace oncegate::cli {
 
@@ -254,7 +254,8 @@ class ProxyDocument {
     /// Loads the same text that print() writes. Each error names the option that caused it.
     std::optional<config::Config> load(std::vector<std::string>& errors) const {
         const auto text = document_.text();
-        auto loaded = config::load_text(text.yaml, "", [](const std::string&) { return std::optional<std::string>(); });
+        auto loaded =
+            routing::load_text(text.yaml, "", [](const std::string&) { return std::optional<std::string>(); });
         for (const auto& error : loaded.errors) {
             const auto origin = error.line - 1 < text.origins.size() ? text.origins[error.line - 1] : 0;
             auto message = with_flag_names(error.message);
@@ -480,7 +481,7 @@ int run_proxy(const ProxyOptions& options) {
         return run_server(
             {"oncegate", [&](auto& messages) { return document.load(messages); }, describe_proxy_failure});
     std::vector<std::string> errors;
-    for (const auto& warning : config::warnings(document.load(errors).value()))
+    for (const auto& warning : routing::warnings(document.load(errors).value()))
         std::cerr << "oncegate: warning: " << warning << '\n';
     document.print(std::cout);
     return std::cout ? exit_ok : fail(exit_runtime_error, "cannot write to standard output");

@@ -7,7 +7,7 @@
 #include <iostream>
 
 #include "cli/commands.hpp"
-#include "config/load/load.hpp"
+#include "routing/load.hpp"
 
 namespace oncegate::cli {
 
@@ -50,7 +50,7 @@ int run_server(const ConfigSource& source) {
 
 int run_serve(const std::string& config_file) {
     const auto load = [&config_file](std::vector<std::string>& errors) {
-        auto loaded = config::load_file(config_file, config::process_environment());
+        auto loaded = routing::load_file(config_file, config::process_environment());
         for (const auto& error : loaded.errors) errors.push_back(error.text());
         return std::move(loaded.config);
     };

@@ -148,7 +148,6 @@ struct Upstream {
     bool has_default_tls_protocol = false;
     /// The maximum number of keyed requests on one HTTP/2 connection. Losing it makes all their outcomes unknown.
     std::size_t max_keyed_streams = 16;
-    bool throttle = false;
     http::Handoff handoff = http::Handoff::automatic;
     std::optional<Health> health;
     base::Ejection ejection;
@@ -296,7 +295,7 @@ struct Config {
     std::vector<Route> routes;
     Log log;
     std::optional<Tracing> tracing;
-    std::vector<std::string> ignored_settings;  ///< A warning for each removed setting that has its fixed value.
+    std::vector<std::string> ignored_settings;  ///< A warning for each removed setting that still loads.
 };
 
 }  // namespace oncegate::config

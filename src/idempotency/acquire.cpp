@@ -108,8 +108,8 @@ class Acquisition {
 
     /// Returns the attempt, or the record that prevented the claim. `previous` is as for claim_key().
     Task<Step> claim(Leader& leader, RecordPtr previous, http::SpanContext trace) {
-        auto admission = admit(engine_.shared, keyed_, previous != nullptr);
-        if (!admission) co_return co_await lookup_or_refuse(leader, previous, admission.error());
+        auto permit = admit(engine_.shared, keyed_, previous != nullptr);
+        if (!permit) co_return co_await lookup_or_refuse(leader, previous, permit.error());
         if (needs_description(keyed_)) {
             auto described = co_await describe_body(keyed_);
             if (!described) co_return std::move(described).error();
@@ -128,9 +128,9 @@ class Acquisition {
         operation.client = request_.client_id();
         operation.summary = summarize(keyed_);
         operation.request = stored_request_;
-        operation.take_over_unknown = policy_.unknown_outcome == core::UnknownOutcome::retry && !is_async();
+        operation.take_over_unknown = policy_.unknown_outcome == core::UnknownOutcomeRule::retry && !is_async();
         auto claiming = claim_key(engine_.store, &engine_.finalizer, std::move(operation), previous);
-        auto result = co_await timed(request_, store::Claim::name, std::move(claiming));
+        auto result = co_await timed(request_, store::TryClaim::name, std::move(claiming));
         if (!result) leader.leave(SingleFlight::StoreFailed());
         if (!result && has_seen_record_) co_return reject(ProblemKind::store_unavailable);
         if (!result) co_return reply_to_store_error(request_, result.error());
@@ -140,10 +140,8 @@ class Acquisition {
         if (granted.replaced_expired_record()) report_expired_key();
         request_.client.protect_from_shedding(!is_async());  // A stored request does not depend on its client.
         const auto& fingerprint = previous ? previous->fingerprint : keyed_.fingerprint;  // As in the store.
-        Attempt attempt(engine_, std::move(granted), policy_.lease, fingerprint, std::move(leader),
-                        std::move(admission->scope));
+        Attempt attempt(engine_, std::move(granted), policy_.lease, fingerprint, std::move(leader), std::move(*permit));
         attempt.charge_storage(request_.client.account().client(), policy_.ttl, stored_request_.get());
-        attempt.set_throttle(std::move(admission->throttle));
         co_return std::move(attempt);
     }
 

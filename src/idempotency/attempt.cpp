@@ -166,14 +166,13 @@ Disposition Attempt::classify(const proxy::RouteContext& request, const Upstream
     return core::classify(*request.route.policy, outcome_of(result), facts());
 }
 
-/// Classifies `outcome`, and reports it to the throttle and the log.
+/// Classifies `outcome`, and reports it to the log.
 Finished Attempt::classify_and_report(const proxy::RouteContext& request, const core::UpstreamOutcome& outcome) {
     const auto& policy = *request.route.policy;
     Finished finished;
     finished.disposition = core::classify(policy, outcome, facts());
     base::require(finished.disposition != Disposition::release || !claim_.took_over(),
                   "a later attempt cannot prove that the request was never executed");
-    if (throttle_) std::exchange(throttle_, nullptr)->outcome = core::throttle_outcome(policy, outcome);
     if (finished.disposition != Disposition::complete) finished.cause = core::cause_of(outcome);
     if (const auto* response = std::get_if<core::UpstreamResponse>(&outcome)) {
         finished.retry_after = response->retry_after;
@@ -206,7 +205,12 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
         result.response = error_response(request, result.error().problem);
     if (const auto bytes = stored_response_bytes(result, finished.disposition); bytes > 0)
         engine_.shared.storage.add(record_storage_.client, with_page_overhead(bytes), request.route.policy->ttl);
-    if (delivery_ > 0) finished.schedule = next_delivery(*request.route.policy, fingerprint_, finished, delivery_);
+    if (delivery_ > 0) {
+        // A failure of the store says nothing about the upstream, so it must not use up an attempt.
+        if (result.is_withheld) finished.cause = {core::Cause::Kind::requeued};
+        const auto attempts = result.is_withheld ? delivery_ - 1 : delivery_;
+        finished.schedule = next_delivery(*request.route.policy, fingerprint_, finished, attempts);
+    }
     auto ending = ending_for(finished, result);
     auto pending = result.failure ? nullptr : result.response->take_pending();
     finished.write = co_await end(request, std::move(ending), std::move(pending));
@@ -253,7 +257,6 @@ Task<bool> Attempt::find_winner(const proxy::RouteContext& request) {
 }
 
 void Attempt::release_local_state(const RecordPtr& for_followers) {
-    throttle_.reset();
     permit_.reset();
     lease_.drop();
     leader_.leave(for_followers ? SingleFlight::Wakeup(for_followers) : SingleFlight::KeyFreed());
@@ -267,7 +270,8 @@ RecordPtr Attempt::completed_record(const config::Route& route, const Completion
     completed->attempt = token().attempt;
     completed->fingerprint = fingerprint_;
     completed->created_ms = token().created_ms;
-    completed->expires_ms = token().created_ms + route.policy->ttl.count();
+    completed->ttl_ms = route.policy->ttl.count();
+    completed->expires_ms = completed->created_ms + completed->ttl_ms;
     completed->response = completion.response;
     return completed;
 }

@@ -73,13 +73,9 @@ class Attempt {
     /// belongs to that client too. Without this call, the response belongs to no client.
     void charge_storage(async::ClientId client, std::chrono::milliseconds ttl, const store::StoredRequest* stored);
 
-    /// Makes the attempt report its outcome to the throttle that gave `permit`, which may be null.
-    void set_throttle(Throttles::Permit permit) { throttle_ = std::move(permit); }
-
-    /// Stops counting the attempt towards the throttle and the caller's automatic share of the pool. Call it when any
-    /// other request can preempt the attempt. A configured `max_in_flight_per_scope` still applies.
+    /// Stops counting the attempt towards the caller's automatic share of the pool. Call it when any other request can
+    /// preempt the attempt. A configured `max_in_flight_per_scope` still applies.
     void on_preemptible(const core::Policy& policy) {
-        throttle_.reset();
         if (!policy.max_in_flight_per_scope) permit_.reset();
     }
 
@@ -120,7 +116,6 @@ class Attempt {
     SingleFlight::Leader leader_;
     LeaseRenewer::Guard lease_;
     async::KeyedLimiter::Permit permit_;
-    Throttles::Permit throttle_;
     bool is_acknowledged_ = false;
     std::uint32_t delivery_ = 0;  ///< Zero for the attempt of a client.
     std::optional<core::OwnRecord> winner_;

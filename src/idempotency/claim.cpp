@@ -29,9 +29,9 @@ Task<bool> Claim::undo() const {
     co_return released.has_value() && marked.has_value();
 }
 
-store::Claim claim_for(const config::Route& route, const core::RecordId& id, core::Fingerprint fingerprint) {
+store::TryClaim claim_for(const config::Route& route, const core::RecordId& id, core::Fingerprint fingerprint) {
     const auto& policy = *route.policy;
-    store::Claim claim;
+    store::TryClaim claim;
     claim.id = id;
     claim.route = route.id();
     claim.fingerprint = std::move(fingerprint);
@@ -42,7 +42,7 @@ store::Claim claim_for(const config::Route& route, const core::RecordId& id, cor
     return claim;
 }
 
-Task<ClaimResult> claim_key(store::Store& store, ClaimCleanup* cleanup, store::Claim operation, RecordPtr previous) {
+Task<ClaimResult> claim_key(store::Store& store, ClaimCleanup* cleanup, store::TryClaim operation, RecordPtr previous) {
     operation.owner = core::new_owner_token(base::SystemClock::now());
     if (previous) {
         operation.take_over_unknown = true;
@@ -79,7 +79,7 @@ Task<ClaimResult> claim_key(store::Store& store, ClaimCleanup* cleanup, store::C
     co_return std::move(claim);
 }
 
-Task<ClaimResult> take_over(store::Store& store, ClaimCleanup* cleanup, store::Claim operation,
+Task<ClaimResult> take_over(store::Store& store, ClaimCleanup* cleanup, store::TryClaim operation,
                             const core::Record& previous) {
     operation.id = previous.id;
     operation.route = previous.route;

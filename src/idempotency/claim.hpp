@@ -63,7 +63,7 @@ class Claim {
  private:
     friend class Finalizer;
     friend Task<store::StoreResult<std::variant<Claim, RecordPtr>>> claim_key(store::Store&, ClaimCleanup*,
-                                                                              store::Claim, RecordPtr);
+                                                                              store::TryClaim, RecordPtr);
     Claim(store::Store& store, const store::FencingToken& token, RecordPtr previous)
         : store_(&store), token_(token), previous_(std::move(previous)) {}
     Claim(const Claim&) = default;
@@ -82,7 +82,7 @@ class Claim {
 using ClaimResult = store::StoreResult<std::variant<Claim, RecordPtr>>;
 
 /// Returns the parameters for a claim of the record `id`, with the lifetimes of the route's policy.
-store::Claim claim_for(const config::Route& route, const core::RecordId& id, core::Fingerprint fingerprint);
+store::TryClaim claim_for(const config::Route& route, const core::RecordId& id, core::Fingerprint fingerprint);
 
 /// Claims a key with a new owner token. If `previous` is not null, it is an `unknown` record that the claim takes over,
 /// provided that no attempt has changed the record since it was read. If it has expired, a new record is created.
@@ -92,11 +92,11 @@ store::Claim claim_for(const config::Route& route, const core::RecordId& id, cor
 ///
 /// Cancellation does not undo the claim. If the store applies it, the record stays in flight until its lease expires,
 /// and its outcome is then unknown.
-Task<ClaimResult> claim_key(store::Store& store, ClaimCleanup* cleanup, store::Claim operation, RecordPtr previous);
+Task<ClaimResult> claim_key(store::Store& store, ClaimCleanup* cleanup, store::TryClaim operation, RecordPtr previous);
 
 /// Like claim_key(), for a caller that has no request of its own. It takes over `previous` and keeps its route and
 /// trace. If the record no longer exists, the key stays free and the result is a null RecordPtr.
-Task<ClaimResult> take_over(store::Store& store, ClaimCleanup* cleanup, store::Claim operation,
+Task<ClaimResult> take_over(store::Store& store, ClaimCleanup* cleanup, store::TryClaim operation,
                             const core::Record& previous);
 
 }  // namespace oncegate::idempotency

@@ -7,7 +7,6 @@
 #include "async/shared_semaphore.hpp"
 #include "idempotency/finalizer.hpp"
 #include "idempotency/limits/storage_budget.hpp"
-#include "idempotency/limits/throttles.hpp"
 
 namespace oncegate::idempotency {
 
@@ -16,7 +15,6 @@ struct SharedState {
     SingleFlight single_flight;
     async::KeyedLimiter in_flight_per_scope;
     StorageBudget storage;
-    Throttles throttles{};
     async::SharedSemaphore deliveries{};  ///< Applies `completer.concurrency`, by route ID.
 };
 

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include "config/coverage.hpp"
 #include "config/units.hpp"
 #include "core/key/key.hpp"
 #include "core/policy/grpc.hpp"
@@ -14,6 +13,7 @@
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/jwt_auth.hpp"
 #include "proxy/routing.hpp"
+#include "routing/selection.hpp"
 
 namespace oncegate::idempotency {
 
@@ -43,10 +43,10 @@ IdentityResult handle_key_error(const proxy::RequestContext& request, const core
 }
 
 IdentityResult make_identity(const proxy::RequestContext& request, std::string key, core::KeySpelling spelling,
-                             std::optional<boost::json::object> claims) {
+                             base::SharedClaims claims) {
     std::string subject;
     auto source = request.scope_source(subject);
-    if (claims) source.claims = &*claims;
+    source.claims = claims.get();
     auto scope = core::read_scope(request.route.policy->scope, source);
     if (!scope) {
         constexpr std::string_view prefix = "auth:";
@@ -70,7 +70,7 @@ std::string encode_request_summary(const KeyedRequest& keyed, std::string_view b
     const auto& identity = keyed.identity;
     core::SummarySource source{request.head(), request.upstream().name, request.info.tracing.span.trace(), identity.key,
                                body};
-    if (identity.claims) source.claims = &*identity.claims;
+    source.claims = identity.claims.get();
     source.key_spelling = identity.spelling;
     return core::encode_summary(source, request.route.policy->record.labels);
 }
@@ -95,15 +95,14 @@ std::vector<RecordPlace> record_places(const core::Policy& policy, const std::ve
     return {shared_place};
 }
 
-/// Sets `identity.id` and `key_hash`, and returns the value for core::Fingerprint::credentials.
-Task<store::StoreResult<std::string>> locate_record(store::Store& store, proxy::RequestContext& request,
-                                                    core::KeyClass key_class, const base::Digest& fingerprint,
-                                                    RequestIdentity& identity) {
+/// Sets `identity.id` and `key_hash`, and returns the place of the record.
+Task<store::StoreResult<RecordPlace>> locate_record(store::Store& store, proxy::RequestContext& request,
+                                                    core::KeyClass key_class, RequestIdentity& identity) {
     const auto& policy = *request.route.policy;
     auto places = record_places(policy, identity.scope, identity.key, key_class);
     // All variants of a request share a record. A record under the request's own spelling takes precedence, because
     // routes with `match.exact` write such records.
-    auto canonical = config::canonical_scope(request.route, request.head(), identity.scope);
+    auto canonical = routing::canonical_scope(request.route, request.head(), identity.scope);
     const auto own_spellings = places.size();
     if (canonical)
         std::ranges::copy(record_places(policy, *canonical, identity.key, key_class), std::back_inserter(places));
@@ -122,13 +121,7 @@ Task<store::StoreResult<std::string>> locate_record(store::Store& store, proxy::
     identity.id = places[index].id;
     identity.has_record = index + 1 < places.size();
     request.info.key_hash = request.process.log_ids.encode_record(identity.id);
-    const auto set = core::credential_set(policy, identity.scope, key_class);
-    auto credentials = core::read_credentials(identity.credentials(request), core::binding_filter(policy, set));
-    if (auto* observer = request.client.observer()) {
-        const observe::Sender sender{policy, request.head().fields, request.client.peer(), identity.scope, credentials};
-        observer->on_identity(identity.key, sender, fingerprint);
-    }
-    co_return core::bind_credentials(identity.key, std::move(credentials), set, places[index].owner);
+    co_return places[index];
 }
 
 /// Returns the request's idempotency key and scope, or nullopt if the key is optional and missing. Reads `body` only if
@@ -209,6 +202,18 @@ Task<Result<ExaminedBody, proxy::Rejection>> examine_body(proxy::RequestContext&
     co_return std::move(examined);
 }
 
+/// Reads the caller's credentials, reports them to the observer, and sets `identity.limit` and the credentials of the
+/// fingerprint.
+void identify_caller(const proxy::RequestContext& request, const RecordPlace& place, RequestIdentity& identity,
+                     ExaminedBody& examined) {
+    auto caller = core::read_caller(identity.credentials(request), identity.scope, examined.key_class);
+    if (auto* observer = request.client.observer())
+        observer->on_identity(identity.key, {caller, request.client.peer()}, examined.fingerprint.digest);
+    identity.limit = core::scope_limit(caller, request.upstream().name, request.upstream().max_connections);
+    examined.fingerprint.credentials =
+        core::bind_credentials(identity.key, std::move(caller.credentials), caller.set, place.owner);
+}
+
 /// Refuses a request whose route may not find its earlier records (server/route_check). This also applies with
 /// `store_down: pass`, because an instance must not serve settings that have not been checked.
 Result<void, proxy::Rejection> check_route(const proxy::RequestContext& request) {
@@ -235,10 +240,11 @@ Task<std::variant<KeyedRequest, Reply>> identify(Engine& engine, proxy::RequestC
     if (!examined) co_return std::move(examined).error();
     if (auto checked = check_route(request); !checked) co_return std::move(checked).error();
 
+    const auto place = co_await locate_record(engine.store, request, examined->key_class, identity);
+    if (!place) co_return reply_to_store_error(request, place.error());
+    identify_caller(request, *place, identity, *examined);
+
     auto& fingerprint = examined->fingerprint;
-    auto credentials = co_await locate_record(engine.store, request, examined->key_class, fingerprint.digest, identity);
-    if (!credentials) co_return reply_to_store_error(request, credentials.error());
-    fingerprint.credentials = std::move(*credentials);
     const auto& policy = *request.route.policy;
     if (policy.receipts && policy.mode == core::Mode::enforce) core::add_operation_id(identity.id, fingerprint);
     co_return KeyedRequest{request, body, std::move(identity), std::move(fingerprint)};

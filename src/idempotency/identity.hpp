@@ -2,10 +2,12 @@
 // Extracts the idempotency key, its scope and the credentials from a request, and derives its record ID and
 // fingerprint.
 
+#include "base/jwt/token_cache.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/key/spelling.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/record.hpp"
+#include "core/record/scope_limit.hpp"
 #include "idempotency/reply.hpp"
 #include "proxy/buffered_body.hpp"
 
@@ -18,10 +20,11 @@ struct RequestIdentity {
     core::RecordId id{};  ///< Set by identify().
     std::string key;
     std::vector<core::ScopeValue> scope;
-    std::string client_cert;                    ///< The result of http::certificate_identity(), or empty.
-    std::optional<boost::json::object> claims;  ///< The verified JWT claims, if any.
-    bool has_record = false;                    ///< A record of this key has been read.
+    std::string client_cert;    ///< The result of http::certificate_identity(), or empty.
+    base::SharedClaims claims;  ///< The verified JWT claims, or null.
+    bool has_record = false;    ///< A record of this key has been read.
     core::KeySpelling spelling = core::KeySpelling::plain;
+    std::optional<core::ScopeLimit> limit = {};  ///< The limit on the caller's concurrent requests, if any.
 
     /// The result refers to this object and `request`.
     core::CredentialSource credentials(const proxy::RequestContext& request) const {

@@ -3,12 +3,12 @@
 #include <fmt/format.h>
 
 #include "base/text/ascii.hpp"
-#include "config/coverage.hpp"
 #include "core/key/canonical.hpp"
 #include "core/record/probe.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/forward_auth.hpp"
 #include "proxy/subrequest.hpp"
+#include "routing/relations.hpp"
 
 namespace oncegate::idempotency {
 
@@ -33,7 +33,7 @@ Task<ProbeResponse> send_probe(const proxy::RequestContext& request, std::string
 
     // The client may receive the probe's response, so it must be allowed to request the same URL itself.
     auto get = proxy::route_subrequest(request, probe->target);
-    if (!get || !config::has_edits_of(get->route, request.route, probe->target))
+    if (!get || !routing::has_edits_of(get->route, request.route, probe->target))
         co_return inconclusive("probe not sent because no suitable route accepts its GET; run oncegate check");
     auto head = proxy::make_subrequest(request, probe->target);
     for (const auto field : request.head().fields) {

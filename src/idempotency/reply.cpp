@@ -161,11 +161,7 @@ Reply reply_for(proxy::RequestContext& request, UpstreamResult& result, const Fi
 }
 
 Reply reply_to_store_error(proxy::RequestContext& request, const store::StoreError& error) {
-    using Kind = store::StoreError::Kind;
-    const auto& policy = *request.route.policy;
-    const bool is_outage = error.kind != Kind::unreadable && error.kind != Kind::incompatible &&
-                           error.kind != Kind::locked && !error.saw_record && !error.lacks_space;
-    if (policy.store_down != core::StoreDown::pass || !is_outage)
+    if (request.route.policy->store_down != core::StoreDown::pass || !store::is_outage(error))
         return proxy::rejection(core::ProblemKind::store_unavailable);
     ++request.metrics().unrecorded;
     request.client.protect_from_shedding(true);  // A retry would execute again.

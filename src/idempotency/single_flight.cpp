@@ -43,6 +43,7 @@ SingleFlight::Follower::~Follower() {
 
 SingleFlight::RecordPtr SingleFlight::Follower::running_record() const {
     auto record = std::make_shared<core::Record>();
+    record->is_local = true;
     record->state = core::State::in_flight;
     record->fingerprint = waiter_->fingerprint;
     return record;

@@ -115,9 +115,8 @@ void Observer::on_passthrough(const core::ScopeSource& source, const http::Peer&
         scope = core::read_scope(policy->scope, source);
     }
     if (!scope) return;
-    const core::CredentialFilter filter{*policy, policy->credentials.largest_set};
-    const auto credentials = core::read_credentials({*policy, head_, {}, source.client_cert.value_or("")}, filter);
-    add_sender({*policy, head_.fields, peer, *scope, credentials});
+    const auto caller = core::read_keyless_caller({*policy, head_, {}, source.client_cert.value_or("")}, *scope);
+    add_sender({caller, peer});
     boost::hash_combine(hash_, hash_head(head_));
     body_ = std::make_unique<BodyHash>(http::multipart_boundary(head_.fields.find("Content-Type").value_or("")));
 }
@@ -137,8 +136,8 @@ void Observer::on_end(int status) {
     if (first_use_) {
         const auto retention_ms = releases_key ? 0 : policy().ttl.count();
         first_use_->expires_ms = steady_ms() + retention_ms;
-        first_use_->is_unknown =
-            policy().record.unknown_statuses.contains(status) && policy().unknown_outcome == core::UnknownOutcome::hold;
+        first_use_->is_unknown = policy().record.unknown_statuses.contains(status) &&
+                                 policy().unknown_outcome == core::UnknownOutcomeRule::hold;
         table_.end_key(*first_use_);
     }
     if (!is_write(head_.method)) return;
@@ -177,7 +176,7 @@ void Observer::find_key_header() {
 
 void Observer::add_sender(const Sender& sender) {
     write_.has_caller = identifies_caller(sender);
-    for (const auto& part : sender.scope) boost::hash_combine(hash_, part.value ? hash_text(*part.value) : 0);
+    for (const auto& part : sender.caller.scope) boost::hash_combine(hash_, part.value ? hash_text(*part.value) : 0);
     for_each_sender_value(sender, [this](std::string_view value) { boost::hash_combine(hash_, hash_text(value)); });
 }
 

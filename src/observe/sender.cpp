@@ -31,6 +31,13 @@ bool contains_token(std::string_view text) {
 bool is_placeholder(std::string_view value) {
     // Only the last word counts, so that a scheme, a parameter name and quotes make no difference.
     constexpr std::string_view delimiters = " \t\"'(){}=:";
+    // A token ends with a longer word, and need not be decoded. The first two characters may belong to an escape.
+    constexpr std::size_t long_word = std::string_view("undefined").size() + 3;
+    value = value.substr(0, value.find_last_not_of(delimiters) + 1);
+    const auto is_plain = [&](char c) { return c != '%' && c != '+' && delimiters.find(c) == delimiters.npos; };
+    if (value.size() >= long_word && std::ranges::all_of(value.substr(value.size() - long_word), is_plain))
+        return false;
+
     auto word = base::to_lower(http::decode_urlencoded(value, value.size()));
     word.erase(word.find_last_not_of(delimiters) + 1);
     word.erase(0, word.find_last_of(delimiters) + 1);
@@ -52,9 +59,9 @@ bool is_session_cookie(std::string_view name, std::string_view value) {
 
 /// A client certificate does not count, because nothing shows whether it belongs to a user or to a gateway.
 bool is_verified(const Sender& sender) {
-    for (std::size_t i = 0; i < sender.scope.size(); ++i) {
-        const auto& part = sender.policy.scope[i];
-        const auto& value = sender.scope[i].value;
+    for (std::size_t i = 0; i < sender.caller.scope.size(); ++i) {
+        const auto& part = sender.caller.source.policy.scope[i];
+        const auto& value = sender.caller.scope[i].value;
         if (value && core::is_verified_part(part) && part.kind != core::ScopePart::Kind::client_cert &&
             !is_placeholder(*value))
             return true;
@@ -65,8 +72,9 @@ bool is_verified(const Sender& sender) {
 bool is_caller_value(const Sender& sender, CredentialKind kind, std::string_view name, std::string_view value) {
     if (kind == CredentialKind::client_cert && sender.peer.trust == http::Peer::Trust::trusted) return false;
     // A token cannot contain brackets (RFC 9110, section 11.2), but "[object Object]" and an unexpanded "${token}" do.
-    if (name == "authorization" && value.find_first_of("[{<") != std::string_view::npos) return false;
-    const auto& rule = sender.policy.credentials;
+    const auto has = [&](char c) { return value.find(c) != value.npos; };
+    if (name == "authorization" && (has('[') || has('{') || has('<'))) return false;
+    const auto& rule = sender.caller.source.policy.credentials;
     // An entry that matches every name does not state which of them identifies a caller.
     const auto names_it = [&](const auto& entry) {
         return entry.name != "*" && core::entry_matches(entry, kind, name);
@@ -82,13 +90,13 @@ bool is_caller_value(const Sender& sender, CredentialKind kind, std::string_view
 }  // namespace
 
 bool identifies_caller(const Sender& sender) {
-    return is_verified(sender) || std::ranges::any_of(sender.credentials, [&](const auto& item) {
+    return is_verified(sender) || std::ranges::any_of(sender.caller.credentials, [&](const auto& item) {
                return is_caller_value(sender, item.first.first, item.first.second, item.second.front());
            });
 }
 
 void for_each_sender_value(const Sender& sender, const std::function<void(std::string_view)>& add) {
-    const auto& fields = sender.fields;
+    const auto& fields = sender.caller.source.head.fields;
     // A client that has read another version of the resource intends another write. `credentials.ignore` may omit
     // Authorization, but a value that is usually shared can still be a user's token.
     for (const auto* name : {"If-Match", "If-None-Match", "If-Unmodified-Since", "Authorization"})
@@ -98,7 +106,7 @@ void for_each_sender_value(const Sender& sender, const std::function<void(std::s
         add(fields.find("User-Agent").value_or(""));
         add(http::claimed_address(sender.peer, fields));
     }
-    for (const auto& [name, values] : sender.credentials) {
+    for (const auto& [name, values] : sender.caller.credentials) {
         // Django changes this cookie in most responses to forms.
         if (name.first == CredentialKind::cookie && name.second == "messages") continue;
         const auto kind = static_cast<char>(name.first);

@@ -3,20 +3,16 @@
 
 #include <functional>
 #include <string_view>
-#include <vector>
 
-#include "core/credentials/selection.hpp"
+#include "core/credentials/caller.hpp"
 #include "http/routing/client_address.hpp"
 
 namespace oncegate::observe {
 
 /// What a request shows about its sender. The referenced data must outlive this object.
 struct Sender {
-    const core::Policy& policy;
-    const http::Fields& fields;
+    const core::Caller& caller;
     http::Peer peer;
-    const std::vector<core::ScopeValue>& scope;  ///< The result of core::read_scope() for the policy.
-    const core::CredentialValues& credentials;   ///< The result of core::read_credentials() for the policy.
 };
 
 /// Returns true if the request has a verified identity, a value in `credentials.include`, a session cookie, or an

@@ -2,6 +2,13 @@
 
 namespace oncegate::proxy {
 
+namespace {
+
+/// A longer body is hashed as it arrives. A shorter one is often compared as JSON, which needs no hash of its bytes.
+constexpr std::size_t max_unhashed_body_bytes = 8U << 10;
+
+}  // namespace
+
 BufferedBody::~BufferedBody() {
     // Closing a large file frees its pages and can wait for the disk.
     if (!spool_.in_memory())
@@ -41,20 +48,26 @@ Task<Result<void, Rejection>> BufferedBody::append_to_file(std::string_view data
 }
 
 Task<Result<void, Rejection>> BufferedBody::read() {
-    base::Sha256 hash;
-    while (!digest_) {
+    std::optional<base::Sha256> hash;
+    const auto start_hash = [&] {
+        if (!hash) hash.emplace().update(spool_.memory());
+    };
+    while (!is_read_) {
         auto part = co_await request_.client.read();
         if (!part) co_return std::move(part).error();
+        if (size() + part->data.size() > max_unhashed_body_bytes) start_hash();
         if (!append_in_memory(part->data)) {
+            start_hash();
             auto appended = co_await append_to_file(part->data);
             if (!appended) {
                 request_.client.stream().close_after_response();
                 co_return std::move(appended).error();
             }
         }
-        hash.update(part->data);
-        if (part->last) digest_ = hash.finish();
+        if (hash) hash->update(part->data);
+        is_read_ = part->last;
     }
+    if (hash) digest_ = hash->finish();
     co_return Result<void, Rejection>();
 }
 
@@ -67,7 +80,7 @@ Result<std::string_view, Rejection> BufferedBody::bytes(net::MappedBytes& mappin
 }
 
 core::Fingerprint BufferedBody::fingerprint(const core::FingerprintRule& rule, std::string_view bytes) const {
-    return core::fingerprint(rule, request_.head(), {*digest_, bytes});
+    return core::fingerprint(rule, request_.head(), {digest_, digest_ ? bytes : spool_.memory()});
 }
 
 RequestBody BufferedBody::to_forward() const {

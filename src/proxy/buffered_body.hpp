@@ -19,9 +19,9 @@ class BufferedBody {
           file_(&request.client.account(), async::Resource::files) {}
     ~BufferedBody();
 
-    /// Reads and hashes the body if it has not been read yet. Must succeed before the body is accessed.
+    /// Reads the body if it has not been read yet. Must succeed before the body is accessed.
     Task<Result<void, Rejection>> read();
-    bool is_read() const { return digest_.has_value(); }
+    bool is_read() const { return is_read_; }
 
     std::uint64_t size() const { return spool_.size(); }
     /// Calls `function` with the body as described for inspect_body(). `function` must outlive the task.
@@ -56,7 +56,8 @@ class BufferedBody {
     net::Spool spool_;
     async::Charge memory_;
     async::Charge file_;
-    std::optional<base::Digest> digest_;
+    bool is_read_ = false;
+    std::optional<base::Digest> digest_;  ///< Absent if the body is short and in memory.
 };
 
 }  // namespace oncegate::proxy

@@ -7,15 +7,15 @@
 #include <optional>
 #include <vector>
 
-#include "config/record_identity.hpp"
 #include "core/policy/problem.hpp"
+#include "routing/identity_change.hpp"
 
 namespace oncegate::proxy {
 
 /// The result of server/route_check for one configuration. A new object refuses nothing. Thread-safe.
 class ClosedRoutes {
  public:
-    using Conflicts = std::vector<config::RouteConflict>;
+    using Conflicts = std::vector<routing::RouteConflict>;
 
     /// Refuses the requests that `conflicts` affect. If it is nullopt, the routes are unchecked, and all are closed.
     void set(std::optional<Conflicts> conflicts) {

@@ -7,7 +7,6 @@
 #include <iterator>
 
 #include "config/addresses.hpp"
-#include "config/coverage.hpp"
 #include "config/yaml/readers.hpp"
 
 namespace oncegate::proxy {
@@ -76,8 +75,7 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
 
 }  // namespace
 
-ConfigSnapshot::ConfigSnapshot(config::Config config)
-    : config_(std::move(config)), table_(config::make_route_table(config_)) {}
+ConfigSnapshot::ConfigSnapshot(config::Config config) : config_(std::move(config)), router_(config_) {}
 
 /// Loads the listener's TLS context. An unchanged context is reused, so that clients can resume their TLS sessions.
 Result<void, Error> ConfigSnapshot::read_listener_files(const config::Listener& listener,

@@ -1,5 +1,5 @@
 #pragma once
-// A loaded configuration and the objects built from it, such as the route table and TLS contexts. A reload creates a
+// A loaded configuration and the objects built from it, such as the router and TLS contexts. A reload creates a
 // new snapshot. Each request uses a single snapshot from start to finish.
 
 #include <memory>
@@ -9,14 +9,14 @@
 #include "async/task.hpp"
 #include "async/work_queue.hpp"
 #include "base/crypto/key_ring.hpp"
-#include "base/jwt/verifier.hpp"
+#include "base/jwt/token_cache.hpp"
 #include "base/result.hpp"
 #include "config/config.hpp"
-#include "http/routing/route_table.hpp"
 #include "net/tls/client_context.hpp"
 #include "net/tls/server_context.hpp"
 #include "proxy/closed_routes.hpp"
 #include "proxy/filters/remote_keys.hpp"
+#include "routing/router.hpp"
 #include "telemetry/health_reporter.hpp"
 #include "telemetry/logger.hpp"
 #include "telemetry/metrics.hpp"
@@ -55,8 +55,11 @@ class ConfigSnapshot {
                                                                      const ConfigSnapshot* previous,
                                                                      std::shared_ptr<ClosedRoutes> closed = nullptr);
 
+    ConfigSnapshot(const ConfigSnapshot&) = delete;
+    ConfigSnapshot& operator=(const ConfigSnapshot&) = delete;
+
     const config::Config& config() const { return config_; }
-    const http::RouteTable& routes() const { return table_; }
+    const routing::Router& router() const { return router_; }
     const Route& route(std::size_t index) const { return routes_[index]; }
     /// Returns the only mutable part of a snapshot. Never null.
     const std::shared_ptr<ClosedRoutes>& closed_routes() const { return closed_routes_; }
@@ -82,7 +85,7 @@ class ConfigSnapshot {
     void prepare(telemetry::Metrics& metrics, telemetry::Logger& log, const ConfigSnapshot* previous);
 
     config::Config config_;
-    http::RouteTable table_;
+    routing::Router router_;  ///< Refers to `config_`.
     std::shared_ptr<ClosedRoutes> closed_routes_;
     std::vector<Route> routes_;
     std::vector<Upstream> upstreams_;
@@ -115,6 +118,8 @@ class WorkerConfig {
     async::WorkQueue& work_queue() const { return *work_queue_; }
     /// Returns the queue for temporary files. It is separate, so that uploads do not wait for long computations.
     async::WorkQueue& file_queue() const { return *file_queue_; }
+    /// Returns the tokens that this worker has verified with this snapshot. A reload starts with an empty cache.
+    base::TokenCache& token_cache() const { return *token_cache_; }
 
     /// Shuts down the pools that `next` does not reuse, or all pools if `next` is null. Idle connections close
     /// immediately, and active connections close when they are released.
@@ -124,6 +129,7 @@ class WorkerConfig {
     std::shared_ptr<const ConfigSnapshot> snapshot_;
     std::vector<std::shared_ptr<upstream::Pool>> pools_;
     std::shared_ptr<async::WorkQueue> work_queue_, file_queue_;  ///< Shared with the previous configuration.
+    std::shared_ptr<base::TokenCache> token_cache_ = std::make_shared<base::TokenCache>();
 };
 
 }  // namespace oncegate::proxy

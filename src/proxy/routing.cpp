@@ -23,14 +23,14 @@ bool inherits_cors(const config::Route& route, const http::RequestHead& head) {
     return rule.required;
 }
 
-config::Selection find_forwarding_route(const http::RouteTable& routes, const config::Config& config,
-                                        const http::RequestHead& head, std::optional<std::size_t> announced,
-                                        config::RequestDetails details, bool* needs_form) {
-    auto found = config::select_route(config, routes, head, details, needs_form);
+routing::Selection find_forwarding_route(const routing::Router& router, const http::RequestHead& head,
+                                         std::optional<std::size_t> announced, routing::RequestDetails details,
+                                         bool* needs_form) {
+    auto found = routing::select_route(router, head, details, needs_form);
     if (found.route || found.route.error() != http::RouteTable::Miss::none || !announced) return found;
-    const auto& route = config.routes[*announced];
+    const auto& route = router.config().routes[*announced];
     if (route.authorize || route.jwt) return found;
-    return {*announced, config::find_bypass(config, routes, *announced, head, details, needs_form)};
+    return {*announced, routing::find_bypass(router, *announced, head, details, needs_form)};
 }
 
 bool has_key_header(const http::RequestHead& head) {
@@ -38,12 +38,9 @@ bool has_key_header(const http::RequestHead& head) {
                        [](auto field) { return core::is_key_header(field.name); });
 }
 
-bool expects_deduplication(const config::Config& config, const http::RequestHead& head) {
+bool expects_deduplication(const routing::Router& router, const http::RequestHead& head) {
     if (http::is_safe_method(head.method)) return false;
-    const auto has_key = [&](const config::Route& route) {
-        return route.policy && config::has_key_in_head(route.policy->key, head);
-    };
-    return has_key_header(head) || std::ranges::any_of(config.routes, has_key);
+    return has_key_header(head) || router.has_key_of_any_route(head);
 }
 
 }  // namespace oncegate::proxy

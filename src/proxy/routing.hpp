@@ -1,11 +1,11 @@
 #pragma once
-// The routing decisions that only a running proxy needs. config/coverage has those that `oncegate check` and
+// The routing decisions that only a running proxy needs. routing/selection has those that `oncegate check` and
 // `oncegate explain` share with it.
 
 #include <optional>
 #include <string_view>
 
-#include "config/coverage.hpp"
+#include "routing/selection.hpp"
 
 namespace oncegate::proxy {
 
@@ -16,15 +16,15 @@ bool is_enforced(const config::Route& route, std::string_view method);
 /// route has neither `cors` nor `signature`, and its policy may replay or reject the request.
 bool inherits_cors(const config::Route& route, const http::RequestHead& head);
 
-/// Extends config::select_route(). `announced` is the result of config::announced_route() for inherits_cors(). A
+/// Extends routing::select_route(). `announced` is the result of routing::announced_route() for inherits_cors(). A
 /// preflight that matches no route uses the announced one, unless that route authenticates its requests.
-config::Selection find_forwarding_route(const http::RouteTable& routes, const config::Config& config,
-                                        const http::RequestHead& head, std::optional<std::size_t> announced,
-                                        config::RequestDetails details, bool* needs_form = nullptr);
+routing::Selection find_forwarding_route(const routing::Router& router, const http::RequestHead& head,
+                                         std::optional<std::size_t> announced, routing::RequestDetails details,
+                                         bool* needs_form = nullptr);
 
 /// Returns true if the method is unsafe and the request has an Idempotency-Key header, or a header or query parameter
 /// from which any route reads its key.
-bool expects_deduplication(const config::Config& config, const http::RequestHead& head);
+bool expects_deduplication(const routing::Router& router, const http::RequestHead& head);
 
 /// Returns whether the request has a header that satisfies core::is_key_header().
 bool has_key_header(const http::RequestHead& head);

@@ -1,8 +1,8 @@
 #include "proxy/subrequest.hpp"
 
 #include "base/clock.hpp"
-#include "config/coverage.hpp"
 #include "proxy/upstream_request.hpp"
+#include "routing/selection.hpp"
 
 namespace oncegate::proxy {
 
@@ -23,9 +23,9 @@ std::optional<RequestContext> route_subrequest(const RequestContext& request, co
     auto head = request.head();
     head.method = "GET";
     head.target = target;
-    const config::RequestDetails details{request.client.peer().trust >= http::Peer::Trust::host};
-    const auto [index, bypass] = config::select_route(request.config(), request.snapshot().routes(), head, details);
-    if (!index || bypass || !config::accepts_subrequest(request.config().routes[*index], request.route))
+    const routing::RequestDetails details{request.client.peer().trust >= http::Peer::Trust::host};
+    const auto [index, bypass] = routing::select_route(request.snapshot().router(), head, details);
+    if (!index || bypass || !routing::accepts_subrequest(request.config().routes[*index], request.route))
         return std::nullopt;
     return RequestContext{request.process, request.worker_config, request.client, request.info, *index};
 }

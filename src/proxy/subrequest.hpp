@@ -15,7 +15,7 @@ using SubrequestResult = Result<codec::BufferedResponse, upstream::FetchError>;
 http::RequestHead make_subrequest(const RequestContext& request, std::string target);
 
 /// Routes a GET of `target` as if the client had sent it, so that the same access rules apply to the subrequest.
-/// Returns nullopt if the client would be rejected, or if config::accepts_subrequest() is false for the route.
+/// Returns nullopt if the client would be rejected, or if routing::accepts_subrequest() is false for the route.
 std::optional<RequestContext> route_subrequest(const RequestContext& request, const std::string& target);
 
 /// Sends `head` to the upstream with index `upstream` and adds the call to `timings`.

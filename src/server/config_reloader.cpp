@@ -9,7 +9,7 @@
 #include "base/system_resources.hpp"
 #include "config/load/load.hpp"
 #include "config/units.hpp"
-#include "config/warnings.hpp"
+#include "routing/warnings.hpp"
 #include "server/task_failure.hpp"
 #include "store/backend.hpp"
 
@@ -130,7 +130,7 @@ Task<void> ConfigReloader::reload(RouteCheck* check) {
     for (const auto& error : errors) log_.error(error);
     if (!next) co_return reject("");
     for (const auto& warning : next->ignored_settings) log_.warning(warning);
-    for (const auto& warning : config::startup_warnings(*next)) log_.warning(warning);
+    for (const auto& warning : routing::startup_warnings(*next)) log_.warning(warning);
     if (const auto names = needs_restart(snapshot_->config(), *next); !names.empty())
         co_return reject(fmt::format("changes to {} require a restart", fmt::join(names, ", ")));
     resolve_memory_budget(next->server.limits, log_);

@@ -34,10 +34,11 @@ constexpr auto list_headers =
 bool has_too_many_list_members(const http::Fields& fields) {
     std::size_t members = 0;
     for (const auto field : fields) {
+        const auto count = [&](char c) { return base::count_up_to(field.value, c, max_list_members); };
         if (base::iequals(field.name, "Cookie")) {
-            members += 1 + std::ranges::count(field.value, ';');
+            members += 1 + count(';');
         } else if (std::ranges::any_of(list_headers, [&](auto name) { return base::iequals(field.name, name); })) {
-            members += 1 + std::ranges::count_if(field.value, [](char c) { return c == ',' || c == ';'; });
+            members += 1 + count(',') + count(';');
         }
         if (members > max_list_members) return true;
     }
@@ -96,7 +97,7 @@ class ActiveRequest {
         if (idempotency::is_policy_page_request(head_) && !config_.store.is_none())
             return idempotency::send_policy_page(client_, config_);
 
-        const auto preflight = config::preflight_route(routes(), config_, head_);
+        const auto preflight = routing::preflight_route(router(), head_);
         bool has_form_method = false;
         auto index = preflight ? *preflight : find_route(has_form_method);
         if (!index) return reject(std::move(index).error());
@@ -121,7 +122,7 @@ class ActiveRequest {
     Task<void> reject(proxy::Rejection error) {
         info_.outcome = telemetry::Outcome::rejected;
         info_.rejection = core::client_message(error.problem);
-        const auto index = routes().find(head_);
+        const auto index = router().table().find(head_);
         const auto* route = index && !head_.method.empty() ? &config_.routes[*index] : nullptr;
         if (route != nullptr) client_.set_cors(proxy::cors_fields(process_, client_, *route));
         return client_.reject(std::move(error), route);
@@ -147,7 +148,7 @@ class ActiveRequest {
     }
 
  private:
-    const http::RouteTable& routes() const { return worker_config_->snapshot().routes(); }
+    const routing::Router& router() const { return worker_config_->snapshot().router(); }
 
     proxy::Rejection close_after(proxy::Rejection error) {
         client_.stream().close_after_response();
@@ -180,7 +181,7 @@ class ActiveRequest {
                              417);
         }
         // Close the connection: a client that sent "head" instead of "HEAD" may not expect the error response's body.
-        if (const auto method = http::find_miscased_method(head_.method, routes().methods()); !method.empty()) {
+        if (const auto method = http::find_miscased_method(head_.method, router().table().methods()); !method.empty()) {
             return close_after(
                 rejection(ProblemKind::bad_request, fmt::format("Methods are case-sensitive: send {}.", method)));
         }
@@ -217,7 +218,7 @@ class ActiveRequest {
         return client_.send(http::response_head(308, {{"Location", *location}}), {});
     }
 
-    config::RequestDetails details() const {
+    routing::RequestDetails details() const {
         const auto length = client_.stream().declared_length();
         return {client_.peer().trust >= http::Peer::Trust::host,
                 !length || *length > proxy::UpstreamRequest::max_inline_bytes};
@@ -231,10 +232,9 @@ class ActiveRequest {
     /// Sets `has_form_method` if a `_method` field in the body could select a route with more protection.
     Result<std::size_t, proxy::Rejection> find_route(bool& has_form_method) {
         if (client_.stream().declared_length() == 0U)
-            announced_route_ = config::announced_route(routes(), config_, head_, proxy::inherits_cors);
+            announced_route_ = routing::announced_route(router(), head_, proxy::inherits_cors);
         auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &has_form_method;
-        auto [index, bypass] =
-            proxy::find_forwarding_route(routes(), config_, head_, announced_route_, details(), needs_form);
+        auto [index, bypass] = proxy::find_forwarding_route(router(), head_, announced_route_, details(), needs_form);
         if (bypass) return variant_rejection(std::move(*bypass));
         if (index) return *index;
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
@@ -263,7 +263,7 @@ class ActiveRequest {
                 "The form may contain a method override that cannot be read. Send it uncompressed and in UTF-8.");
         auto overridden = head_;
         overridden.fields.add("X-HTTP-Method-Override", *methods);
-        auto bypass = config::find_bypass(config_, routes(), context_->route_index, overridden, details());
+        auto bypass = routing::find_bypass(router(), context_->route_index, overridden, details());
         if (bypass) co_return variant_rejection(std::move(*bypass));
         co_return searched;
     }
@@ -287,7 +287,7 @@ class ActiveRequest {
         if (announced_route_) return proxy::forward_preflight(*context_, config_.routes[*announced_route_]);
         if (is_signed_write || proxy::is_enforced(route, head_.method))
             return idempotency::handle(engine_, *context_, body_ ? &*body_ : nullptr);
-        if (proxy::expects_deduplication(config_, head_)) context_->report_unprotected();
+        if (proxy::expects_deduplication(router(), head_)) context_->report_unprotected();
         return proxy::passthrough(*context_, body_ && client_.stream().declared_length() != 0U ? &*body_ : nullptr);
     }
 

@@ -3,33 +3,21 @@
 // which a retry would not find its record. See "Route settings" in server/README.md.
 
 #include <functional>
-#include <map>
 #include <memory>
-#include <set>
-#include <string>
 
 #include "async/semaphore.hpp"
 #include "async/services.hpp"
-#include "config/record_identity.hpp"
 #include "proxy/config_snapshot.hpp"
+#include "routing/change_plan.hpp"
 #include "store/store.hpp"
 
 namespace oncegate::server {
 
-/// The result of comparing a configuration with the store.
-struct RouteVerdict {
-    std::string refusal;  ///< The message for the operator, or empty if there is no conflict.
-    proxy::ClosedRoutes::Conflicts conflicts;
-    bool prevents_readiness = false;          ///< A conflict has another cause than a removed route.
-    std::set<std::string> warnings;           ///< To log if the configuration is applied.
-    std::map<std::string, std::string> rows;  ///< To store if the configuration is applied.
-};
-
 /// Opens the store of `next` and compares the routes as a starting instance would, but writes and creates nothing.
 /// Blocks. `timeout` replaces `store.timeout`. Returns an error if the store is unreachable, missing or in another
 /// format.
-Result<RouteVerdict, Error> preview_routes(const config::Config& next, std::chrono::milliseconds timeout,
-                                           telemetry::Metrics& metrics);
+Result<routing::RouteVerdict, Error> preview_routes(const config::Config& next, std::chrono::milliseconds timeout,
+                                                    telemetry::Metrics& metrics);
 
 /// Use it only on the executor's thread. The store, the metrics and the logger must outlive it.
 class RouteCheck {
@@ -53,7 +41,7 @@ class RouteCheck {
     const Result<void, Error>& status() const { return status_; }
 
  private:
-    void accept(RouteVerdict verdict);
+    void accept(routing::RouteVerdict verdict);
     Task<void> save();
 
     store::Store& store_;
@@ -63,7 +51,7 @@ class RouteCheck {
     config::Config config_;
     std::shared_ptr<proxy::ClosedRoutes> closed_;
     bool is_compared_ = false;
-    RouteVerdict accepted_;  ///< The latest verdict that was applied.
+    routing::RouteVerdict accepted_;  ///< The latest verdict that was applied.
     store::PutRoutes unsaved_;
     Result<void, Error> status_ = Error{"the routes have not been compared with the store yet"};
 };

@@ -14,7 +14,7 @@
 #include "base/system_resources.hpp"
 #include "config/addresses.hpp"
 #include "config/load/load.hpp"
-#include "config/warnings.hpp"
+#include "routing/warnings.hpp"
 #include "server/startup_summary.hpp"
 #include "server/task_failure.hpp"
 #include "telemetry/trace_context.hpp"
@@ -127,7 +127,7 @@ Server::Server(ConfigLoader load, config::Config config)
     const auto& active = reloader_.snapshot()->config();
     exporter_.send_to(active.tracing);
     for (const auto& warning : active.ignored_settings) log_.warning(warning);
-    for (const auto& warning : config::startup_warnings(active)) log_.warning(warning);
+    for (const auto& warning : routing::startup_warnings(active)) log_.warning(warning);
     if (active.store.is_none()) {
         metrics_.store_up = true;  // The alert for an outage must not fire.
         admin_store_ = std::make_unique<AbsentStore>();

@@ -36,7 +36,7 @@ bool is_connection_error(const StoreError& error) {
 bool saw_record(const Pending& item) {
     const bool is_in_batch = item.batch != nullptr && item.position < item.batch->size();
     const auto& call = is_in_batch ? (*item.batch)[item.position] : item.call;
-    if (const auto* claim = std::get_if<Claim>(&call)) return claim->saw_record;
+    if (const auto* claim = std::get_if<TryClaim>(&call)) return claim->saw_record;
     const auto* lookup = std::get_if<Lookup>(&call);
     return lookup != nullptr && lookup->saw_record;
 }

@@ -30,6 +30,7 @@ struct DueRequest {
     StoredRequest request;
     /// The record at the time of the dequeue, without its summary and response, or nullopt if it cannot be decoded.
     std::optional<Record> record;
+    core::Cause::Kind cause{};  ///< From the last Schedule.
 };
 
 /// Dequeues due requests, most overdue first, and hides them from other callers for `visibility_timeout`. Dead letters
@@ -229,7 +230,7 @@ struct CountRecords {
 /// The settings from which the routes with one ID derive their record IDs.
 struct StoredRoute {
     std::string id;
-    std::string settings;  ///< A JSON array (see config/record_identity).
+    std::string settings;  ///< A JSON array (see routing/stored_routes).
     friend bool operator==(const StoredRoute&, const StoredRoute&) = default;
 };
 

@@ -86,6 +86,20 @@ struct StoreError {
     bool lacks_space = false;
 };
 
+/// Returns true if `error` counts as an outage, during which `store_down: pass` forwards requests without a record.
+inline bool is_outage(const StoreError& error) {
+    switch (error.kind) {
+        case StoreError::Kind::unreachable:
+        case StoreError::Kind::timeout:
+        case StoreError::Kind::overloaded:
+        case StoreError::Kind::rejected: return !error.saw_record && !error.lacks_space;
+        case StoreError::Kind::unreadable:
+        case StoreError::Kind::incompatible:
+        case StoreError::Kind::locked: break;
+    }
+    return false;
+}
+
 template <class T>
 using StoreResult = Result<T, StoreError>;
 
@@ -147,7 +161,7 @@ using ClaimOutcome = std::variant<Claimed, Record>;
 ///
 /// The claim is committed before the call returns, so it survives any later crash. `owner` must be unique to this
 /// claim. Repeating the claim after an uncertain error returns the same attempt.
-struct Claim {
+struct TryClaim {
     RecordId id{};
     OwnerToken owner{};
     std::string route;
@@ -238,8 +252,8 @@ struct Lookup {
     /// If true, the call succeeds only when its result, and everything that was read about the key before, would
     /// survive a failover. On PostgreSQL, such calls share a commit.
     bool must_be_durable = false;
-    bool saw_record = false;   ///< As in Claim.
-    async::ClientId client{};  ///< As in Claim.
+    bool saw_record = false;   ///< As in TryClaim.
+    async::ClientId client{};  ///< As in TryClaim.
     using Output = std::optional<Record>;
     static constexpr std::string_view name = "lookup";
 };
@@ -251,7 +265,7 @@ struct GetChunk {
     std::uint32_t attempt = 1;
     std::uint32_t index = 0;
     std::int64_t created_ms = 0;  ///< Record::created_ms.
-    async::ClientId client{};     ///< As in Claim.
+    async::ClientId client{};     ///< As in TryClaim.
     using Output = std::optional<std::string>;
     static constexpr std::string_view name = "get_chunk";
 };

@@ -90,6 +90,7 @@ DueRequest read_due_request(const RecordId& id, std::string route, RowReader& ro
     due.request.sequence = row.bytes();
     due.request.head = row.bytes();
     due.request.body = row.bytes();
+    due.cause = core::cause_kind(row.bytes());
     return due;
 }
 

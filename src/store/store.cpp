@@ -10,7 +10,7 @@ constexpr std::size_t call_overhead = 128;
 
 /// Returns the size of the members of a call that have no fixed length.
 struct VariableSize {
-    std::size_t operator()(const Claim& call) const {
+    std::size_t operator()(const TryClaim& call) const {
         const auto* request = call.request.get();
         return call.route.size() + call.fingerprint.spec.size() + (request == nullptr ? 0 : request->size());
     }

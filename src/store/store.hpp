@@ -23,17 +23,18 @@ namespace oncegate::store {
 
 /// One unit of work for the store. Each alternative declares the type of its result (`Output`) and its metric label
 /// (`name`).
-using Call = std::variant<Claim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete, DequeueDue,
-                          FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters, FindEarlierRequest,
-                          LockEntity, AdvanceSequence, ListRecords, Reap, CountRecords, ListRoutes, PutRoutes, Probe>;
+using Call =
+    std::variant<TryClaim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete, DequeueDue,
+                 FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters, FindEarlierRequest, LockEntity,
+                 AdvanceSequence, ListRecords, Reap, CountRecords, ListRoutes, PutRoutes, Probe>;
 
 template <class C, class... Calls>
 inline constexpr bool is_call_among = (std::is_same_v<C, Calls> || ...);
 
 /// Whether a call can share a batch with other calls. This is true of all calls in store/operation.hpp.
 template <class C>
-inline constexpr bool is_batched_call = is_call_among<C, Claim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk,
-                                                      GetChunk, Delete, Reschedule, DropRequest, FindRequest>;
+inline constexpr bool is_batched_call = is_call_among<C, TryClaim, Complete, Release, MarkUnknown, Renew, Lookup,
+                                                      PutChunk, GetChunk, Delete, Reschedule, DropRequest, FindRequest>;
 
 /// Holds the error of a call or its `Output`.
 using CallResult =
@@ -43,7 +44,7 @@ using CallResult =
                  std::optional<RecordCounts>, ListRoutes::Output, std::monostate>;
 
 // Every keyed request moves these variants, so a rare call must not enlarge them.
-static_assert(sizeof(Call) == sizeof(std::variant<Claim>));
+static_assert(sizeof(Call) == sizeof(std::variant<TryClaim>));
 static_assert(sizeof(CallResult) == sizeof(std::variant<ClaimOutcome>));
 
 /// The name of each call, in the order of the alternatives of Call.

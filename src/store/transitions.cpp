@@ -27,24 +27,26 @@ bool is_expired(const StoredRecord& row, std::int64_t now_ms) {
 }
 
 /// An in-flight or `unknown` record gets a full TTL after its lease ends, regardless of how long the attempt ran.
-std::int64_t expiry_while_open(std::int64_t created_ms, std::int64_t lease_until_ms, std::int64_t ttl_ms) {
-    return std::max(created_ms, lease_until_ms) + ttl_ms;
+std::int64_t expiry_while_open(const StoredRecord& row) {
+    return std::max(row.created_ms, row.lease_until_ms) + row.ttl_ms;
+}
+
+/// Returns Record::expires_ms for a row with the effective state `state`.
+std::int64_t reported_expiry(const StoredRecord& row, State state) {
+    if (is_open(state)) return expiry_while_open(row);
+    const bool was_finished = row.state == State::completed || row.state == State::not_replayable;
+    return was_finished ? row.expires_ms : row.created_ms + row.ttl_ms;
 }
 
 }  // namespace
 
 std::int64_t expiry(const StoredRecord& row) {
-    if (is_open(row.state)) return expiry_while_open(row.created_ms, row.lease_until_ms, row.ttl_ms);
+    if (is_open(row.state)) return expiry_while_open(row);
     if (row.state == State::tombstone) return row.expires_ms;
     // A record completed in the second half of its TTL gets a full TTL from then, so waiting clients have time to
     // retry.
     const bool completed_late = row.completed_ms && 2 * (*row.completed_ms - row.created_ms) >= row.ttl_ms;
     return (completed_late ? *row.completed_ms : row.created_ms) + row.ttl_ms;
-}
-
-std::int64_t expiry(const Record& record) {
-    if (!is_open(record.state)) return record.expires_ms;
-    return expiry_while_open(record.created_ms, record.lease_until_ms, record.expires_ms - record.created_ms);
 }
 
 std::int64_t purge_at(const StoredRecord& row) {
@@ -56,7 +58,7 @@ std::optional<State> effective_state(const StoredRecord& row, std::int64_t now_m
     return row.state == State::in_flight && !is_running(row, now_ms) ? State::unknown : row.state;
 }
 
-ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::string_view fingerprint,
+ClaimDecision decide_claim(const StoredRecord* row, const TryClaim& claim, std::string_view fingerprint,
                            std::int64_t now_ms) {
     if (row == nullptr) return ClaimDecision::fresh;
     const auto state = effective_state(*row, now_ms);
@@ -76,7 +78,7 @@ ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::str
     return ClaimDecision::existing;
 }
 
-StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision, const Claim& claim,
+StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision, const TryClaim& claim,
                            std::string fingerprint, std::int64_t now_ms) {
     if (decision == ClaimDecision::take_over) {
         StoredRecord row = *previous;
@@ -198,8 +200,8 @@ std::optional<Record> make_record(const RecordId& id, const StoredRecord& row, S
     record.fingerprint.operation = row.operation;
     record.created_ms = row.created_ms;
     record.lease_until_ms = row.lease_until_ms;
-    record.expires_ms =
-        is_open(row.state) || row.state == State::tombstone ? row.created_ms + row.ttl_ms : row.expires_ms;
+    record.ttl_ms = row.ttl_ms;
+    record.expires_ms = reported_expiry(row, state);
     record.completed_ms = row.completed_ms;
     record.cause = row.cause;
     record.awaits_delivery = row.awaits_delivery;

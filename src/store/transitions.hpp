@@ -40,9 +40,6 @@ std::optional<core::State> effective_state(const StoredRecord& row, std::int64_t
 /// record that awaits delivery does not expire at that time.
 std::int64_t expiry(const StoredRecord& row);
 
-/// Returns the time at which a record that the store returned expires, unless it awaits delivery.
-std::int64_t expiry(const Record& record);
-
 /// Returns the time at which an expired record and its tombstone can be deleted.
 std::int64_t purge_at(const StoredRecord& row);
 
@@ -57,11 +54,11 @@ enum class ClaimDecision : std::uint8_t {
 
 /// Decides the effect of `claim`. `row` is null if there is no record. `fingerprint` is the claim's encoded
 /// fingerprint.
-ClaimDecision decide_claim(const StoredRecord* row, const Claim& claim, std::string_view fingerprint,
+ClaimDecision decide_claim(const StoredRecord* row, const TryClaim& claim, std::string_view fingerprint,
                            std::int64_t now_ms);
 
 /// Returns the row to write for a successful claim. `previous` is null for ClaimDecision::fresh.
-StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision, const Claim& claim,
+StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision, const TryClaim& claim,
                            std::string fingerprint, std::int64_t now_ms);
 
 Claimed make_claimed(ClaimDecision decision, const StoredRecord& row);

@@ -135,8 +135,6 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
         scrape.gauge("requests_in_flight", "Requests in progress", route.in_flight, labels);
         scrape.counter("unrecorded_total", "Responses sent before they could be recorded", route.unrecorded, labels);
         scrape.counter("expired_key_retries_total", "Keys reused after their TTL", route.expired_key_retries, labels);
-        scrape.counter("throttled_requests_total", "New keys refused because attempts ended with an unknown outcome",
-                       route.throttled, labels);
         scrape.counter("takeovers_total", "Keys claimed again after an earlier attempt ended with an unknown outcome",
                        route.takeovers, labels);
         scrape.counter("stale_completions_total",

@@ -33,18 +33,18 @@ struct StoreClient {
 
     /// Claims a key as the proxy does. The caller finalizes the attempt.
     store::FencingToken claim(std::uint8_t key, store::milliseconds lease = std::chrono::minutes(1)) {
-        store::Claim operation;
+        store::TryClaim operation;
         operation.lease = lease;
         return claim(key, std::move(operation));
     }
     store::FencingToken claim_with_request(std::uint8_t key) {
         auto request = std::make_shared<store::StoredRequest>();
         request->body = "message";
-        store::Claim operation;
+        store::TryClaim operation;
         operation.request = std::move(request);
         return claim(key, std::move(operation));
     }
-    store::FencingToken claim(std::uint8_t key, store::Claim operation) {
+    store::FencingToken claim(std::uint8_t key, store::TryClaim operation) {
         operation.id.fill(key);
         operation.owner = core::new_owner_token(std::chrono::system_clock::now());
         operation.route = "pay";

@@ -1,11 +1,10 @@
 #include "async/shared_semaphore.hpp"
 
 #include <atomic>
-#include <boost/asio/co_spawn.hpp>
-#include <boost/asio/detached.hpp>
 #include <boost/asio/post.hpp>
 #include <thread>
 
+#include "async/task_set.hpp"
 #include "support/catch.hpp"
 #include "support/run.hpp"
 
@@ -33,7 +32,8 @@ TEST_CASE("the capacity of a shared semaphore applies to all threads together") 
     for (int thread = 0; thread < 4; ++thread) {
         threads.emplace_back([&shared] {
             asio::io_context io;
-            for (int task = 0; task < 200; ++task) asio::co_spawn(io, hold_briefly(shared, io), asio::detached);
+            async::TaskSet tasks(io.get_executor(), [&shared](const std::exception_ptr&) { ++shared.violations; });
+            for (int task = 0; task < 200; ++task) tasks.spawn(hold_briefly(shared, io));
             io.run();
         });
     }

@@ -14,7 +14,7 @@ def test_throughput():
 
 
 @pytest.mark.every_build
-@pytest.mark.parametrize("name", ["shared_database", "tls_upstream", "hostile", "overload"])
+@pytest.mark.parametrize("name", ["shared_database", "tls_upstream", "hostile"])
 def test_smoke_run(name):
     run_script(f"bench/{name}.py", binary(), "--smoke")
 
@@ -34,5 +34,6 @@ def test_failed_requests_and_missed_targets_are_reported():
 
 
 @pytest.mark.serial
+@pytest.mark.timeout(1800)
 def test_instruction_and_system_call_counts():
     run_script("bench/instructions.py", binary(), "--check")

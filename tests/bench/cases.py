@@ -1,12 +1,15 @@
 """Benchmark cases. A case runs once per round and produces one row of the results table."""
 
+import functools
 import json
 import os
 import re
 import statistics
 import subprocess
+import tempfile
 
 from cpu import cpu_seconds, children_cpu_seconds
+from workloads import USERS, default_workload
 
 TIMEOUT_SECONDS = 60  # A slower request counts as failed.
 STREAMS_PER_CONNECTION = 8
@@ -38,11 +41,26 @@ class Case:
         return statistics.median(values) if values else None
 
 
-def wrk(port, connections, seconds, script, file=os.path.join(HERE, "load.lua")):
+@functools.cache
+def request_templates(workload):
+    """Returns the requests of all users for load.lua. Each entry has a kind, a space, a request and a null byte.
+
+    A sequence of @ stands for the path, the nine digits of the amount, or the key. A `post` starts after its path."""
+    return b"".join(b"get %s\0post %s\0keyed %s\0" % (
+        workload.get(user, "@"), workload.post(user, "", "@" * 9).removeprefix(b"POST "), workload.keyed(user, "@"))
+        for user in range(USERS))
+
+
+def wrk(port, connections, seconds, script, file=os.path.join(HERE, "load.lua"), workload=None):
     """Runs wrk with the Lua script `file` and the script arguments `script`. Returns the parsed JSON summary."""
-    process = subprocess.run(["wrk", "-t", "1", "-c", str(connections), "-d", f"{seconds}s", "--timeout", f"{TIMEOUT_SECONDS}s", "--latency", "-s", file,
-                           f"http://127.0.0.1:{port}", "--", *map(str, script)],
-                          capture_output=True, text=True, check=True, timeout=seconds + 2 * TIMEOUT_SECONDS)
+    with tempfile.NamedTemporaryFile(prefix="oncegate-bench-") as templates:
+        templates.write(request_templates(workload or default_workload()))
+        templates.flush()
+        process = subprocess.run(
+            ["wrk", "-t", "1", "-c", str(connections), "-d", f"{seconds}s", "--timeout", f"{TIMEOUT_SECONDS}s",
+             "--latency", "-s", file, f"http://127.0.0.1:{port}", "--", *map(str, script)],
+            env={**os.environ, "ONCEGATE_BENCH_TEMPLATES": templates.name}, capture_output=True, text=True, check=True,
+            timeout=seconds + 2 * TIMEOUT_SECONDS)
     return json.loads(next(line for line in process.stdout.splitlines() if line.startswith("JSON "))[5:])
 
 
@@ -56,10 +74,10 @@ class Load(Case):
     # Only a smoke run may repeat a round without responses. In a benchmark, that would hide a stall.
     repeats_empty_rounds = False
 
-    def __init__(self, name, proxy, script, connections, upstream, store=None):
+    def __init__(self, name, proxy, script, connections, upstream, store=None, workload=None):
         super().__init__(name)
         self.proxy, self.store, self._upstream = proxy, store, upstream
-        self._script, self._connections = script, connections
+        self._script, self._connections, self._workload = script, connections, workload
 
     def measure(self, seconds, round_index):
         pids = {"proxy": self.proxy.pid, "harness": self._upstream.pid, **({"store": self.store.pid} if self.store else {})}
@@ -80,7 +98,7 @@ class Load(Case):
 
     def _generate(self, seconds, round_index):
         script = [str(word).format(round_index) for word in self._script]
-        return wrk(self.proxy.port, self._connections, seconds, script)
+        return wrk(self.proxy.port, self._connections, seconds, script, workload=self._workload)
 
     def allows_rejections(self, count):
         return count == 0

@@ -18,14 +18,14 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
 sys.path.insert(0, HERE)
 
-from harness.client import Connection, keyed  # noqa: E402
-from harness.http import request_bytes  # noqa: E402
+from harness.client import Connection  # noqa: E402
 from harness.postgres import NO_FSYNC, Postgres  # noqa: E402
 from harness.proxy import Oncegate  # noqa: E402
+from harness.waiting import wait_until  # noqa: E402
 from nginx import Nginx  # noqa: E402
 from proxies import configuration  # noqa: E402
+from workloads import USERS, WORKLOADS, make_workload  # noqa: E402
 
-BODY = b'{"amount":100,"currency":"eur"}'
 IDLE_SECONDS = 4  # A multiple of the periods of the proxy's frequent background tasks.
 STORES = ("sqlite", "postgres")
 REFERENCE = os.path.join(HERE, "counts.json")
@@ -48,13 +48,23 @@ class CountedProxy(Oncegate):
 
     def _program(self):
         return ["valgrind", "--tool=callgrind", f"--callgrind-out-file={self._profile}", self._pipe_option,
-                "--vgdb-poll=100", self._binary]
+                "--vgdb-poll=100", "--instr-atstart=no", self._binary]
+
+    def wait_for_start(self, until):
+        """Starts counting only when the proxy is ready, because callgrind is slow to load hundreds of routes."""
+        wait_until(lambda: not self.running() or self._health_check_passes(until), "the proxy starts", 300, 0.1)
+        super().wait_for_start(until)
+        self._command("instrumentation", "on")
+        return self
+
+    def _command(self, *words):
+        # The proxy forbids ptrace, so valgrind notices the command only when a thread runs, at the latest on a timer.
+        subprocess.run(["vgdb", self._pipe_option, f"--pid={self.process.pid}", "--max-invoke-ms=0", *words],
+                       check=True, capture_output=True, timeout=60)
 
     def dump(self):
         """Returns the instructions of all threads and the seconds since the previous call, and the profile's path."""
-        # The proxy forbids ptrace, so valgrind notices the command only when a thread runs, at the latest on a timer.
-        subprocess.run(["vgdb", self._pipe_option, f"--pid={self.process.pid}", "--max-invoke-ms=0", "dump"],
-                       check=True, capture_output=True, timeout=60)
+        self._command("dump")
         previous, self._last_dump = self._last_dump, time.monotonic()
         self._dumps += 1
         path = f"{self._profile}.{self._dumps}"
@@ -86,22 +96,23 @@ class TracedProxy(Oncegate):
         return sum(thread == worker for thread, _ in calls)
 
 
-def pass_through(_key):
-    return request_bytes("GET", "/plain")
+def pass_through(workload, number):
+    return workload.get(number)
 
 
-def pass_through_post(key):
-    return request_bytes("POST", "/plain", [("Content-Type", "application/json")], f'{{"order":"{key}"}}'.encode())
+def pass_through_post(workload, number):
+    return workload.post(number, amount=number)
 
 
-def post(key):
-    return request_bytes("POST", "/pay", keyed(f'"{key}"'), BODY)
+def post(workload, number):
+    return workload.keyed(number, workload.key("key-00", number))
 
 
 # Each case has a name, a function that returns one request, and whether the response must be a replay. The cases of a
 # round use the same keys, so their order matters: the first replay reads the store and fills the response cache.
-CASES = (("pass-through", pass_through, False), ("pass-through POST", pass_through_post, False),
-         ("new key", post, False), ("first replay", post, True), ("cached replay", post, True))
+NEW_KEY = ("new key", post, False)
+CASES = (("pass-through", pass_through, False), ("pass-through POST", pass_through_post, False), NEW_KEY,
+         ("first replay", post, True), ("cached replay", post, True))
 
 
 def expect_response(proxy, connection, name, replayed):
@@ -110,23 +121,26 @@ def expect_response(proxy, connection, name, replayed):
         raise SystemExit(f"{name}: unexpected response {response!r}\n{proxy.stderr_text()}")
 
 
-def run_round(proxy, connection, keys):
-    """Runs each case once for each key. Returns the result of CountedProxy.dump() for each case."""
+def run_round(proxy, connection, workload, cases, numbers):
+    """Runs each case once for each number. Returns the result of CountedProxy.dump() for each case."""
     dumps = {}
-    for name, request, replayed in CASES:
-        for key in keys:
-            connection.send(request(key))
+    for name, request, replayed in cases:
+        for number in numbers:
+            connection.send(request(workload, number))
             expect_response(proxy, connection, name, replayed)
         dumps[name] = proxy.dump()
     return dumps
 
 
-def count_instructions(proxy, options, label):
+def count_instructions(proxy, workload, cases, options, label):
     """Returns the instructions per request of each round for each case, without the proxy's background work."""
+    workload.get(0)  # Signs the tokens now, because the proxy closes a connection that sends nothing.
     with Connection(proxy.port) as connection:
-        # The first round opens connections, prepares statements and fills the allocator's caches.
-        _, *rounds = [run_round(proxy, connection, [f"key-{index:02}-{n:06}" for n in range(options.requests)])
-                      for index in range(options.rounds + 1)]
+        # The warm-up opens connections, prepares statements, fills the allocator's caches and sends each token once.
+        run_round(proxy, connection, workload, cases, range(USERS))
+        starts = range(USERS, USERS + options.rounds * options.requests, options.requests)
+        rounds = [run_round(proxy, connection, workload, cases, range(start, start + options.requests))
+                  for start in starts]
     time.sleep(IDLE_SECONDS)
     idle_instructions, idle_seconds, _ = proxy.dump()
     idle_rate = idle_instructions / idle_seconds
@@ -135,19 +149,19 @@ def count_instructions(proxy, options, label):
         for name, (_, _, path) in rounds[-1].items():
             shutil.copy(path, os.path.join(options.profiles, f"{label}-{name.replace(' ', '-')}.out"))
     return {name: [(instructions - idle_rate * seconds) / options.requests
-                   for instructions, seconds, _ in (dumps[name] for dumps in rounds)] for name, _, _ in CASES}
+                   for instructions, seconds, _ in (dumps[name] for dumps in rounds)] for name, _, _ in cases}
 
 
-def count_system_calls(proxy, _options, _label):
+def count_system_calls(proxy, workload, cases, _options, _label):
     """Returns the system calls per request in the best bursts of each case. A burst has one request per client."""
-    counts = {name: [] for name, _, _ in CASES}
+    counts = {name: [] for name, _, _ in cases}
     with contextlib.ExitStack() as cleanup:
         connections = [cleanup.enter_context(Connection(proxy.port)) for _ in range(CLIENTS)]
-        for name, request, replayed in CASES:
+        for name, request, replayed in cases:
             for burst in range(BURSTS):
                 with proxy.suspended():  # The proxy finds all requests at once, however fast it is.
                     for number, connection in enumerate(connections):
-                        connection.send(request(f"key-{burst:02}-{number:06}"))
+                        connection.send(request(workload, burst * CLIENTS + number))
                 for connection in connections:
                     expect_response(proxy, connection, name, replayed)
                 counts[name].append(proxy.calls() / CLIENTS)
@@ -155,14 +169,26 @@ def count_system_calls(proxy, _options, _label):
     return {name: sorted(values)[:5] for name, values in counts.items()}
 
 
-# Each measurement has a unit, a store, a kind of proxy and a function. System calls are counted on SQLite, which has
-# its own thread. On PostgreSQL, the worker's calls would include those of the batches, whose size depends on timing.
-MEASUREMENTS = (*(("instructions", store, CountedProxy, count_instructions) for store in STORES),
-                ("system calls", "sqlite", TracedProxy, count_system_calls))
+# The kind of proxy and the function that count each unit.
+COUNTERS = {"instructions": (CountedProxy, count_instructions), "system calls": (TracedProxy, count_system_calls)}
 
 
-def measure(store, kind, count, options, directory, upstream):
-    """Returns the result of `count` for each binary. Each binary gets an empty database."""
+def measurements(options):
+    """Returns the unit, the store, the name of the workload and the cases of each selected measurement."""
+    if options.new_key is not None:
+        return [("instructions", options.only or "postgres", name, [NEW_KEY]) for name in options.new_key or WORKLOADS]
+    # System calls are counted on SQLite, which has its own thread. On PostgreSQL, the worker's calls would include
+    # those of the batches, whose size depends on timing.
+    rows = [*(("instructions", store, "sdk", CASES) for store in STORES),
+            *(("instructions", "postgres", name, [NEW_KEY]) for name in WORKLOADS if name != "sdk"),
+            ("system calls", "sqlite", "sdk", CASES)]
+    return [row for row in rows if options.only in (None, row[1])]
+
+
+def measure(measurement, options, directory, upstream):
+    """Returns the counts of each binary. Each binary gets an empty database."""
+    unit, store, name, cases = measurement
+    (kind, count), workload = COUNTERS[unit], make_workload(name, directory)
     results = []
     with contextlib.ExitStack() as cleanup:
         if store == "postgres":
@@ -172,11 +198,12 @@ def measure(store, kind, count, options, directory, upstream):
         for number, binary in enumerate(options.binaries, 1):
             own = tempfile.mkdtemp(dir=directory)
             url = server.new_database() if store == "postgres" else f"sqlite:{own}/bench.db"
-            # Valgrind is too slow for the default timeout on a busy machine.
+            # Valgrind is too slow for the default timeout and cache lifetime on a busy machine.
+            settings = {"url": url, "timeout": "10s", "cache": {"max_age": "30s"}}
             # The default handoff polls the upstream's socket, so its counts would depend on timing.
-            proxy = kind(own, configuration(upstream, {"url": url, "timeout": "10s"}, handoff="reuse"), binary)
+            proxy = kind(own, configuration(upstream, settings, handoff="reuse", workload=workload), binary)
             try:
-                results.append(count(proxy.start(), options, f"{number}-{store}"))
+                results.append(count(proxy.start(), workload, cases, options, f"{number}-{store}-{name}"))
             finally:
                 proxy.stop()
     return results
@@ -194,7 +221,7 @@ def print_row(title, samples):
         spread = (max(values) - min(values)) / 2 / median
         ratio = f" {median / statistics.median(samples[0]):6.3f}x" if cells else ""
         cells.append(f"{rounded(median):12,} ±{spread:5.1%}{ratio}")
-    print(f"{title:40}", *cells, flush=True)
+    print(f"{title:48}", *cells, flush=True)
 
 
 def measure_all(options):
@@ -203,12 +230,11 @@ def measure_all(options):
     with tempfile.TemporaryDirectory(prefix="oncegate-bench-") as directory, contextlib.ExitStack() as cleanup:
         upstream = Nginx(directory, "upstream")
         cleanup.callback(upstream.stop)
-        for unit, store, kind, count in MEASUREMENTS:
-            if options.only not in (None, store):
-                continue
-            results = measure(store, kind, count, options, directory, upstream)
-            for name, _, _ in CASES:
-                title = f"{unit}, {store}, {name}"
+        for measurement in measurements(options):
+            unit, store, workload, cases = measurement
+            results = measure(measurement, options, directory, upstream)
+            for name, _, _ in cases:
+                title = f"{unit}, {store}, {workload}, {name}"
                 print_row(title, [result[name] for result in results])
                 counts[title] = rounded(statistics.median(results[0][name]))
     return counts
@@ -238,6 +264,8 @@ def parse_options():
     parser.add_argument("--requests", type=int, default=100, help="requests per case and round, for instructions")
     parser.add_argument("--rounds", type=int, default=5, help="measured rounds, for instructions")
     parser.add_argument("--only", choices=STORES, help="measure one store")
+    parser.add_argument("--new-key", nargs="*", choices=WORKLOADS,
+                        help="count only the instructions of a new key, for these workloads or for all")
     parser.add_argument("--profiles", metavar="DIRECTORY", help="keep the last round's profiles for callgrind_annotate")
     action = parser.add_mutually_exclusive_group()
     action.add_argument("--check", action="store_true", help="fail if the first binary exceeds counts.json by over 5%%")

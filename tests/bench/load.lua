@@ -1,11 +1,12 @@
 -- A wrk script that generates requests and prints a one-line JSON summary. The arguments select a mode:
---   get PATH             Repeat the same GET request.
+--   get PATH             Send GET requests.
 --   post PATH            Send POST requests without a key, each with another body.
 --   spread PATH KEYS     Cycle through KEYS paths of the form PATH/N.
 --   first PREFIX         Send each POST with a new key.
 --   replay PREFIX KEYS   Send POST requests that cycle through KEYS keys.
 --   storm PREFIX         Send each key ten times in a row, across all connections.
 --   mixed PREFIX         Send 70% new keys and 30% retries of the last 10,000 keys.
+-- The file in ONCEGATE_BENCH_TEMPLATES holds the requests. request_templates() in cases.py describes its format.
 local counter = 0
 
 function setup(thread)
@@ -13,23 +14,30 @@ function setup(thread)
   counter = counter + 1
 end
 
+local templates = {get = {}, post = {}, keyed = {}}
+
 function init(args)
   mode, name, count = args[1], args[2], tonumber(args[3] or "0")
-  sent, fresh = 0, 0
-  local body = '{"amount":100,"currency":"eur"}'
-  before_key = "POST /pay HTTP/1.1\r\nHost: bench.example\r\nContent-Type: application/json\r\nContent-Length: " ..
-      #body .. '\r\nIdempotency-Key: "' .. name .. "-"
-  after_key = '"\r\n\r\n' .. body
-  before_path, after_path = "GET " .. name, " HTTP/1.1\r\nHost: bench.example\r\n\r\n"
-  plain = before_path .. after_path
+  sent, fresh, name_hash = 0, 0, 0
+  for index = 1, #name do name_hash = (name_hash * 131 + name:byte(index)) % 2147483647 end
+  local file = assert(io.open(os.getenv("ONCEGATE_BENCH_TEMPLATES"), "rb"))
+  for kind, before, after in file:read("*a"):gmatch("(%a+) ([^@]*)@+(%Z*)%z") do
+    table.insert(templates[kind], {before = before, after = after})
+  end
+  file:close()
 end
 
-local function keyed_request(number) return before_key .. id .. "-" .. number .. after_key end
+-- The number selects the user, so a retry has the credentials of the first request.
+local function fill(kind, number, value)
+  local template = templates[kind][number % #templates[kind] + 1]
+  return template.before .. value .. template.after
+end
 
-local function plain_post(number)
-  local body = '{"amount":' .. number .. ',"currency":"eur"}'
-  return "POST " .. name .. " HTTP/1.1\r\nHost: bench.example\r\nContent-Type: application/json\r\nContent-Length: " ..
-      #body .. "\r\n\r\n" .. body
+-- The key has the format of a version 4 UUID. The offsets avoid leading zeros, because a key with too many equal
+-- characters does not count as random.
+local function keyed_request(number, thread)
+  local key = string.format("%08x-%04x-4b7e-9c3d-a5f1%08x", name_hash, 0x6e21 + (thread or id), 0x12345678 + number)
+  return fill("keyed", number, key)
 end
 
 local function mixed()
@@ -41,12 +49,12 @@ local function mixed()
 end
 
 function request()
-  if mode == "get" then return plain end
   sent = sent + 1
-  if mode == "post" then return plain_post(sent) end
-  if mode == "spread" then return before_path .. "/" .. sent % count .. after_path end
+  if mode == "get" then return fill("get", sent, name) end
+  if mode == "post" then return "POST " .. name .. fill("post", sent, 100000000 + sent % 900000000) end
+  if mode == "spread" then return fill("get", sent, name .. "/" .. sent % count) end
   if mode == "first" then return keyed_request(sent) end
-  if mode == "replay" then return before_key .. sent % count .. after_key end
+  if mode == "replay" then return keyed_request(sent % count, 0) end
   if mode == "storm" then return keyed_request(math.floor(sent / 10)) end
   return mixed()
 end

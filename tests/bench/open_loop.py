@@ -10,23 +10,23 @@ import socket
 import time
 
 from cases import TIMEOUT_SECONDS
+from workloads import default_workload
 
-BODY = b'{"amount":100,"currency":"eur"}'
-REQUEST = (b"POST /pay HTTP/1.1\r\nHost: bench.example\r\nContent-Type: application/json\r\nContent-Length: %d\r\n"
-           b'Idempotency-Key: "%%s-%%d"\r\n\r\n%s' % (len(BODY), BODY))
 HEAD = re.compile(rb"HTTP/1.1 (\d+).*?\r\ncontent-length: (\d+)(?=\r\n).*?\r\n\r\n", re.DOTALL | re.IGNORECASE)
 
 
 def open_loop(port, rate, seconds, prefix):
     """Sends `rate` requests per second for `seconds`, and opens a connection whenever all others are busy.
 
-    The arrival times are random, as with independent clients, and depend only on `prefix`, which also begins each key.
+    The arrival times are random, as with independent clients, and depend only on `prefix`, as do the keys.
     Returns `requests`, `errors`, and the latencies `p50` and `p99` in milliseconds. An error is a closed connection,
     a status other than 200, or a response that was not recorded.
     """
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    workload = default_workload()
+    requests = [workload.keyed(number, workload.key(prefix, number)) for number in range(int(rate * seconds))]
     times, start = random.Random(prefix), time.monotonic()
-    due = sorted((start + times.uniform(0, seconds) for _ in range(int(rate * seconds))), reverse=True)
+    due = sorted((start + times.uniform(0, seconds) for _ in requests), reverse=True)
     idle, busy, latencies, errors = [], {}, [], 0
     with select.epoll() as poller:
         while due or busy:
@@ -35,7 +35,7 @@ def open_loop(port, rate, seconds, prefix):
                 connection = idle.pop() if idle else socket.create_connection(("127.0.0.1", port))
                 poller.register(connection, select.EPOLLIN)
                 busy[connection.fileno()] = (connection, time.monotonic(), bytearray())
-                connection.sendall(REQUEST % (prefix.encode(), len(due)))
+                connection.sendall(requests.pop())
             # The timeout of epoll is whole milliseconds, which would send requests in groups.
             timeout = max(0, due[-1] - time.monotonic()) if due else TIMEOUT_SECONDS
             if not select.select([poller], [], [], timeout)[0] and not due:

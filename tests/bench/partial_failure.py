@@ -69,15 +69,14 @@ async def count_successes(port, case, seconds):
 
 
 def start_proxies(stack, url):
-    """Yields the ports of nginx, of Oncegate with its defaults, and of Oncegate with the throttle."""
+    """Yields the ports of nginx and of Oncegate with its defaults."""
     directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="oncegate-bench-"))
     nginx = Nginx(directory, f"server {{ listen 127.0.0.1:{{port}}; location / {{ proxy_pass {url}; }} }}")
     stack.callback(nginx.stop)
     yield nginx.port
-    for name, settings in (("default", []), ("throttle", ["--set", "upstreams.app.throttle=true"])):
-        proxy = ProxyCommand(directory, ["--to", url, "--name", name, *settings], {}, name).start()
-        stack.callback(proxy.kill)
-        yield proxy.port
+    proxy = ProxyCommand(directory, ["--to", url], {}).start()
+    stack.callback(proxy.kill)
+    yield proxy.port
 
 
 async def measure(ports, seconds):
@@ -98,11 +97,10 @@ def main():
         stack.callback(upstream.stop)
         ports = {name: list(start_proxies(stack, f"http://127.0.0.1:{upstream.port}")) for name in options.only}
         results = asyncio.run(measure(ports, options.seconds))
-    for name, (nginx, default, throttled) in zip(ports, results):
+    for name, (nginx, default) in zip(ports, results):
         print_figures(name, [options.binary], [[
             Figure("Successes behind nginx", nginx),
-            Figure("Default settings, relative to nginx", default / nginx, at_least=0.95),
-            Figure("With the throttle, relative to nginx", throttled / nginx)]])
+            Figure("Default settings, relative to nginx", default / nginx, at_least=0.95)]])
 
 
 if __name__ == "__main__":

@@ -5,27 +5,26 @@ import os
 from cases import wrk
 from harness.ports import free_port
 from harness.proxy import Oncegate
+from workloads import default_workload, keyed_route
 
 INITIAL_SECONDS = 1  # record_keys() doubles this duration until all keys are recorded.
 
 
 def configuration(upstream, store, threads=1, ttl="1h", handoff="auto", protocol=None, listeners=(), lease="60s",
-                  slow_upstream=None, upstream_settings=None, policy=None):
-    """Returns a configuration with a keyed route (POST /pay) and a pass-through route.
+                  slow_upstream=None, upstream_settings=None, policy=None, workload=None):
+    """Returns a configuration with the routes of `workload`, or else of the default workload.
 
-    With `slow_upstream`, a second keyed route (POST /slow) leads to that server. `upstream_settings` replaces the
-    definition of `upstream`, and `policy` holds additional settings for the keyed routes."""
+    With `slow_upstream`, another keyed route (POST /slow) leads to that server. `upstream_settings` replaces the
+    definition of `upstream`, and `policy` holds additional settings for the routes `pay` and `slow`."""
     upstreams = {"app": upstream_settings or {"servers": [f"http://127.0.0.1:{upstream.port}"],
                                               **({"protocol": protocol} if protocol else {"handoff": handoff})}}
-    keyed_routes = {"pay": "app"}
+    policy = {"ttl": ttl, "lease": lease, **(policy or {})}
+    routes = (workload or default_workload()).routes(policy)
     if slow_upstream:
         upstreams["slow"] = {"servers": [f"http://127.0.0.1:{slow_upstream.port}"]}
-        keyed_routes["slow"] = "slow"
+        routes.insert(0, keyed_route("slow", "/slow", {"scope": ["route"], **policy}, "slow"))
     return {"server": {"threads": threads, "listeners": list(listeners)}, "store": store, "upstreams": upstreams,
-            "routes": [*({"name": name, "match": {"methods": ["POST"], "path": f"/{name}"}, "upstream": target,
-                          "idempotency": {"scope": ["route"], "ttl": ttl, "lease": lease, **(policy or {})}}
-                         for name, target in keyed_routes.items()),
-                       {"name": "plain", "match": {"path": "/**"}, "upstream": "app"}]}
+            "routes": routes}
 
 
 class Proxy:

@@ -13,12 +13,13 @@ sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
 from cases import Load, Recorded, wrk  # noqa: E402
 from delay import Delay  # noqa: E402
 from harness.certificates import CertificateAuthority  # noqa: E402
-from harness.client import Connection, keyed  # noqa: E402
+from harness.client import Connection  # noqa: E402
 from harness.namespace import NetworkNamespace  # noqa: E402
 from harness.waiting import wait_until  # noqa: E402
 from nginx import BARE, UPSTREAM, Nginx, with_http2  # noqa: E402
 from report import progress  # noqa: E402
 from shared_database import CLIENTS, DEFAULT_THREADS, Servers, rate_ratio  # noqa: E402
+from workloads import default_workload  # noqa: E402
 
 ROUND_TRIP_MS = 1
 WARM_UP_SECONDS = 1
@@ -62,7 +63,8 @@ def start_cases(servers, namespace, options):
 def negotiated(case):
     """Sends a new key, and returns the HTTP version and the key exchange group that the upstream reports."""
     with Connection(case.proxy.port) as client:
-        response = client.request("POST", "/pay", keyed('"negotiated"'), b"{}")
+        client.send(default_workload().keyed(0, "negotiated"))
+        response = client.receive()
     if response.status != 200:
         raise SystemExit(f"{case.name}: unexpected response {response!r}")
     return response.get("Negotiated").split()

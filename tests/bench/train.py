@@ -16,6 +16,7 @@ from harness.certificates import CertificateAuthority  # noqa: E402
 from harness.postgres import NO_FSYNC, Postgres  # noqa: E402
 from nginx import UPSTREAM, Nginx, with_http2  # noqa: E402
 from proxies import Proxy  # noqa: E402
+from workloads import make_workload  # noqa: E402
 
 CLIENTS = 64
 KEYS = 200
@@ -47,8 +48,8 @@ class Training:
         if error:
             raise SystemExit(error)
 
-    def load(self, name, proxy, script, seconds, clients=CLIENTS, kind=Load):
-        run = kind(name, proxy, script, clients, self.upstream).measure(seconds, 0)
+    def load(self, name, proxy, script, seconds, clients=CLIENTS, kind=Load, workload=None):
+        run = kind(name, proxy, script, clients, self.upstream, workload=workload).measure(seconds, 0)
         print(f"{name}: {run['requests']} requests", flush=True)
 
     def run(self):
@@ -67,6 +68,10 @@ class Training:
             self.load("replay from the store", proxy, REPLAY, 1)
         with self.proxy("sqlite", {"url": f"sqlite:{self.directory}/train.db"}, handoff="fresh") as proxy:
             self.load("new key, SQLite, new upstream connections", proxy, ["first", "new"], 2)
+        for name in ("browser", "rs256"):
+            workload = make_workload(name, self.directory)
+            with self.proxy(name, workload=workload) as proxy:
+                self.load(f"new key, {name}", proxy, ["first", "new"], 2, workload=workload)
         tls = CertificateAuthority(self.directory).issue("server", "IP:127.0.0.1")
         with self.proxy("http2", upstream=self.http2_upstream, protocol="http2", tls=tls) as proxy:
             self.load("HTTP/2 with TLS to HTTP/2", proxy, ("https", "/plain"), 2, kind=Http2Load)

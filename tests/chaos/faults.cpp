@@ -1,5 +1,5 @@
 // Deliberate bugs that verify that the chaos checker detects violations. Each is a common mistake in idempotency
-// implementations. The linker substitutes these functions for the real ones (--wrap, see chaos_tests.cmake), so the
+// implementations. The linker substitutes these functions for the real ones (--wrap, see faults.cmake), so the
 // production code needs no test hooks. The environment variable ONCEGATE_FAULT selects a bug. It defaults to the CMake
 // option of the same name, and an empty value disables all bugs.
 
@@ -114,7 +114,7 @@ Disposition faulty_classify(const Policy& policy, const UpstreamOutcome& outcome
     return real_classify(policy, outcome, attempt);
 }
 
-// chaos_tests.cmake requires each mangled name to be on one line.
+// faults.cmake requires each mangled name to be on one line.
 // clang-format off
 RecordId real_make_record_id(const std::vector<ScopeValue>& scope, std::string_view key) __asm__(
     "__real__ZN8oncegate4core14make_record_idERKSt6vectorINS0_10ScopeValueESaIS2_EESt17basic_string_viewIcSt11char_traitsIcEE");

@@ -22,6 +22,7 @@ from harness.postgres import Postgres
 from harness.proxy import Oncegate
 from nginx import Nginx
 from slow_upstream import SlowUpstream
+from workloads import Plain
 
 SLICE_SECONDS = 30
 GROWTH_BYTES_MAX = 4 << 20  # Between the second and the last quarter of the run.
@@ -70,7 +71,8 @@ class ResourceMonitor(threading.Thread):
 def load(proxy, rate, seconds, name, connections):
     """Sends about `rate` requests per second, or as many as possible if `rate` is None. Returns wrk's summary."""
     pause_ms = round(1000 * connections / rate) if rate else 0
-    return wrk(proxy.port, connections, seconds, ["mixed", name, 0, pause_ms], os.path.join(HERE, "steady.lua"))
+    return wrk(proxy.port, connections, seconds, ["mixed", name, 0, pause_ms], os.path.join(HERE, "steady.lua"),
+               Plain())
 
 
 def steady(proxy, options):

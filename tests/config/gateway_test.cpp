@@ -2,10 +2,10 @@
 
 #include "cli/commands.hpp"
 #include "codec/http2/client_connection.hpp"
-#include "config/coverage.hpp"
-#include "config/explain.hpp"
 #include "config/support.hpp"
-#include "config/warnings.hpp"
+#include "routing/explain.hpp"
+#include "routing/selection.hpp"
+#include "routing/warnings.hpp"
 
 namespace gateway_test {
 
@@ -38,13 +38,13 @@ http::RequestHead make_head(const std::string& method, const std::string& url, c
 std::string route_for(const Config& settings, const std::string& url, std::vector<std::string> lines = {}) {
     lines.emplace_back("Idempotency-Key: \"k\"");
     const auto head = make_head("POST", url, lines);
-    const auto table = config::make_route_table(settings);
-    const auto [index, bypass] = config::select_route(settings, table, head);
+    const routing::Router router(settings);
+    const auto [index, bypass] = routing::select_route(router, head);
     return bypass ? "rejected" : settings.routes[index.value()].name;
 }
 
 bool warns_once(const Config& settings, const std::string& text) {
-    const auto messages = config::warnings(settings);
+    const auto messages = routing::warnings(settings);
     for (const auto& message : messages) UNSCOPED_INFO(message);
     return messages.size() == 1 && messages[0].find(text) != std::string::npos;
 }
@@ -65,8 +65,8 @@ TEST_CASE("listener, upstream and route settings of a gateway are loaded and exp
     CHECK(listeners[2].https_redirect == 8443);
     CHECK(settings.server.trust_unix_peers);
     CHECK(settings.routes[0].response_timeout == 2min);
-    CHECK(config::warnings(settings).empty());
-    const auto text = config::explain(settings, make_head("GET", "/a/b?c", {"x-v: 2"}));
+    CHECK(routing::warnings(settings).empty());
+    const auto text = routing::explain(settings, make_head("GET", "/a/b?c", {"x-v: 2"}));
     for (const auto* part : {"unix:/run/a (http2 only), :80 (http1 only, redirects to HTTPS)", "  X-V: 2\n",
                              "  /v1/b?c\n", "{ response: 2m, body_idle: 1h }", "{ request_body: 0",
                              "  protocol           http2\n  max_keyed_streams  4\n"}) {
@@ -92,8 +92,8 @@ TEST_CASE("check warns about a gRPC route if no listener accepts HTTP/2") {
     const std::string call = "match: { path: /a.B/C }, idempotency: { preset: grpc, scope: [route] }";
     const std::string http1 = "listeners: [{ bind: ':80', protocols: [http1] }";
     CHECK(warns_once(load_routes({call}, ", protocol: http2", http1 + "]"), "no listener has http2"));
-    CHECK(config::warnings(load_routes({call}, ", protocol: http2", http1 + ", { bind: ':81' }]")).empty());
-    CHECK(config::warnings(load_routes({pay + keyed}, ", protocol: http2", http1 + "]")).empty());
+    CHECK(routing::warnings(load_routes({call}, ", protocol: http2", http1 + ", { bind: ':81' }]")).empty());
+    CHECK(routing::warnings(load_routes({pay + keyed}, ", protocol: http2", http1 + "]")).empty());
 }
 
 TEST_CASE("check warns if the directory of a unix socket does not exist") {
@@ -102,7 +102,7 @@ TEST_CASE("check warns if the directory of a unix socket does not exist") {
     };
     CHECK(warns_once(listen("/dev/missing/a.sock"), "the directory /dev/missing does not exist"));
     CHECK(warns_once(listen("/dev/null/a.sock"), "the directory /dev/null does not exist"));
-    CHECK(config::warnings(listen("/dev/a.sock")).empty());
+    CHECK(routing::warnings(listen("/dev/a.sock")).empty());
 }
 
 TEST_CASE("max_keyed_streams cannot exceed the number of streams on a connection") {
@@ -118,8 +118,8 @@ TEST_CASE("check warns if a header selects other records or skips a protection")
     CHECK(warns_once(load_routes({canary, pay + keyed}), "uses route 'r0', which skips the idempotency policy"));
     CHECK(warns_once(load_routes({canary + keyed, "match: {}"}), "uses route 'r1', which skips the idempotency"));
     CHECK(warns_once(load_routes({canary, pay + authorized}), "skips authorize"));
-    CHECK(config::warnings(load_routes({canary + keyed + ", id: r1", pay + keyed, "match: {}"})).empty());
-    CHECK(config::warnings(load_routes({canary, "match: { path: /other }" + keyed})).empty());
+    CHECK(routing::warnings(load_routes({canary + keyed + ", id: r1", pay + keyed, "match: {}"})).empty());
+    CHECK(routing::warnings(load_routes({canary, "match: { path: /other }" + keyed})).empty());
 }
 
 TEST_CASE("check warns if a rewritten path reaches a protected path of the upstream") {
@@ -127,8 +127,8 @@ TEST_CASE("check warns if a rewritten path reaches a protected path of the upstr
     const std::string rest = "match: { path: /b/** }, rewrite: { prefix: /b }";
     CHECK(warns_once(load_routes({payments + keyed, "match: {}"}), "POST /pay also reaches the upstream's /pay"));
     CHECK(warns_once(load_routes({rest, pay + authorized}), "/b/pay also reaches the upstream's /pay"));
-    CHECK(config::warnings(load_routes({payments + keyed, rest})).empty());
-    CHECK(config::warnings(load_routes({payments + keyed + ", id: r1", pay + keyed, "match: {}"})).empty());
+    CHECK(routing::warnings(load_routes({payments + keyed, rest})).empty());
+    CHECK(routing::warnings(load_routes({payments + keyed + ", id: r1", pay + keyed, "match: {}"})).empty());
 }
 
 TEST_CASE("check warns if an outcome probe can miss an executed request") {
@@ -138,7 +138,7 @@ TEST_CASE("check warns if an outcome probe can miss an executed request") {
     CHECK(warns_once(load_routes({pay_all + ask + ", timeouts: { response: 61s }"}), "raise ask.not_done_after"));
     CHECK(warns_once(load_routes({pay_all + ask + ", rewrite: { prefix: /pay, to: /pay/v1 }"}), "/pay/v1/v1/{key}"));
     CHECK(warns_once(load_routes({pay_all + ask}, ", timeouts: { response: 61s }"), "raise ask.not_done_after"));
-    CHECK(config::warnings(load_routes({pay_all + ask + ", timeouts: { response: 60s }"})).empty());
+    CHECK(routing::warnings(load_routes({pay_all + ask + ", timeouts: { response: 60s }"})).empty());
 }
 
 TEST_CASE("check warns if no route would send the outcome probe as it sends a client's GET") {
@@ -150,7 +150,7 @@ TEST_CASE("check warns if no route would send the outcome probe as it sends a cl
     const std::string lookup = "match: { methods: [GET] }";
     CHECK(warns_once(load_routes({ask + edit, lookup}), "no probe is sent"));
     CHECK(warns_once(load_routes({ask, lookup + edit}), "no probe is sent"));
-    CHECK(config::warnings(load_routes({ask + edit, lookup + edit})).empty());
+    CHECK(routing::warnings(load_routes({ask + edit, lookup + edit})).empty());
 }
 
 TEST_CASE("a variant of a matched header cannot bypass a policy") {
@@ -190,9 +190,9 @@ TEST_CASE("a body is searched for a method override only if that could skip a pr
     const auto needs_form = [](const std::string& route, const std::vector<std::string>& lines, bool is_streamed) {
         const auto settings = load_routes({route, "match: {}"});
         const auto head = make_head("POST", "/a", lines);
-        const auto table = config::make_route_table(settings);
+        const routing::Router router(settings);
         bool needed = false;
-        CHECK_FALSE(config::find_bypass(settings, table, *table.find(head), head, {false, is_streamed}, &needed));
+        CHECK_FALSE(routing::find_bypass(router, *router.table().find(head), head, {false, is_streamed}, &needed));
         return needed;
     };
     const std::string deletes = "match: { methods: [DELETE] }";
@@ -217,15 +217,15 @@ TEST_CASE("another host cannot skip authorization unless the hosts are separate"
         const auto settings = load_routes({admin, other});
         CHECK(route_for(settings, "http://b/admin/x") == "rejected");
         CHECK(route_for(settings, "http://b/x") == "r1");
-        CHECK(config::warnings(settings).at(0).find("skips authorize, so such requests receive") != std::string::npos);
+        CHECK(routing::warnings(settings).at(0).find("skips authorize, so such requests receive") != std::string::npos);
     }
     const auto tenants = load_routes({admin, "match: { host: b, path: /admin/x }" + weaker});
     CHECK(route_for(tenants, "http://b/admin/x") == "r1");
-    CHECK(config::warnings(tenants).at(0).find("replaces authorize with its own") != std::string::npos);
+    CHECK(routing::warnings(tenants).at(0).find("replaces authorize with its own") != std::string::npos);
 
     const auto exception = load_routes({"match: { host: b, path: /health }", "match: {}" + authorized});
     CHECK(route_for(exception, "http://b/health") == "r0");
-    CHECK(config::warnings(exception).empty());
+    CHECK(routing::warnings(exception).empty());
     CHECK(route_for(load_routes({"match: { host: b }", pay + authorized}), "http://b/pay") == "rejected");
 }
 
@@ -241,7 +241,7 @@ TEST_CASE("a route for an exact path does not hide the variants of that path fro
 TEST_CASE("an upstream that distinguishes hosts must not receive the protected host through another route") {
     const std::string exact = "match: { host: a, path: /pay, exact: host }" + authorized;
     const auto settings = load_routes({exact, "match: {}"});
-    CHECK(config::warnings(settings).empty());
+    CHECK(routing::warnings(settings).empty());
     CHECK(route_for(settings, "http://b/pay") == "r1");
     CHECK(route_for(settings, "http://%61/pay") == "rejected");
     CHECK(route_for(settings, "http://b//u@A:1/pay") == "rejected");
@@ -274,13 +274,13 @@ TEST_CASE("a rewritten prefix cannot skip a protection") {
 
 TEST_CASE("check warns if a more general route hides a part of a protected route") {
     CHECK(warns_once(load_routes({"match: { methods: [POST] }" + keyed, pay + authorized}), "earlier route 'r0'"));
-    CHECK(config::warnings(load_routes({"match: { methods: [POST], path: /pay }", pay + authorized})).empty());
+    CHECK(routing::warnings(load_routes({"match: { methods: [POST], path: /pay }", pay + authorized})).empty());
 }
 
 TEST_CASE("check warns about a spelling or HEAD request that skips authorization") {
     CHECK(warns_once(load_routes({pay + authorized, "match: { path: /Pay/ }"}), "treat /Pay/ like /pay"));
     CHECK(warns_once(load_routes({"match: { path: /pay, methods: [GET] }" + authorized, "match: {}"}), "add HEAD"));
-    CHECK(config::warnings(load_routes({"match: { path: /pay, methods: [GET, HEAD] }" + authorized, "match: {}"}))
+    CHECK(routing::warnings(load_routes({"match: { path: /pay, methods: [GET, HEAD] }" + authorized, "match: {}"}))
               .empty());
 }
 
@@ -291,7 +291,7 @@ TEST_CASE("a preflight selects a route by the names of its headers") {
         const auto head = make_head("OPTIONS", "/pay",
                                     {"Origin: https://a.example", "Access-Control-Request-Method: POST",
                                      "Access-Control-Request-Headers: " + names});
-        return config::preflight_route(config::make_route_table(settings), settings, head);
+        return routing::preflight_route(routing::Router(settings), head);
     };
     CHECK(route("content-type,x-canary") == 0U);
     CHECK(route("content-type") == 1U);

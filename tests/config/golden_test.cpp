@@ -8,7 +8,7 @@
 #include <map>
 #include <set>
 
-#include "config/load/load.hpp"
+#include "routing/load.hpp"
 #include "support/catch.hpp"
 
 namespace golden_test {
@@ -64,7 +64,7 @@ TEST_CASE("each golden configuration produces exactly the expected errors") {
     for (const auto& path : cases) {
         DYNAMIC_SECTION(path.stem().string()) {
             const auto golden = read_golden(path);
-            const auto result = oncegate::config::load_text(golden.yaml, "config.yaml", test_environment);
+            const auto result = oncegate::routing::load_text(golden.yaml, "config.yaml", test_environment);
             std::string errors;
             for (const auto& error : result.errors) errors += normalize_paths(error.text()) + "\n";
             CHECK(errors == golden.expected);

@@ -87,7 +87,7 @@ SettingsTree minimal_configuration(const std::string& key) {
 std::string first_error(std::string path, const std::string& value) {
     const auto yaml = minimal_configuration(path).set(path, value).yaml();
     for (auto at = path.find("[]"); at != std::string::npos; at = path.find("[]")) path.insert(at + 1, "0");
-    for (const auto& error : oncegate::config::load_text(yaml, "config.yaml", no_variables).errors) {
+    for (const auto& error : oncegate::routing::load_text(yaml, "config.yaml", no_variables).errors) {
         for (const auto* separator : {":", "["}) {
             if (error.message.starts_with(path + separator)) return error.message;
         }

@@ -22,7 +22,7 @@ std::string read_example(const std::string& name) {
 }
 
 Config load_example(const std::string& name) {
-    const auto result = oncegate::config::load_file(example_path(name), no_variables);
+    const auto result = oncegate::routing::load_file(example_path(name), no_variables);
     for (const auto& error : result.errors) UNSCOPED_INFO(error.text());
     REQUIRE(result.config);
     return *result.config;

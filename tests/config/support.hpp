@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "config/load/load.hpp"
+#include "routing/load.hpp"
 #include "support/catch.hpp"
 
 namespace config_test {
@@ -16,7 +16,7 @@ inline std::optional<std::string> no_variables(const std::string&) { return std:
 
 /// Loads a configuration and fails the test if it has errors.
 inline Config load_valid(const std::string& yaml) {
-    auto result = oncegate::config::load_text(yaml, "config.yaml", no_variables);
+    auto result = oncegate::routing::load_text(yaml, "config.yaml", no_variables);
     for (const auto& error : result.errors) UNSCOPED_INFO(error.text());
     REQUIRE(result.config);
     return std::move(*result.config);
@@ -43,7 +43,7 @@ inline std::string with_policy(const std::string& idempotency, const std::string
 /// Loads a configuration and returns its errors, one per line.
 inline std::string load_errors(const std::string& yaml) {
     std::string out;
-    for (const auto& error : oncegate::config::load_text(yaml, "config.yaml", no_variables).errors)
+    for (const auto& error : oncegate::routing::load_text(yaml, "config.yaml", no_variables).errors)
         out += error.text() + "\n";
     return out;
 }

@@ -9,7 +9,7 @@
 namespace handler_test {
 
 using namespace oncegate;
-using core::UnknownOutcome;
+using core::UnknownOutcomeRule;
 using test::Gate;
 using test::has_line;
 using test::pay;
@@ -142,7 +142,7 @@ TEST_CASE("unknown_outcome 'hold' rejects retries until the key expires") {
 TEST_CASE("retrying after an unknown outcome does not loop forever if the fingerprint settings have changed") {
     ScriptedPeer upstream({reset_after_request, [](RawSocket& proxy) { respond(proxy, created); }});
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
-        config.routes[0].policy->unknown_outcome = UnknownOutcome::retry;
+        config.routes[0].policy->unknown_outcome = UnknownOutcomeRule::retry;
         // The second route shares records with the first but has fingerprinting disabled.
         config.routes[1].name = "pay";
         config.routes[1].match = config.routes[0].match;

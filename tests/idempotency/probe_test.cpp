@@ -23,7 +23,7 @@ namespace {
 
 void enable_probe(config::Config& config) {
     auto& policy = *config.routes[0].policy;
-    policy.unknown_outcome = core::UnknownOutcome::ask;
+    policy.unknown_outcome = core::UnknownOutcomeRule::ask;
     policy.ask.get = "/payments/by-key/{key}";
     policy.ask.not_done_after = {};
 }

@@ -28,7 +28,7 @@ TEST_CASE("another caller does not receive a redirect after the record of its ta
     test::ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
         auto& policy = *config.routes[0].policy;
         policy.ttl = 1h;
-        policy.lease = 10min;  // The record of a redirect lasts for one lease longer than the TTL.
+        policy.lease = 10min;  // The lease must not extend the TTL of a redirect.
         policy.after_ttl = core::AfterTtl::reject;
         policy.tombstone = 1h;
     });

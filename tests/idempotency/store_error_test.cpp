@@ -78,7 +78,8 @@ TEST_CASE("a store error while claiming a key returns 503 without forwarding and
 }
 
 TEST_CASE("a store error while claiming a key releases it if unknown_outcome is 'hold', 'retry' or 'fail'") {
-    const auto rule = GENERATE(core::UnknownOutcome::hold, core::UnknownOutcome::retry, core::UnknownOutcome::fail);
+    const auto rule =
+        GENERATE(core::UnknownOutcomeRule::hold, core::UnknownOutcomeRule::retry, core::UnknownOutcomeRule::fail);
     CountingUpstream upstream;
     ProxyUnderTest proxy(upstream.peer.port(),
                          [&](config::Config& config) { config.routes[0].policy->unknown_outcome = rule; });
@@ -148,7 +149,7 @@ TEST_CASE("with unknown_outcome 'fail', an error that cannot be stored is marked
     const auto when = GENERATE(When::before_applying, When::after_applying);
     ScriptedPeer upstream([](RawSocket& proxy) { proxy.read_message(); });  // Closes without responding.
     ProxyUnderTest proxy(upstream.port(), [](config::Config& config) {
-        config.routes[0].policy->unknown_outcome = core::UnknownOutcome::fail;
+        config.routes[0].policy->unknown_outcome = core::UnknownOutcomeRule::fail;
     });
     proxy.store().fail_next(make_store_error(when), when, "complete");
 

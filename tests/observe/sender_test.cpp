@@ -29,8 +29,8 @@ struct Request {
     auto inspect(const auto& function) const {
         const auto head = post(fields);
         const auto scope = read_scope(policy.scope, {"route", head, address, certificate}).value();
-        const auto credentials = read_credentials({policy, head, {}, certificate}, {policy, CredentialSet::all});
-        return function(Sender{policy, head.fields, {address}, scope, credentials});
+        const auto caller = read_keyless_caller({policy, head, {}, certificate}, scope);
+        return function(Sender{caller, {address}});
     }
     bool has_caller() const { return inspect(identifies_caller); }
     std::vector<std::string> values() const {
@@ -52,7 +52,8 @@ TEST_CASE("a value that all visitors can share does not identify a caller") {
     for (const auto* value : {"Bearer undefined", "Bearer \"null\"", "Bearer\tnull", "Bearer (null)", "Bearer <nil>",
                               "Bearer ${token}", "Token token=undefined", "Token token=\"\"", "Basic Og=="})
         CHECK(!Request{{{"Authorization", value}}}.has_caller());
-    for (const auto* value : {"session={}", "session=%22%22", "session=j%3Anull", "session=e30%3D"})
+    for (const auto* value : {"session={}", "session=%22%22", "session=j%3Anull", "session=e30%3D",
+                              "session=user%3Aundefined", "session=some+anonymous"})
         CHECK(!Request{{{"Cookie", value}}}.has_caller());
     CHECK(Request{{{"Authorization", "Bearer alice"}}}.has_caller());
     CHECK(Request{{{"Cookie", "JSESSIONID=0123456789abcdef0123456789abcdef"}}}.has_caller());

@@ -612,9 +612,7 @@ void Checker::check_refusal(const ClientRequest& request, const Message& message
     const bool is_store_error = code == R"("store-unavailable")";
     reach(Reached::storage_refusal, says("no space"));
     reach(Reached::scope_refusal, is_overloaded && message.status() == 429);
-    reach(Reached::throttle_refusal, says("overloaded or failing"));
-    reach(Reached::budget_refusal,
-          is_overloaded && message.status() == 503 && !says("overloaded or") && !says("key could"));
+    reach(Reached::budget_refusal, is_overloaded && message.status() == 503 && !says("key could"));
     if (!is_unsent && !says("not processed") && !says("not executed") && !says("not forward") &&
         code != R"("in-flight")" && code != R"("outcome-unknown")" && code != R"("key-reused")" &&
         code != R"("not-replayable")")

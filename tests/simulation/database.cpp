@@ -26,7 +26,7 @@ template <class Call>
 const core::RecordId* changed_record(const Call& call) {
     if constexpr (requires { call.token; }) {
         return &call.token.id;
-    } else if constexpr (std::is_same_v<Call, store::Claim> || std::is_same_v<Call, store::Delete> ||
+    } else if constexpr (std::is_same_v<Call, store::TryClaim> || std::is_same_v<Call, store::Delete> ||
                          std::is_same_v<Call, store::Reschedule> || std::is_same_v<Call, store::DropRequest>) {
         return &call.id;
     } else {
@@ -83,7 +83,7 @@ struct Transfer {
 
 bool has_takeover(const store::Batch& batch) {
     return std::ranges::any_of(batch, [](const store::Call& call) {
-        const auto* claim = std::get_if<store::Claim>(&call);
+        const auto* claim = std::get_if<store::TryClaim>(&call);
         return claim != nullptr && claim->previous.has_value();
     });
 }

@@ -3,8 +3,6 @@
 
 #include "simulation/faults.hpp"
 
-#include "config/coverage.hpp"
-#include "config/record_identity.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/policy/presets.hpp"
 #include "core/policy/problem.hpp"
@@ -14,6 +12,8 @@
 #include "core/record/redirect.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "core/record/scope.hpp"
+#include "routing/identity_change.hpp"
+#include "routing/selection.hpp"
 #include "store/cache/response_cache.hpp"
 #include "store/transitions.hpp"
 
@@ -40,7 +40,7 @@ WRAP("_ZN8oncegate4core6decideERKNS0_6PolicyERKNS0_9OwnRecordEb", Action, decide
      const OwnRecord& existing, bool may_wait) {
     const bool has_expired_lease = existing->cause.kind == Cause::Kind::lease_expired;
     if (active_fault == "expired-lease-runs-again" && has_expired_lease) return TakeOver();
-    const bool asks = existing->state == State::unknown && policy.unknown_outcome == UnknownOutcome::ask;
+    const bool asks = existing->state == State::unknown && policy.unknown_outcome == UnknownOutcomeRule::ask;
     if (active_fault == "probe-precedes-late-response" && asks) return Probe();
     if (active_fault == "probe-follows-status" && asks && existing->cause.is_response()) return Probe();
     if (active_fault == "record-without-operation-resent" && existing->state == State::unknown && policy.receipts)
@@ -219,39 +219,40 @@ WRAP("_ZN8oncegate4core16arrival_sort_keyB5cxx11ESt17basic_string_viewIcSt11char
 
 }  // namespace oncegate::core
 
-namespace oncegate::config {
+namespace oncegate::routing {
 
 using simulation::active_fault;
 
 // clang-format off
-WRAP("_ZN8oncegate6config12select_routeERKNS0_6ConfigERKNS_4http10RouteTableERKNS4_11RequestHeadENS0_14RequestDetailsEPb",
-     Selection, select_route, const Config& config, const http::RouteTable& table, const http::RequestHead& head,
+WRAP("_ZN8oncegate7routing12select_routeERKNS0_6RouterERKNS_4http11RequestHeadENS0_14RequestDetailsEPb",
+     Selection, select_route, const Router& router, const http::RequestHead& head,
      RequestDetails details, bool* needs_form) {
     // clang-format on
-    auto selection = real_select_route(config, table, head, details, needs_form);
+    auto selection = real_select_route(router, head, details, needs_form);
     if (active_fault == "probe-skips-route-checks" && head.method == "GET") selection.bypass.reset();
     return selection;
 }
 
-WRAP("_ZN8oncegate6config20find_identity_changeERKNS0_13RouteIdentityERKSt6vectorIS1_SaIS1_EE", IdentityChange,
+WRAP("_ZN8oncegate7routing20find_identity_changeERKNS0_13RouteIdentityERKSt6vectorIS1_SaIS1_EE", IdentityChange,
      find_change, const RouteIdentity& stored, const std::vector<RouteIdentity>& next) {
     if (active_fault == "renamed-route-refused") {
         auto changed = stored;
-        changed.settings["id"] = stored.id;
+        changed.keys.route_id = stored.id;
         return real_find_change(changed, next);
     }
     return active_fault == "route-change-accepted" ? IdentityChange() : real_find_change(stored, next);
 }
 
-}  // namespace oncegate::config
+}  // namespace oncegate::routing
 
 namespace oncegate::store {
 
 using simulation::active_fault;
 
-WRAP("_ZN8oncegate5store12decide_claimEPKNS0_12StoredRecordERKNS0_5ClaimESt17basic_string_viewIcSt11char_traitsIcEEl",
-     ClaimDecision, decide_claim, const StoredRecord* row, const Claim& claim, std::string_view fingerprint,
-     std::int64_t now_ms) {
+WRAP(
+    "_ZN8oncegate5store12decide_claimEPKNS0_12StoredRecordERKNS0_8TryClaimESt17basic_string_viewIcSt11char_traitsIcEEl",
+    ClaimDecision, decide_claim, const StoredRecord* row, const TryClaim& claim, std::string_view fingerprint,
+    std::int64_t now_ms) {
     auto changed = claim;
     if (active_fault == "takeover-ignores-previous") changed.previous.reset();
     if (active_fault == "tombstone-ignored") changed.reject_tombstone = false;

@@ -4,7 +4,7 @@
 
 #include "admin/overview.hpp"
 #include "admin/server.hpp"
-#include "config/load/load.hpp"
+#include "routing/load.hpp"
 #include "server/route_check.hpp"
 #include "server/store_supervisor.hpp"
 #include "server/task_failure.hpp"
@@ -20,7 +20,7 @@ config::Config load_configuration(const Instance& instance, Change change) {
     const auto& scenario = world().scenario;
     const auto text = scenario.kind == Kind::examples ? example::configuration() : scenario.configuration(change);
     note(log_output, "{} loads this configuration:\n{}", instance.name, text);
-    auto loaded = config::load_text(text, "simulation.yaml", [](const std::string&) { return std::nullopt; });
+    auto loaded = routing::load_text(text, "simulation.yaml", [](const std::string&) { return std::nullopt; });
     if (!loaded.config) fail_run(all_keys, "invalid configuration: " + loaded.errors.front().message);
     // The loader does not accept a budget that so few requests can exhaust.
     const bool has_little_memory = change == Change::small_budget && chance(40);

@@ -43,8 +43,7 @@ bool has_cause(std::string_view code, const ClientRequest& request, const Messag
         return says("cannot check this route") || may_have_lost_record(key);
     }
     if (request.is_found_by_probe && !scenario.has_small_budgets) return may_have_lost_record(key);
-    if (code == "overloaded")
-        return says("overloaded or failing") ? scenario.is_overloaded : scenario.has_small_budgets;
+    if (code == "overloaded") return scenario.has_small_budgets;
     if (code == "upstream-unreachable")
         return world().upstream.may_refuse_since(request.started) || may_have_lost_record(key);
     if (code == "in-flight") return !scenario.is_async() && now() - request.started >= scenario.shortest_wait - 5ms;

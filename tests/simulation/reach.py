@@ -23,10 +23,11 @@ import tempfile
 SOURCE = pathlib.Path(__file__).resolve().parents[2] / "src"
 LIBRARIES = ("idempotency", "core", "store")
 MEASURED = {
-    "idempotency": ["idempotency/*.cpp", "idempotency/retries/*.cpp", "idempotency/delivery/*.cpp"],
+    "idempotency": ["idempotency/**/*.cpp"],
     "core/record": ["core/record/*.cpp"],
     "core/credentials": ["core/credentials/*.cpp"],
-    "store": ["store/batcher.cpp", "store/call_queue.cpp", "store/connection_pool.cpp", "store/transitions.cpp", "store/cache/*.cpp"],
+    "store": ["store/batcher.cpp", "store/call_queue.cpp", "store/connection_pool.cpp", "store/transitions.cpp",
+              "store/cache/*.cpp"],
 }
 DEFAULT_SEEDS = range(1, 501)  # As in simulation.cmake.
 # Every condition calls this function, so one build serves all mutations. MUTATION is twice the number of a condition

@@ -276,7 +276,6 @@ upstreams:
   app:
     servers: ['http://127.0.0.1:3000']
     handoff: {}
-    throttle: {throttle}
     timeouts: {{ connect: 1500ms }}
 routes:
   - name: export
@@ -292,7 +291,7 @@ routes:
         small_budget == 1 ? 2 : 1000, yaml(store_timeout), small_budget == 2 ? "8KiB" : "0",
         cache_max_age > 0s ? fmt::format("{{ max_age: {} }}", yaml(cache_max_age)) : "{ size: 0 }",
         is_encrypted ? "'" ONCEGATE_TEST_DATA "/simulation-keys.txt'" : "null", handoff, fmt::arg("drain", drain),
-        fmt::arg("throttle", is_overloaded), fmt::arg("observed", observed_route), fmt::arg("routes", routes));
+        fmt::arg("observed", observed_route), fmt::arg("routes", routes));
 }
 
 }  // namespace oncegate::simulation

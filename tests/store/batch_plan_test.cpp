@@ -114,7 +114,7 @@ TEST_CASE("the estimated size of an operation includes its body") {
 TEST_CASE("every operation has a name and a record ID") {
     FencingToken token;
     token.id = make_id(7);
-    Claim claim;
+    TryClaim claim;
     claim.id = token.id;
     const std::pair<Call, std::string> expected[] = {
         {claim, "claim"},
@@ -134,7 +134,7 @@ TEST_CASE("every operation has a name and a record ID") {
 }
 
 TEST_CASE("the estimated size of a claim includes its stored request") {
-    Claim claim;
+    TryClaim claim;
     const auto base_size = estimated_size(Call(claim));
     auto request = std::make_shared<StoredRequest>();
     request->head = std::string(1'000, 'h');

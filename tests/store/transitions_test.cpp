@@ -29,8 +29,8 @@ StoredRecord make_row(State state) {
     return row;
 }
 
-Claim make_claim(std::uint8_t owner) {
-    Claim claim;
+TryClaim make_claim(std::uint8_t owner) {
+    TryClaim claim;
     claim.owner = {owner};
     return claim;
 }

@@ -24,8 +24,10 @@ BANNED = [
     # clang-tidy reports these only with its slow static analyzer, or together with getenv.
     (r"(?<!fmt :: )\b(strcpy|strcat|v?sprintf|strtok|gmtime|localtime|ctime) \(", EVERYWHERE, "std::string or fmt"),
     (r"\b(stoi|stol|stoul|stoull|stod) \(", r"src/", "std::from_chars, which does not throw"),
+    (r"\bload_with_rules \(", r"src/(?!config/load/load\.|routing/load\.)", "routing::load_text"),
     (r"\bgetenv \(", r"src/(?!config/|cli/|server/|net/spool\.cpp)", "a configuration setting"),
-    (r"\b(SteadyClock|SystemClock) :: (coarse_)?now\b|\bunix_time_ms \(", r"src/(base|http|core|config)/(?!clock\.)",
+    (r"\b(SteadyClock|SystemClock) :: (coarse_)?now\b|\bunix_time_ms \(",
+     r"src/(base|http|core|config|routing)/(?!clock\.)",
      "a time parameter; this layer must not read the clock"),
     # The standard clocks may only name types and convert values. An alias could hide a call of now().
     (r"(?<!using std :: chrono :: )\b(system|steady|high_resolution|file|utc)_clock\b"
@@ -47,7 +49,7 @@ PYTHON_SLEEP = re.compile(r"\btime\.sleep\(|\bEvent\(\)\.wait\([^)]|wait_until\(
 # load generators that keep a rate.
 PYTHON_SLEEP_ALLOWED = re.compile(
     r"tests/(system|store|support)/(.*/)?wait\w*\.py$|tests/system/apps/ledger\.py$"
-    r"|tests/bench/(instructions|attackers|hostile|blocking_app|shared_database)\.py$")
+    r"|tests/bench/(instructions|attackers|hostile|shared_database)\.py$")
 
 
 def cpp_findings(path: str, source: str) -> list[Finding]:

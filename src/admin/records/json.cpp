@@ -10,7 +10,6 @@
 #include "core/credentials/binding.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/summary.hpp"
-#include "store/transitions.hpp"
 
 namespace oncegate::admin {
 
@@ -141,7 +140,7 @@ std::string record_json(const Record& record, std::string_view route, const Reco
                      {"created_at", time_or_null(record.created_ms)},
                      {"lease_until", is_unresolved(record.state) ? time_or_null(record.lease_until_ms) : json::value()},
                      {"completed_at", time_or_null(record.completed_ms.value_or(0))},
-                     {"expires_at", time_or_null(store::expiry(record))},
+                     {"expires_at", time_or_null(record.expires_ms)},
                      {"cause", text_or_null(core::cause_name(display_cause(record, details).kind))},
                      {"reason", text_or_null(core::cause_text(display_cause(record, details)))},
                      {"fingerprint", base::to_hex(record.fingerprint.digest)},

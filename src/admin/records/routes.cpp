@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "admin/records/lookup.hpp"
-#include "config/coverage.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/record/summary.hpp"
+#include "routing/selection.hpp"
 
 namespace oncegate::admin {
 
@@ -39,8 +39,7 @@ const config::Route* first_of_pair(const config::Config& config, const config::R
 
 }  // namespace
 
-RecordRoutes::RecordRoutes(std::shared_ptr<const config::Config> config)
-    : config_(std::move(config)), table_(config::make_route_table(*config_)) {}
+RecordRoutes::RecordRoutes(std::shared_ptr<const config::Config> config) : config_(std::move(config)) {}
 
 std::string RecordRoutes::name_of(const core::Record& record) const {
     const auto routes = routes_of(record);
@@ -62,11 +61,12 @@ std::vector<const config::Route*> RecordRoutes::routes_of(const core::Record& re
     if (routes.size() <= 1) return routes;
     const auto summary = core::decode_summary(record.summary);
     if (!summary) return {};
+    if (!router_) router_.emplace(*config_);
     const bool has_operation_id = record.fingerprint.operation.has_value();
     std::erase_if(routes, [&](const config::Route* route) {
         // A summary can have a shortened path. An operator must not take such a record for one that is safe to release.
         if (route->policy->receipts && !has_operation_id) return true;
-        const auto selected = config::select_route(*config_, table_, summarized_head(*summary, *route)).route;
+        const auto selected = routing::select_route(*router_, summarized_head(*summary, *route)).route;
         return !selected || &config_->routes[*selected] != route;
     });
     for (auto*& route : routes) route = first_of_pair(*config_, route);

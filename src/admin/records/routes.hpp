@@ -3,13 +3,14 @@
 // `oncegate proxy --receipts` do. The request in the record's summary then decides.
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "config/config.hpp"
 #include "core/record/record.hpp"
-#include "http/routing/route_table.hpp"
+#include "routing/router.hpp"
 
 namespace oncegate::admin {
 
@@ -30,7 +31,7 @@ class RecordRoutes {
     std::vector<const config::Route*> routes_of(const core::Record& record) const;
 
     std::shared_ptr<const config::Config> config_;
-    http::RouteTable table_;
+    mutable std::optional<routing::Router> router_;  ///< Built on first use, because few routes share an ID.
 };
 
 }  // namespace oncegate::admin

@@ -170,9 +170,9 @@ const idempotency::Ending give_back = idempotency::GiveBack();
 /// response can modify the record during the operator's change. Fails if the record has changed since it was read.
 Task<Result<idempotency::Claim, AuditResult>> take_over(store::Store& store, const Target& target) {
     const auto& record = target.record;
-    store::Claim operation;
+    store::TryClaim operation;
     operation.lease = change_lease;
-    operation.ttl = std::max(change_lease, std::chrono::milliseconds(record.expires_ms - record.created_ms));
+    operation.ttl = std::max(change_lease, std::chrono::milliseconds(record.ttl_ms));
     operation.reject_tombstone = true;
     auto outcome = co_await idempotency::take_over(store, nullptr, std::move(operation), record);
     if (outcome.has_error()) co_return failed(outcome.error());

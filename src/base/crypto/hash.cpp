@@ -3,6 +3,7 @@
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
 
+#include <boost/endian/conversion.hpp>
 #include <stdexcept>
 
 namespace oncegate::base {
@@ -30,15 +31,16 @@ void Sha256::flush() {
     size_ = 0;
 }
 
-void Sha256::update(std::string_view bytes) {
-    if (bytes.size() > buffer_.size() - size_) flush();
+void Sha256::flush_and_update(std::string_view bytes) {
+    flush();
     if (bytes.size() > buffer_.size())
         return check_sha256(EVP_DigestUpdate(context_.get(), bytes.data(), bytes.size()));
     size_ += bytes.copy(buffer_.data() + size_, bytes.size());
 }
 
 void Sha256::update_uint64(std::uint64_t value) {
-    for (int shift = 56; shift >= 0; shift -= 8) update_byte(static_cast<char>(value >> shift));
+    const auto big_endian = boost::endian::native_to_big(value);
+    update(std::string_view(reinterpret_cast<const char*>(&big_endian), sizeof big_endian));
 }
 
 void Sha256::update_prefixed(std::string_view bytes) {

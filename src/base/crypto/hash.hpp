@@ -3,6 +3,7 @@
 
 #include <openssl/evp.h>
 
+#include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -21,7 +22,11 @@ using Digest = std::array<std::uint8_t, 32>;
 /// context per thread. Not thread-safe. Throws std::runtime_error if OpenSSL fails.
 class Sha256 {
  public:
-    void update(std::string_view bytes);
+    void update(std::string_view bytes) {
+        if (bytes.size() > buffer_.size() - size_) return flush_and_update(bytes);
+        std::copy_n(bytes.data(), bytes.size(), buffer_.data() + size_);
+        size_ += bytes.size();
+    }
     void update(const Digest& digest) { update({reinterpret_cast<const char*>(digest.data()), digest.size()}); }
     void update_byte(char byte) {
         if (size_ == buffer_.size()) flush();
@@ -39,6 +44,7 @@ class Sha256 {
     using Context = std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)>;
 
     void flush();
+    void flush_and_update(std::string_view bytes);
 
     Context context_{nullptr, &EVP_MD_CTX_free};  ///< Null until the input no longer fits in `buffer_`.
     std::array<char, 512> buffer_;

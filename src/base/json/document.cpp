@@ -114,7 +114,12 @@ class JsonDocument::Builder {
     /// `input` is the text being parsed: either `original` or a copy of it made by zero_exponents(). The builder copies
     /// each number from `original`, so the document always contains the real exponents.
     Builder(std::string_view input, std::string_view original) : input_(input), original_(original) {
-        document.characters_.reserve(input.size());
+        document.characters_.resize(input.size());  // Unescaping never makes a text longer.
+        // A typical small document then needs no reallocation.
+        const auto expected_nodes = std::min<std::size_t>(input.size() / 4, 512);
+        document.nodes_.reserve(expected_nodes);
+        document.sorted_names_.reserve(expected_nodes / 2);
+        open_.reserve(8);
     }
 
     bool on_document_begin(ErrorCode&) { return true; }
@@ -142,15 +147,17 @@ class JsonDocument::Builder {
     Index next_index() const { return static_cast<Index>(document.nodes_.size()); }
 
     bool append(std::string_view text) {
-        document.characters_.append(text);
+        const auto space = std::span<char>(document.characters_).subspan(text_end_, text.size());
+        std::copy_n(text.data(), text.size(), space.data());
+        text_end_ += static_cast<std::uint32_t>(text.size());
         return true;
     }
 
     /// Adds a node to the document. The node's text is everything appended to `characters_` since the previous node.
     bool add(Kind kind) {
-        const auto text_end = static_cast<std::uint32_t>(document.characters_.size());
-        document.nodes_.push_back({next_index() + 1, text_begin_, text_end - text_begin_, kind});
-        text_begin_ = text_end;
+        const Node node{next_index() + 1, text_begin_, text_end_ - text_begin_, kind};
+        document.nodes_.push_back(node);
+        text_begin_ = text_end_;
         return true;
     }
 
@@ -188,6 +195,7 @@ class JsonDocument::Builder {
     std::string_view input_;
     std::string_view original_;
     std::uint32_t text_begin_ = 0;
+    std::uint32_t text_end_ = 0;
     std::vector<Index> open_;  ///< Unfinished arrays and objects, innermost last.
 };
 
@@ -207,11 +215,6 @@ std::optional<JsonDocument> JsonDocument::read(std::string_view text) {
     // records.
     if (error == boost::json::error::exponent_overflow) return parse(zero_exponents(text));
     return document;
-}
-
-std::string_view JsonDocument::text(Index node) const {
-    if (kind(node) == Kind::object) return {};
-    return std::string_view(characters_).substr(nodes_[node].offset, nodes_[node].size);
 }
 
 std::optional<Index> json_find(const JsonDocument& document, std::string_view pointer) {

@@ -35,7 +35,11 @@ class JsonDocument {
     Kind kind(Index node) const { return nodes_[node].kind; }
 
     /// Returns the source text of a number, or the unescaped text of a string or member name.
-    std::string_view text(Index node) const;
+    std::string_view text(Index node) const {
+        const auto& found = nodes_[node];
+        if (found.kind == Kind::object) return {};
+        return {characters_.data() + found.offset, found.size};
+    }
 
     /// Returns the first index after `node` and all its descendants.
     Index end(Index node) const { return nodes_[node].end; }

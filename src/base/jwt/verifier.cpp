@@ -90,20 +90,22 @@ std::optional<double> numeric_date(const json::value& value) {
     return value.get_double();
 }
 
-Result<void, TokenError> check_times(const json::object& claims, std::int64_t now) {
-    const auto time = static_cast<double>(now);
+Result<TokenLifetime, TokenError> check_times(const json::object& claims, std::int64_t now) {
+    TokenLifetime lifetime;
     const auto leeway = static_cast<double>(token_leeway_seconds);
     if (const auto* exp = claims.if_contains("exp")) {
         const auto end = numeric_date(*exp);
         if (!end) return TokenError{malformed_token};
-        if (time >= *end + leeway) return TokenError{"The token has expired"};
+        lifetime.end = *end + leeway;
+        if (lifetime.has_ended(now)) return TokenError{"The token has expired"};
     }
     if (const auto* nbf = claims.if_contains("nbf")) {
         const auto start = numeric_date(*nbf);
         if (!start) return TokenError{malformed_token};
-        if (time < *start - leeway) return TokenError{"The token is not valid yet"};
+        lifetime.start = *start - leeway;
+        if (!lifetime.has_started(now)) return TokenError{"The token is not valid yet"};
     }
-    return {};
+    return lifetime;
 }
 
 bool has_audience(const json::object& claims, const std::vector<std::string>& audiences) {
@@ -119,8 +121,7 @@ bool has_audience(const json::object& claims, const std::vector<std::string>& au
     return false;
 }
 
-Result<void, TokenError> check_claims(const json::object& claims, const TokenRules& rules, std::int64_t now) {
-    if (const auto valid = check_times(claims, now); !valid) return valid.error();
+Result<void, TokenError> check_claims(const json::object& claims, const TokenRules& rules) {
     const auto issuer = string_member(claims, "iss");
     if (!rules.issuers.empty() && (!issuer || !is_allowed(rules.issuers, *issuer))) {
         return TokenError{"The token's issuer is missing or not allowed"};
@@ -154,7 +155,7 @@ bool can_verify(const TokenRules& rules) {
 }
 
 Result<json::object, TokenError> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now,
-                                              const std::vector<SharedTokenKeys>& fetched) {
+                                              const std::vector<SharedTokenKeys>& fetched, TokenLifetime* lifetime) {
     if (token.size() > max_token_bytes) return TokenError{"The token is too long"};
     const auto parts = split(token);
     if (!parts) return TokenError{malformed_token};
@@ -163,7 +164,10 @@ Result<json::object, TokenError> verify_token(std::string_view token, const Toke
     if (const auto valid = check_signature(header->members, *parts, rules, fetched); !valid) return valid.error();
     auto claims = decode_object(parts->payload);
     if (!claims) return TokenError{malformed_token};
-    if (const auto valid = check_claims(claims->members, rules, now); !valid) return valid.error();
+    const auto times = check_times(claims->members, now);
+    if (!times) return times.error();
+    if (const auto valid = check_claims(claims->members, rules); !valid) return valid.error();
+    if (lifetime != nullptr) *lifetime = *times;
     for (const auto& [name, text] : claims->inexact) claims->members[name] = text;
     return std::move(claims->members);
 }

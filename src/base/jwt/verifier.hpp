@@ -4,6 +4,7 @@
 
 #include <boost/json/object.hpp>
 #include <cstdint>
+#include <limits>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -30,6 +31,15 @@ struct TokenRules {
 /// Keys that were fetched from an identity provider.
 using SharedTokenKeys = std::shared_ptr<const std::vector<TokenKey>>;
 
+/// The period that a token's `nbf` and `exp` claims allow, including the leeway. All times are Unix times in seconds.
+struct TokenLifetime {
+    double start = -std::numeric_limits<double>::infinity();
+    double end = std::numeric_limits<double>::infinity();
+
+    bool has_started(std::int64_t now) const { return static_cast<double>(now) >= start; }
+    bool has_ended(std::int64_t now) const { return static_cast<double>(now) >= end; }
+};
+
 struct TokenError {
     std::string message;
     bool unknown_key = false;  ///< No key verified the token or has its `kid`, so a newer key set might verify it.
@@ -47,10 +57,12 @@ bool can_verify(const TokenRules& rules);
 /// Verifies `token` at `now` (Unix time in seconds) and returns its claims. A token without `exp` never expires.
 /// Numeric claims that are not 64-bit integers are returned as strings to preserve their digits.
 /// The keys in `fetched`, whose elements must not be null, are accepted in addition to `rules.keys`.
+/// If `lifetime` is not null, it receives the lifetime of a valid token.
 ///
 /// The error is a sentence for the client and never includes the token. It is printable ASCII without double quotes or
 /// backslashes, so it is valid in WWW-Authenticate (RFC 6750, section 3).
 Result<boost::json::object, TokenError> verify_token(std::string_view token, const TokenRules& rules, std::int64_t now,
-                                                     const std::vector<SharedTokenKeys>& fetched = {});
+                                                     const std::vector<SharedTokenKeys>& fetched = {},
+                                                     TokenLifetime* lifetime = nullptr);
 
 }  // namespace oncegate::base

@@ -4,6 +4,8 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <cstdint>
+#include <cstring>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -27,6 +29,13 @@ constexpr bool is_invalid_in_field(char c) { return is_control(c) && c != '\t'; 
 
 constexpr bool contains(std::string_view text, std::string_view part) { return text.find(part) != text.npos; }
 
+/// Counts the occurrences of `c`, up to `limit`. If they are rare, this is much faster than std::count().
+constexpr std::size_t count_up_to(std::string_view text, char c, std::size_t limit) {
+    std::size_t count = 0;
+    for (auto at = text.find(c); at != text.npos && count < limit; at = text.find(c, at + 1)) ++count;
+    return count;
+}
+
 /// Compares two strings of equal length, ignoring case. This loop is kept out of iequals() so that iequals() is small
 /// enough to be inlined.
 [[gnu::noinline]] constexpr bool equal_ignoring_case(std::string_view a, std::string_view b) {
@@ -44,9 +53,27 @@ constexpr bool cgi_name_equals(std::string_view field, std::string_view name) {
                       [](char x, char y) { return lower(x == '_' ? '-' : x) == lower(y == '_' ? '-' : y); });
 }
 
+/// Applies lower() to each of the eight bytes in `word`.
+constexpr std::uint64_t lower_bytes(std::uint64_t word) {
+    constexpr std::uint64_t each_byte = 0x0101'0101'0101'0101;
+    // Each sum sets the high bit of the bytes that reach its limit. No byte carries into the next.
+    const auto low_bits = word & (0x7F * each_byte);
+    const auto from_a = low_bits + (0x80 - 'A') * each_byte;
+    const auto after_z = low_bits + (0x7F - 'Z') * each_byte;
+    const auto capitals = from_a & ~after_z & ~word & (0x80 * each_byte);
+    return word | (capitals >> 2);
+}
+
 inline std::string to_lower(std::string_view text) {
     std::string out(text);
-    std::transform(out.begin(), out.end(), out.begin(), lower);
+    char* next = out.data();
+    char* const end = next + out.size();
+    for (std::uint64_t word = 0; end - next >= 8; next += 8) {
+        std::memcpy(&word, next, sizeof word);
+        word = lower_bytes(word);
+        std::memcpy(next, &word, sizeof word);
+    }
+    std::transform(next, end, next, [](char c) { return lower(c); });
     return out;
 }
 

@@ -18,6 +18,15 @@ constexpr int sextet(char c, Base64 alphabet) {
     return c == (alphabet == Base64::url ? '_' : '/') ? 63 : -1;
 }
 
+/// Lookup table for sextet().
+template <Base64 Alphabet>
+constexpr auto sextet_table = [] {
+    std::array<std::int16_t, 256> table{};
+    for (std::size_t byte = 0; byte < table.size(); ++byte)
+        table[byte] = static_cast<std::int16_t>(sextet(static_cast<char>(byte), Alphabet));
+    return table;
+}();
+
 /// Returns the length of the UTF-8 sequence at the start of `text`, or 0 if it is malformed, overlong, a surrogate or
 /// above U+10FFFF.
 std::size_t utf8_sequence_length(std::string_view text) {
@@ -66,18 +75,19 @@ Result<std::string, std::size_t> decode_base64(std::string_view text, Base64 alp
     while (alphabet == Base64::standard && length > 0 && text[length - 1] == '=') --length;
     const auto padding = text.size() - length;
     if (length % 4 == 1 || (padding != 0 && (padding > 2 || text.size() % 4 != 0))) return text.size();
-    std::string out;
-    out.reserve(length * 3 / 4);
+    const auto& sextets = alphabet == Base64::url ? sextet_table<Base64::url> : sextet_table<Base64::standard>;
+    std::string out(length * 3 / 4, '\0');
+    auto next = out.begin();
     std::uint32_t bits = 0;
     int bit_count = 0;
     for (std::size_t i = 0; i < length; ++i) {
-        const int value = sextet(text[i], alphabet);
+        const int value = sextets[static_cast<unsigned char>(text[i])];
         if (value < 0) return i;
         bits = (bits << 6 | static_cast<std::uint32_t>(value)) & 0xFFFFFF;
         bit_count += 6;
         if (bit_count < 8) continue;
         bit_count -= 8;
-        out += static_cast<char>(bits >> bit_count & 0xFF);
+        *next++ = static_cast<char>(bits >> bit_count & 0xFF);
     }
     if (alphabet == Base64::url && (bits & ((1U << bit_count) - 1U)) != 0) return length - 1;
     return out;

@@ -14,8 +14,8 @@
 #include "cli/init/document.hpp"
 #include "cli/init/routes.hpp"
 #include "config/format.hpp"
-#include "config/load/load.hpp"
 #include "config/yaml/readers.hpp"
+#include "routing/load.hpp"
 
 namespace oncegate::cli {
 namespace init {
@@ -209,7 +209,7 @@ bool loads(const std::string& yaml, const Options& options) {
         if (name == "ONCEGATE_STORE") return config::Store().url;
         return name.starts_with("ONCEGATE_TLS_") ? std::optional(options.openapi) : std::nullopt;
     };
-    const auto loaded = config::load_text(yaml, "", environment);
+    const auto loaded = routing::load_text(yaml, "", environment);
     for (const auto& error : loaded.errors)
         std::cerr << "oncegate: the configuration would be invalid: " << error.message << '\n';
     return loaded.errors.empty();

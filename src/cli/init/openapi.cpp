@@ -42,7 +42,7 @@ bool selects_tenant(std::string_view name) {
     for (const std::string_view suffix : {"uuid", "id", "name", "slug", "code", "number"}) {
         if (word.ends_with(suffix)) word.remove_suffix(suffix.size());
     }
-    return ends_with_any(word, {"tenant", "account", "organization", "organization", "org", "workspace", "company",
+    return ends_with_any(word, {"tenant", "account", "organization", "organisation", "org", "workspace", "company",
                                 "merchant", "project", "team", "customer", "onbehalfof"});
 }
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "config/coverage.hpp"
 #include "config/load/sections.hpp"
 
 namespace oncegate::config {
@@ -37,14 +36,16 @@ bool has_server_timeout(const Node& root, std::string_view key) {
 
 /// Returns true if `route` may forward WebSockets without `upgrade`. No rule applies to the messages in a tunnel, so
 /// they could reach operations of the upstream that `authorize` protects on any route.
-bool allows_websocket_by_default(const Config& config, const Route& route) {
-    const auto authorizes = [&](const Route& other) { return other.authorize && share_a_server(config, route, other); };
+bool allows_websocket_by_default(const Config& config, const Route& route, const RouteRules& rules) {
+    const auto authorizes = [&](const Route& other) {
+        return other.authorize && rules.share_a_server(config, route, other);
+    };
     return !route.signature && config.upstreams[route.upstream].protocol != base::Protocol::http2 &&
            std::ranges::none_of(config.routes, authorizes);
 }
 
 /// Applies the defaults that depend on other sections. The document must be valid.
-void apply_transport_defaults(const Node& root, Config& config) {
+void apply_transport_defaults(const Node& root, const RouteRules& rules, Config& config) {
     using std::chrono::minutes;
     constexpr std::chrono::seconds drain_margin{5};  // A request is also claimed, connected and recorded.
     auto& timeouts = config.server.timeouts;
@@ -56,12 +57,12 @@ void apply_transport_defaults(const Node& root, Config& config) {
         // A stalled response keeps its key in flight, so a route with a policy has the lower value.
         if (!route.body_idle && !has_server_timeout(root, "body_idle"))
             route.body_idle = route.enforced_methods.empty() ? minutes(60) : minutes(5);
-        route.websocket =
-            root.find("routes")->items[i].find("upgrade") == nullptr && allows_websocket_by_default(config, route);
+        route.websocket = root.find("routes")->items[i].find("upgrade") == nullptr &&
+                          allows_websocket_by_default(config, route, rules);
     }
 }
 
-void load_document(const Node& root, Config& config, Diagnostics& errors) {
+void load_document(const Node& root, const RouteRules& rules, Config& config, Diagnostics& errors) {
     Section section(root, errors);
     section.read(sections, config);
     const bool allow_client_cert =
@@ -69,8 +70,8 @@ void load_document(const Node& root, Config& config, Diagnostics& errors) {
     NamedPolicies policies;
     if (const Node* named = section.find("policies")) policies = read_named_policies(*named, errors);
     if (const Node* routes = section.find("routes")) {
-        load_routes(*routes, {config.upstreams, policies, allow_client_cert, config.server.limits}, config.routes,
-                    errors);
+        load_routes(*routes, {config.upstreams, policies, allow_client_cert, config.server.limits, rules},
+                    config.routes, errors);
     }
     for (const auto& route : config.routes) {
         if (config.store.is_none() && route.policy && route.policy->mode == core::Mode::enforce)
@@ -87,7 +88,8 @@ const ValueType& configuration_type() {
     return type;
 }
 
-LoadResult load_text(std::string_view yaml, const std::string& file_name, const Environment& environment) {
+LoadResult load_with_rules(std::string_view yaml, const std::string& file_name, const Environment& environment,
+                           const RouteRules& rules) {
     Diagnostics errors;
     Config config;
     if (auto root = parse_yaml(yaml, environment, errors)) {
@@ -96,20 +98,14 @@ LoadResult load_text(std::string_view yaml, const std::string& file_name, const 
                        "the configuration is empty; the server, upstreams and routes sections are required");
         } else {
             take_removed_settings(*root, errors, config.ignored_settings);
-            load_document(*root, config, errors);
-            if (errors.count() == 0) apply_transport_defaults(*root, config);
+            load_document(*root, rules, config, errors);
+            if (errors.count() == 0) apply_transport_defaults(*root, rules, config);
         }
     }
     LoadResult result;
     result.errors = errors.sorted(file_name);
     if (result.errors.empty()) result.config = std::move(config);
     return result;
-}
-
-LoadResult load_file(const std::string& path, const Environment& environment) {
-    const auto yaml = read_file(path);
-    if (!yaml) return {std::nullopt, {{path, 0, 0, "cannot read the configuration file: " + yaml.error().message}}};
-    return load_text(*yaml, path, environment);
 }
 
 std::optional<std::string> read_admin_bind(const std::string& path, const Environment& environment) {

@@ -9,6 +9,7 @@
 
 #include "base/result.hpp"
 #include "config/config.hpp"
+#include "config/load/route_rules.hpp"
 #include "config/yaml/diagnostics.hpp"
 #include "config/yaml/parser.hpp"
 
@@ -19,10 +20,9 @@ struct LoadResult {
     std::vector<ConfigError> errors;  ///< Sorted by source location.
 };
 
-/// Loads a configuration file. An unreadable file produces a single error with line and column 0.
-LoadResult load_file(const std::string& path, const Environment& environment);
-/// Loads a configuration from a string. `file_name` is used only in error messages.
-LoadResult load_text(std::string_view yaml, const std::string& file_name, const Environment& environment);
+/// Implements routing::load_text(), which all other code must call instead.
+LoadResult load_with_rules(std::string_view yaml, const std::string& file_name, const Environment& environment,
+                           const RouteRules& rules);
 
 /// Returns the `admin.bind` address from the configuration file at `path`, or the default address if it is not set.
 /// Returns nullopt if the file cannot be read or is not valid YAML.

@@ -1,4 +1,4 @@
-// The settings of version 0.5.0 that no longer exist.
+// The settings of earlier versions that no longer exist.
 
 #include "base/text/ascii.hpp"
 #include "config/load/sections.hpp"
@@ -46,10 +46,28 @@ bool report_if_removed(const Node& parent, const Node::Entry& entry, Diagnostics
     return true;
 }
 
+/// Returns true if `entry` of `parent` is `upstreams.NAME.throttle`. Both values still load, and `true` adds a warning.
+bool report_if_throttle(const Node& parent, const Node::Entry& entry, Diagnostics& errors,
+                        std::vector<std::string>& warnings) {
+    if (entry.key != "throttle" || entry.value.type != nullptr) return false;
+    const bool is_upstream = parent.type == &configuration_type().find("upstreams")->type;
+    if (!is_upstream) return false;
+    bool is_enabled = false;
+    if (entry.value.kind != Node::Kind::blank) read_value(entry.value, errors, is_enabled);
+    if (is_enabled) {
+        warnings.push_back(fmt::format(
+            "{}: was removed and has no effect; size a pool for writes instead; see deploy/docs/how-to/production.md",
+            entry.value.path));
+    }
+    return true;
+}
+
 }  // namespace
 
 void take_removed_settings(Node& node, Diagnostics& errors, std::vector<std::string>& warnings) {
-    std::erase_if(node.entries, [&](const auto& entry) { return report_if_removed(node, entry, errors, warnings); });
+    std::erase_if(node.entries, [&](const auto& entry) {
+        return report_if_removed(node, entry, errors, warnings) || report_if_throttle(node, entry, errors, warnings);
+    });
     for (auto& item : node.items) take_removed_settings(item, errors, warnings);
     for (auto& entry : node.entries) take_removed_settings(entry.value, errors, warnings);
 }

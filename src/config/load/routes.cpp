@@ -7,7 +7,6 @@
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
 #include "config/load/sections.hpp"
-#include "config/shared_scope.hpp"
 #include "core/credentials/names.hpp"
 #include "core/policy/presets.hpp"
 #include "http/known_fields.hpp"
@@ -401,7 +400,7 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
     }
     route.policy = std::move(resolved->policy);
     route.policy_values = std::move(resolved->values);
-    if (const auto error = default_scope_error(route)) errors.add(node, *error);
+    if (const auto error = context.rules.default_scope_error(route)) errors.add(node, *error);
 }
 
 void resolve_upstream(const Node& node, const std::vector<Upstream>& upstreams, Route& route, Diagnostics& errors) {
@@ -517,7 +516,8 @@ void load_routes(const Node& node, const RouteContext& context, std::vector<Rout
         for (const auto& other : routes) {
             // A setting with an error can make two routes appear to differ.
             if (errors.count() != errors_before) break;
-            if (const auto error = shared_scope_error(other, route)) errors.add(*section.find("idempotency"), *error);
+            if (const auto error = context.rules.shared_scope_error(other, route))
+                errors.add(*section.find("idempotency"), *error);
         }
         if (catch_all) {
             errors.add(

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "config/config.hpp"
+#include "config/load/route_rules.hpp"
 #include "config/policy/layer.hpp"
 #include "config/schema/setting.hpp"
 
@@ -40,6 +41,7 @@ struct RouteContext {
     /// `server` section make that impossible to determine.
     bool allow_client_cert;
     const Limits& limits;
+    const RouteRules& rules;
 };
 
 extern const Table<Route> route_table;
@@ -78,7 +80,8 @@ void check_event_id(const Route& route, const ResolvedPolicy& resolved, Diagnost
 void warn_about_senders(const Server& server, const Route& route, std::vector<std::string>& messages);
 
 /// Removes the settings that only earlier versions accepted from the tree of `node`. Adds a warning for one whose value
-/// still describes the behavior, and an error for any other. Both name the replacement.
+/// still describes the behavior, and an error for any other. Both name the replacement. The exception is an upstream's
+/// `throttle`, which causes a warning if it is true and is otherwise ignored.
 void take_removed_settings(Node& node, Diagnostics& errors, std::vector<std::string>& warnings);
 
 }  // namespace oncegate::config

@@ -100,8 +100,6 @@ constexpr Setting<Upstream> upstream_settings[] = {
     // The maximum is `max_client_streams` in codec/http2/client_connection.hpp.
     {"max_keyed_streams", member<&Upstream::max_keyed_streams>(), integer(1, 100),
      "The maximum number of concurrent keyed requests on one connection with `protocol: http2`."},
-    {"throttle", member<&Upstream::throttle>(), boolean,
-     "Limits the concurrency of new keys while attempts end with an unknown outcome."},
     {"handoff",
      choice<&Upstream::handoff, Handoff::automatic, Handoff::confirm, Handoff::fresh, Handoff::reuse>(
          "auto confirm fresh reuse"),

@@ -17,11 +17,11 @@ using PolicyChain = std::vector<const PolicyLayer*>;
 using core::Policy;
 
 bool rejects_duplicates(const Policy& policy) { return policy.in_flight.action == core::InFlightRule::Action::reject; }
-bool never_probes(const Policy& policy) { return policy.unknown_outcome != core::UnknownOutcome::ask; }
+bool never_probes(const Policy& policy) { return policy.unknown_outcome != core::UnknownOutcomeRule::ask; }
 bool is_async(const Policy& policy) { return policy.delivery == core::Delivery::async; }
 bool is_sync(const Policy& policy) { return !is_async(policy); }
 bool never_redelivers(const Policy& policy) {
-    return is_sync(policy) && policy.unknown_outcome != core::UnknownOutcome::retry;
+    return is_sync(policy) && policy.unknown_outcome != core::UnknownOutcomeRule::retry;
 }
 bool json_comparison_disabled(const Policy& policy) { return policy.fingerprint.body != core::BodyComparison::json; }
 bool body_excluded(const Policy& policy) {

@@ -177,7 +177,7 @@ void read_ask(const Node& node, Diagnostics& errors, AskRule& rule) {
 }
 
 std::string show_ask(const Policy& policy) {
-    if (policy.ask.get.empty() || policy.unknown_outcome != core::UnknownOutcome::ask) return {};
+    if (policy.ask.get.empty() || policy.unknown_outcome != core::UnknownOutcomeRule::ask) return {};
     return show_block<ask_settings>(policy.ask);
 }
 

@@ -19,7 +19,7 @@ using core::Delivery;
 using core::InFlightRule;
 using core::KeyLocation;
 using core::Policy;
-using core::UnknownOutcome;
+using core::UnknownOutcomeRule;
 
 void check_key(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const auto& key = resolved.policy.key;
@@ -134,7 +134,7 @@ void check_body_comparison(const ResolvedPolicy& resolved, Diagnostics& errors) 
 /// executed a request whose response was lost.
 void check_ask(const ResolvedPolicy& resolved, Diagnostics& errors) {
     const Policy& policy = resolved.policy;
-    if (policy.unknown_outcome != core::UnknownOutcome::ask) return;
+    if (policy.unknown_outcome != core::UnknownOutcomeRule::ask) return;
     if (!resolved.is_explicit("ask")) return;
     const bool compound = std::ranges::any_of(policy.key.from, [](const auto& parts) { return parts.size() > 1; });
     const auto& node = resolved.node_for("ask");
@@ -167,7 +167,7 @@ void check_receipts(const ResolvedPolicy& resolved, Diagnostics& errors) {
                        "deploy/docs/how-to/steps.md describes");
         return;
     }
-    if (policy.unknown_outcome != UnknownOutcome::retry)
+    if (policy.unknown_outcome != UnknownOutcomeRule::retry)
         errors.add(resolved.node_for("unknown_outcome"), "must be 'retry' on a route with receipts");
     if (policy.store_down == core::StoreDown::pass) {
         errors.add(resolved.node_for("store_down"),
@@ -208,7 +208,7 @@ void check_async(const ResolvedPolicy& resolved, Diagnostics& errors) {
         errors.add(resolved.node_for("mode"),
                    "'observe' cannot be combined with delivery: async because it forwards every request immediately");
     }
-    if (policy.unknown_outcome == UnknownOutcome::ask || policy.unknown_outcome == UnknownOutcome::fail) {
+    if (policy.unknown_outcome == UnknownOutcomeRule::ask || policy.unknown_outcome == UnknownOutcomeRule::fail) {
         errors.add(
             resolved.node_for("unknown_outcome", "delivery"),
             "delivery: async requires unknown_outcome to be 'retry', or 'hold' if a request must never be sent twice");
@@ -230,7 +230,7 @@ void check_delivery(const ResolvedPolicy& resolved, Diagnostics& errors) {
     if (policy.mode == core::Mode::off) return;
     if (policy.completer) check_completer_times(resolved, errors);
     if (policy.delivery == Delivery::async) return check_async(resolved, errors);
-    if (policy.completer && policy.unknown_outcome != UnknownOutcome::retry) {
+    if (policy.completer && policy.unknown_outcome != UnknownOutcomeRule::retry) {
         errors.add(resolved.node_for("completer"),
                    "requires unknown_outcome: retry because 'completer' enables background retries of requests that "
                    "may already have been executed");
@@ -248,7 +248,7 @@ void check_grpc_policy(const ResolvedPolicy& resolved, Diagnostics& errors) {
         errors.add(resolved.node_for("delivery"),
                    "'async' cannot be combined with preset: grpc because the acknowledgment is not a gRPC response");
     }
-    if (policy.unknown_outcome == UnknownOutcome::ask) {
+    if (policy.unknown_outcome == UnknownOutcomeRule::ask) {
         errors.add(resolved.node_for("unknown_outcome"),
                    "'ask' cannot be combined with preset: grpc because an outcome probe is not a gRPC call");
     }
@@ -267,10 +267,10 @@ void check_combinations(const ResolvedPolicy& resolved, Diagnostics& errors) {
     check_ask(resolved, errors);
     check_receipts(resolved, errors);
     check_body_comparison(resolved, errors);
-    if (resolved.is_explicit("ask") && policy.unknown_outcome != core::UnknownOutcome::ask) {
+    if (resolved.is_explicit("ask") && policy.unknown_outcome != core::UnknownOutcomeRule::ask) {
         errors.add(resolved.node_for("ask"), "has no effect unless unknown_outcome is 'ask'");
     }
-    if (policy.unknown_outcome == core::UnknownOutcome::ask && !resolved.is_explicit("ask")) {
+    if (policy.unknown_outcome == core::UnknownOutcomeRule::ask && !resolved.is_explicit("ask")) {
         errors.add(resolved.node_for("unknown_outcome"),
                    "'ask' requires a path at which the proxy can query the upstream for a request's outcome; add ask: "
                    "{ get: \"/path/{key}\" }");

@@ -17,7 +17,7 @@ namespace oncegate::core {
 /// to test a password. `owner` is the prefix of the request's own scope if the record is in a shared_scope().
 std::string bind_credentials(const CredentialSource& source, CredentialSet set,
                              const std::optional<ScopePrefix>& owner = std::nullopt);
-/// The same for a caller that already has the result of read_credentials() with binding_filter().
+/// The same for the credentials that read_caller() has already read.
 std::string bind_credentials(std::string_view key, CredentialValues credentials, CredentialSet set,
                              const std::optional<ScopePrefix>& owner);
 

@@ -3,24 +3,22 @@
 #include <algorithm>
 #include <array>
 #include <cstdlib>
-#include <span>
 #include <string>
 
 #include "base/text/ascii.hpp"
 #include "base/text/fold.hpp"
+#include "core/credentials/name_list.hpp"
 
 namespace oncegate::core {
 
 namespace {
-
-using NamePatterns = std::span<const std::string_view>;
 
 // The policy reference describes these lists. A pattern may start and end with `*`.
 
 /// An omission from this list causes a 409, but a pattern that matches an identity leaks a response. A pattern such as
 /// "*-date" also matches the bare word.
 // clang-format off
-constexpr auto varying_headers = std::to_array<std::string_view>({
+constexpr NameList varying_headers(std::to_array<std::string_view>({
     // Framing and connections
     "host", "content-length", "content-type", "content-encoding", "transfer-encoding", "connection", "keep-alive",
     "proxy-connection", "te", "trailer", "expect", "upgrade", "http2-settings", "content-md5", "content-digest",
@@ -52,46 +50,47 @@ constexpr auto varying_headers = std::to_array<std::string_view>({
     "cloudfront-viewer-header-count",
     // Firewalls and bot filters. Only AWS can decrypt its token. A TLS fingerprint changes when a session is resumed.
     "x-aws-waf-token", "cf-bot-score", "cf-threat-score", "cf-ja3-hash", "cf-ja4", "cloudfront-viewer-ja3-fingerprint",
-    "cloudfront-viewer-ja4-fingerprint", "x-sigsci-tags"});
+    "cloudfront-viewer-ja4-fingerprint", "x-sigsci-tags"}), BareWords::included);
 // clang-format on
-constexpr auto secret_headers = std::to_array<std::string_view>(
-    {"*authorization", "*authentication", "*auth", "*key", "*token", "*secret", "*password", "*jwt", "*session",
-     "*session-id", "*sessionid", "*identity", "*principal", "*assertion", "*oidc-data", "*userinfo", "*client-cert",
-     "*client-cert-info"});
-constexpr auto identifier_headers =
-    std::to_array<std::string_view>({"*-user", "*user-id", "*userid", "*username", "*-email", "*client-id",
-                                     "*consumer-id", "*principal-id", "*principal-name", "*key-id"});
-constexpr auto tenant_headers = std::to_array<std::string_view>(
+constexpr NameList secret_headers(std::to_array<std::string_view>({"*authorization", "*authentication", "*auth", "*key",
+                                                                   "*token", "*secret", "*password", "*jwt", "*session",
+                                                                   "*session-id", "*sessionid", "*identity",
+                                                                   "*principal", "*assertion", "*oidc-data",
+                                                                   "*userinfo", "*client-cert", "*client-cert-info"}));
+constexpr NameList identifier_headers(std::to_array<std::string_view>({"*-user", "*user-id", "*userid", "*username",
+                                                                       "*-email", "*client-id", "*consumer-id",
+                                                                       "*principal-id", "*principal-name", "*key-id"}));
+constexpr NameList tenant_headers(std::to_array<std::string_view>(
     {"*tenant*", "*organi*", "*-org", "*org-id", "*orgid", "*account*", "*workspace*", "*project*", "*team*",
      "*company*", "*customer*", "*merchant*", "*realm*", "*sudo", "*impersonat*", "*on-behalf-of*", "*act-as*",
-     "x-forwarded-host", "x-forwarded-prefix"});
-constexpr auto secret_parameters =
+     "x-forwarded-host", "x-forwarded-prefix"}));
+constexpr NameList secret_parameters(
     std::to_array<std::string_view>({"key", "*api-key", "*apikey", "access-key", "subscription-key", "token",
-                                     "access-token", "api-token", "auth-token", "private-token", "client-secret"});
+                                     "access-token", "api-token", "auth-token", "private-token", "client-secret"}));
 /// With those that are named like a credential header, these are the parameters of a signed URL or a login.
-constexpr auto signing_parameters =
-    std::to_array<std::string_view>({"*signature", "*sig", "*credential", "sid", "user"});
+constexpr NameList signing_parameters(std::to_array<std::string_view>({"*signature", "*sig", "*credential", "sid",
+                                                                       "user"}));
 /// Cookies of load balancers, bot filters, analytics and CSRF protection. These patterns are case-sensitive.
-constexpr auto varying_cookies = std::to_array<std::string_view>(
+constexpr NameList varying_cookies(std::to_array<std::string_view>(
     {"AWSALB*",       "AWSELB",         "AWSELBCORS", "GCLB",    "ARRAffinity*", "ApplicationGatewayAffinity*",
      "BIGipServer*",  "INGRESSCOOKIE",  "SERVERID",   "__cf_bm", "__cflb",       "_cfuvid",
      "_abck",         "ak_bmsc",        "bm_sv",      "_ga",     "_ga_*",        "_gid",
      "_gat",          "_gat_*",         "_gcl_*",     "__utm*",  "_fbp",         "_fbc",
      "_hj*",          "_clck",          "_clsk",      "_uetsid", "_uetvid",      "_pk_*",
      "_dd_s",         "ai_session",     "ai_user",    "ajs_*",   "sbjs_*",       "XSRF-TOKEN",
-     "aws-waf-token", "__cfwaitingroom"});
-constexpr auto secret_cookies =
-    std::to_array<std::string_view>({"*sess*", "*sid", "*sid-*", "*sid.*", "*auth*", "*token*", "*jwt*"});
-constexpr auto identifier_cookies = std::to_array<std::string_view>(
-    {"*login*", "*logged-in*", "*user*", "*identity*", "*remember*", "*account*", "*tenant*", "*aspnet*"});
+     "aws-waf-token", "__cfwaitingroom"}));
+constexpr NameList secret_cookies(std::to_array<std::string_view>({"*sess*", "*sid", "*sid-*", "*sid.*", "*auth*",
+                                                                   "*token*", "*jwt*"}));
+constexpr NameList identifier_cookies(std::to_array<std::string_view>(
+    {"*login*", "*logged-in*", "*user*", "*identity*", "*remember*", "*account*", "*tenant*", "*aspnet*"}));
 /// Further names that cannot be labels, in any location. They are compared without punctuation.
-constexpr auto secret_words = std::to_array<std::string_view>(
+constexpr NameList secret_words(std::to_array<std::string_view>(
     {"*token", "*secret", "*password", "*passwd", "*passphrase", "*authorization", "*credential", "*credentials",
-     "*jwt", "*session", "*sessionid", "*cookie", "*assertion", "*apikey", "*accesskey", "*secretkey", "*privatekey"});
+     "*jwt", "*session", "*sessionid", "*cookie", "*assertion", "*apikey", "*accesskey", "*secretkey", "*privatekey"}));
 
 std::string fold_name(std::string_view name) {
     auto folded = base::to_lower(name);
-    std::ranges::replace(folded, '_', '-');
+    if (folded.find('_') != folded.npos) std::ranges::replace(folded, '_', '-');
     return folded;
 }
 
@@ -102,25 +101,10 @@ bool pattern_matches(std::string_view pattern, std::string_view name) {
     return any_start ? name.find(pattern) != std::string_view::npos : name.starts_with(pattern);
 }
 
-/// Excludes most patterns with one comparison. `pattern` must not be empty.
-bool may_match(std::string_view pattern, std::string_view name) {
-    return name.size() + 2 >= pattern.size() && (pattern.back() == '*' || name.ends_with(pattern.back()));
-}
-
-bool is_listed(NamePatterns patterns, std::string_view name) {
-    return std::ranges::any_of(
-        patterns, [&](std::string_view pattern) { return may_match(pattern, name) && pattern_matches(pattern, name); });
-}
-
 NameClass classify_header(std::string_view folded) {
-    if (folded == "authorization") return NameClass::secret;  // The most common case needs no search.
-    const auto matches = [&](std::string_view pattern) {
-        if (!may_match(pattern, folded)) return false;
-        return pattern_matches(pattern, folded) || (pattern.starts_with("*-") && pattern.substr(2) == folded);
-    };
-    if (std::ranges::any_of(varying_headers, matches)) return NameClass::varying;
-    if (is_listed(secret_headers, folded)) return NameClass::secret;
-    return is_listed(identifier_headers, folded) ? NameClass::identifier : NameClass::unknown;
+    if (varying_headers.matches(folded)) return NameClass::varying;
+    if (secret_headers.matches(folded)) return NameClass::secret;
+    return identifier_headers.matches(folded) ? NameClass::identifier : NameClass::unknown;
 }
 
 }  // namespace
@@ -130,12 +114,12 @@ NameClass classify_name(CredentialKind kind, std::string_view name) {
     switch (kind) {
         case CredentialKind::header: return classify_header(folded);
         case CredentialKind::cookie:
-            if (is_listed(varying_cookies, name)) return NameClass::varying;
-            if (is_listed(secret_cookies, folded)) return NameClass::secret;
-            return is_listed(identifier_cookies, folded) ? NameClass::identifier : NameClass::unknown;
+            if (varying_cookies.matches(name)) return NameClass::varying;
+            if (secret_cookies.matches(folded)) return NameClass::secret;
+            return identifier_cookies.matches(folded) ? NameClass::identifier : NameClass::unknown;
         case CredentialKind::query:
-            if (is_listed(secret_parameters, folded)) return NameClass::secret;
-            return is_listed(signing_parameters, folded) || classify_header(folded) > NameClass::unknown
+            if (secret_parameters.matches(folded)) return NameClass::secret;
+            return signing_parameters.matches(folded) || classify_header(folded) > NameClass::unknown
                        ? NameClass::unknown
                        : NameClass::varying;
         case CredentialKind::client_cert: return NameClass::secret;
@@ -143,7 +127,7 @@ NameClass classify_name(CredentialKind kind, std::string_view name) {
     std::abort();
 }
 
-bool is_tenant_header(std::string_view name) { return is_listed(tenant_headers, fold_name(name)); }
+bool is_tenant_header(std::string_view name) { return tenant_headers.matches(fold_name(name)); }
 
 bool entry_matches(const CredentialPart& entry, CredentialKind kind, std::string_view name) {
     if (entry.kind != kind) return false;
@@ -171,7 +155,7 @@ bool may_hold_secret(const Policy& policy, const KeyLocation& location) {
     if (std::ranges::any_of(policy.credentials.include, is_included)) return true;
     const auto letters = base::letters_of(name);
     if (letters.ends_with("idempotencykey")) return false;
-    return is_listed(secret_words, letters) || classify_name(kind, name) == NameClass::secret;
+    return secret_words.matches(letters) || classify_name(kind, name) == NameClass::secret;
 }
 
 }  // namespace oncegate::core

@@ -88,7 +88,8 @@ void add_cookie_values(CredentialValues& out, const CredentialFilter& filter, co
         // A token without a name looks like a name if it ends with base64 padding. Names are stored and logged.
         const bool is_token = name.size() >= 16 && value.find_first_not_of('=') == value.npos;
         // Some servers also split cookies at commas or spaces, and find a session in "_ga=1, session=a".
-        const bool may_contain_cookie = value.find('=', value.find_first_of(", \t")) != value.npos;
+        const bool may_contain_cookie =
+            base::contains(value, "=") && value.find('=', value.find_first_of(", \t")) != value.npos;
         const bool is_compared = filter.compares(kind, name);
         if (is_compared && !is_token) {
             out[{kind, std::string(name)}].emplace_back(value);
@@ -192,6 +193,12 @@ CredentialValues read_credentials(const CredentialSource& source, const Credenti
     if (!source.client_cert.empty() && filter.compares(CredentialKind::client_cert, ""))
         values[{CredentialKind::client_cert, ""}].emplace_back(source.client_cert);
     return values;
+}
+
+bool omits_signature(const CredentialSource& source, CredentialSet set) {
+    const auto& fields = source.head.fields;
+    return std::any_of(fields.begin(), fields.end(),
+                       [&](const http::FieldView& field) { return compares_only_access_key(source, set, field); });
 }
 
 std::optional<std::string_view> why_ignore_has_no_effect(const Policy& policy, std::size_t index) {

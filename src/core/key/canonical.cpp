@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <array>
+#include <vector>
 
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
@@ -54,6 +55,13 @@ std::string_view form_content_type(const http::Fields& fields) {
     const auto type = fields.find("Content-Type").value_or("");
     const auto starts_with = [&](std::string_view text) { return base::iequals(type.substr(0, text.size()), text); };
     return starts_with("multipart/") || starts_with(http::urlencoded_type) ? type : std::string_view();
+}
+
+base::Digest raw_digest(const BodyView& body) {
+    if (body.digest) return *body.digest;
+    base::Sha256 hash;
+    hash.update(body.bytes);
+    return hash.finish();
 }
 
 /// Hashes the digest of unparsed bytes together with the values that determine their meaning.
@@ -119,9 +127,13 @@ bool declares_utf8_json(const http::Fields& fields) {
 }
 
 std::string operation_headers(const http::Fields& fields) {
+    std::vector<http::FieldView> found;
+    for (const auto field : fields) {
+        if (is_operation_header(field.name)) found.push_back(field);
+    }
     std::string lines;
     for (const auto name : operation_header_names) {
-        for (const auto field : fields) {
+        for (const auto& field : found) {
             if (!base::cgi_name_equals(field.name, name)) continue;
             lines.append(lines.empty() ? "" : "\n").append(name).append(": ").append(field.value);
         }
@@ -139,13 +151,13 @@ bool has_encoded_content(const http::Fields& fields) {
 }
 
 base::Digest exact_digest(const http::Fields& fields, const BodyView& body) {
-    return unparsed_digest(http::content_coding(fields), form_content_type(fields), body.digest);
+    return unparsed_digest(http::content_coding(fields), form_content_type(fields), raw_digest(body));
 }
 
 base::Digest content_digest(const http::Fields& fields, const BodyView& body) {
     const auto coding = http::content_coding(fields);
     const auto form_type = form_content_type(fields);
-    if (coding.empty()) return uncompressed_digest(form_type, body.bytes, body.digest);
+    if (coding.empty()) return uncompressed_digest(form_type, body.bytes, raw_digest(body));
 
     std::string buffer;
     const auto content = http::readable_content(fields, body.bytes, buffer);

@@ -3,6 +3,7 @@
 // and form escaping do not affect them, and therefore do not affect the fingerprint. A change to these functions or to
 // their limits requires a new version of the fingerprint spec.
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -40,8 +41,8 @@ bool is_operation_header(std::string_view name);
 
 /// A request body without its transfer coding (RFC 9110, section 6.4).
 struct BodyView {
-    base::Digest digest{};   ///< SHA-256 of the body.
-    std::string_view bytes;  ///< The whole body; may be empty unless reads_body() is true.
+    std::optional<base::Digest> digest = {};  ///< SHA-256 of the body. If absent, it is computed when needed.
+    std::string_view bytes;  ///< The whole body; may be empty if `digest` is set and reads_body() is false.
 };
 
 /// Returns true if `fields` declare a compressed body, a form or a multipart body. For any other body, content_digest()

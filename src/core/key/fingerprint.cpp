@@ -34,6 +34,12 @@ base::Digest hash_common(std::string_view value) {
     return value == "POST" ? post : hash_optional(value);
 }
 
+/// Hashes the canonical form of a Content-Type. The result is computed in advance for the usual type.
+base::Digest hash_content_type(std::string_view value) {
+    static const auto json_digest = hash_optional(canonical_content_type("application/json"));
+    return value == "application/json" ? json_digest : hash_optional(canonical_content_type(value));
+}
+
 /// Hashes a value that is empty in many requests, at no cost in that case.
 base::Digest hash_unless_empty(std::string_view value) { return value.empty() ? base::Digest{} : hash_optional(value); }
 
@@ -112,8 +118,7 @@ class PartHasher {
     base::Digest hash_header(std::string_view name) const {
         if (!head_.fields.contains(name)) return hash_optional(std::nullopt);
         const auto value = head_.fields.combined(name).value_or("");
-        if (!base::iequals(name, "Content-Type")) return hash_optional(value);
-        return hash_optional(canonical_content_type(value));
+        return base::iequals(name, "Content-Type") ? hash_content_type(value) : hash_optional(value);
     }
 
     base::Digest hash_body() const {

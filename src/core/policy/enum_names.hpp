@@ -19,7 +19,7 @@ constexpr auto enum_names(FingerprintPart::Kind) {
 }
 constexpr auto enum_names(BodyComparison) { return std::array{"auto", "bytes", "json"}; }
 constexpr auto enum_names(InFlightRule::Action) { return std::array{"reject", "wait"}; }
-constexpr auto enum_names(UnknownOutcome) { return std::array{"hold", "ask", "retry", "fail"}; }
+constexpr auto enum_names(UnknownOutcomeRule) { return std::array{"hold", "ask", "retry", "fail"}; }
 constexpr auto enum_names(ReplayRule::Content) { return std::array{"stored", "refresh"}; }
 constexpr auto enum_names(ReplayRule::Date) { return std::array{"original", "now"}; }
 constexpr auto enum_names(AfterTtl) { return std::array{"execute", "reject"}; }

@@ -200,7 +200,7 @@ struct InFlightRule {
     milliseconds wait{0};  ///< With Action::wait: maximum time that a duplicate waits.
 };
 
-enum class UnknownOutcome : std::uint8_t { hold, ask, retry, fail };
+enum class UnknownOutcomeRule : std::uint8_t { hold, ask, retry, fail };
 /// The minimum Retry-After for `unknown_outcome: hold`. An operator must resolve the record, which takes time.
 inline constexpr milliseconds held_retry_after{30'000};
 
@@ -293,7 +293,7 @@ struct Policy {
     InFlightRule in_flight;
     std::optional<std::size_t> max_in_flight_per_scope;  ///< 0 means `off`, and nullopt means `auto`.
     milliseconds lease{60'000};
-    UnknownOutcome unknown_outcome = UnknownOutcome::hold;
+    UnknownOutcomeRule unknown_outcome = UnknownOutcomeRule::hold;
     AskRule ask;
     RecordRule record;
     ReplayRule replay;

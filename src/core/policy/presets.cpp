@@ -41,7 +41,7 @@ void stripe_v1(Policy& policy) {
     // 529 is conditional, so that a file can still list it in `record.unknown_statuses`.
     policy.record.free_statuses = StatusSet{307, 308, 401, 409, 429, 503}.add_conditional({529});
     policy.fingerprint.mismatch_status = 400;
-    policy.unknown_outcome = UnknownOutcome::fail;
+    policy.unknown_outcome = UnknownOutcomeRule::fail;
 }
 
 void stripe_v2(Policy& policy) {
@@ -49,7 +49,7 @@ void stripe_v2(Policy& policy) {
     record_success_only(policy);
     policy.fingerprint.mismatch_status = 400;
     policy.ttl = 30 * day;
-    policy.unknown_outcome = UnknownOutcome::retry;
+    policy.unknown_outcome = UnknownOutcomeRule::retry;
 }
 
 /// A file must also set `receipts: true`, which declares that the upstream can resume an operation.
@@ -93,7 +93,7 @@ void webhook(Policy& policy) {
     record_success_only(policy);
     policy.fingerprint.include = {{FingerprintPart::Kind::body, {}, false}};
     policy.ttl = 5 * day;
-    policy.unknown_outcome = UnknownOutcome::retry;
+    policy.unknown_outcome = UnknownOutcomeRule::retry;
 }
 
 void cloudevents(Policy& policy) {
@@ -103,7 +103,7 @@ void cloudevents(Policy& policy) {
     record_success_only(policy);
     policy.fingerprint.off = true;
     policy.ttl = 7 * day;
-    policy.unknown_outcome = UnknownOutcome::retry;
+    policy.unknown_outcome = UnknownOutcomeRule::retry;
 }
 
 /// Only UNAUTHENTICATED (401) and PERMISSION_DENIED (403) release the key. ABORTED (409) does not prove that a call
@@ -138,7 +138,7 @@ constexpr Preset presets[] = {
 
 void enable_receipts(Policy& policy) {
     policy.receipts = true;
-    policy.unknown_outcome = UnknownOutcome::retry;
+    policy.unknown_outcome = UnknownOutcomeRule::retry;
     policy.lease = seconds(10);  // A lease that expires too early causes only another attempt.
 }
 

@@ -70,12 +70,12 @@ Disposition classify_executed(Storability storability) {
 }
 
 Disposition classify_unknown(const Policy& policy, Storability storability) {
-    return policy.unknown_outcome == UnknownOutcome::fail ? classify_executed(storability) : Disposition::unknown;
+    return policy.unknown_outcome == UnknownOutcomeRule::fail ? classify_executed(storability) : Disposition::unknown;
 }
 
 Disposition classify_failure(const Policy& policy, const Failure& failure, std::uint32_t attempt) {
     if (failure.state != http::SendState::maybe_processed) return classify_not_executed(attempt);
-    return policy.unknown_outcome == UnknownOutcome::fail ? Disposition::complete_failure : Disposition::unknown;
+    return policy.unknown_outcome == UnknownOutcomeRule::fail ? Disposition::complete_failure : Disposition::unknown;
 }
 
 /// Returns true if a 5xx is neither recorded nor released. Recording it would replay a rollback, and the operation may
@@ -172,7 +172,7 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
 }
 
 bool stays_in_flight(const Policy& policy) {
-    return policy.unknown_outcome == UnknownOutcome::retry && (!policy.receipts || policy.order);
+    return policy.unknown_outcome == UnknownOutcomeRule::retry && (!policy.receipts || policy.order);
 }
 
 Receipt read_receipt(const http::Fields& fields) {
@@ -197,24 +197,13 @@ bool refuses_retry(const Policy& policy, const UpstreamResponse& response, std::
 }
 
 bool can_block_keys(const Policy& policy) {
-    return policy.delivery != Delivery::async && policy.unknown_outcome != UnknownOutcome::retry;
+    return policy.delivery != Delivery::async && policy.unknown_outcome != UnknownOutcomeRule::retry;
 }
 
 bool blocks_key(const Policy& policy, const UpstreamResponse& response) {
-    if (policy.unknown_outcome == UnknownOutcome::retry) return false;
+    if (policy.unknown_outcome == UnknownOutcomeRule::retry) return false;
     const auto meaning = interpret(policy, response);
     return meaning == Meaning::unknown || meaning == Meaning::lacks_evidence;
-}
-
-Throttle::Outcome throttle_outcome(const Policy& policy, const UpstreamOutcome& outcome) {
-    using enum Throttle::Outcome;
-    if (const auto* failure = std::get_if<Failure>(&outcome))
-        return failure->state == http::SendState::maybe_processed ? unknown : not_served;
-    const auto& response = std::get<UpstreamResponse>(outcome);
-    const auto meaning = interpret(policy, response);
-    // An upstream that sheds load has no spare capacity, so such a response must not raise the limit.
-    if (meaning == Meaning::not_executed && response.status >= 500) return not_served;
-    return meaning == Meaning::unknown || meaning == Meaning::lacks_evidence ? unknown : definite;
 }
 
 bool lacks_evidence(const Policy& policy, const UpstreamResponse& response) {

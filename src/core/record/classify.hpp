@@ -14,7 +14,6 @@
 
 #include "core/policy/policy.hpp"
 #include "core/record/cause.hpp"
-#include "core/record/throttle.hpp"
 #include "http/message.hpp"
 
 namespace oncegate::core {
@@ -125,9 +124,6 @@ bool refuses_retry(const Policy& policy, const UpstreamResponse& response, std::
 bool can_block_keys(const Policy& policy);
 /// Returns true if `response` leaves the outcome unknown, and the policy does not send the request again.
 bool blocks_key(const Policy& policy, const UpstreamResponse& response);
-
-/// Returns what `outcome` shows about the upstream. An error that `unknown_outcome: fail` records is also unknown.
-Throttle::Outcome throttle_outcome(const Policy& policy, const UpstreamOutcome& outcome);
 
 /// Returns true if the outcome is unknown only because a conditional member of `record.free_statuses` lacks evidence.
 bool lacks_evidence(const Policy& policy, const UpstreamResponse& response);

@@ -16,14 +16,14 @@ bool may_be_running(const AskRule& rule, const Record& record) {
 
 Action decide_unknown(const Policy& policy, const Record& record) {
     switch (policy.unknown_outcome) {
-        case UnknownOutcome::hold: return Reject{ProblemKind::outcome_unknown};
-        case UnknownOutcome::ask:
+        case UnknownOutcomeRule::hold: return Reject{ProblemKind::outcome_unknown};
+        case UnknownOutcomeRule::ask:
             if (may_be_running(policy.ask, record)) return Reject{ProblemKind::outcome_unknown};
             return Probe{};
-        case UnknownOutcome::retry:
+        case UnknownOutcomeRule::retry:
             if (sends_once(policy, record.fingerprint)) return Reject{ProblemKind::outcome_unknown};
             return TakeOver{};
-        case UnknownOutcome::fail: return RecordFailure{};
+        case UnknownOutcomeRule::fail: return RecordFailure{};
     }
     std::abort();
 }

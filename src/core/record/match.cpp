@@ -67,8 +67,7 @@ class Matcher {
     }
 
     Match match_other_target(const RecordPtr& record) const {
-        const bool is_from_store = record->id != RecordId();
-        if (!is_from_store) {
+        if (record->is_local) {
             // This process may still be polling for a redirect that another instance has already sent to the client.
             if (!related_.contains(request_.id)) return ReadRelated{request_.id};
             const auto& current = related_.at(request_.id);

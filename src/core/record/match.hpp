@@ -64,7 +64,6 @@ struct FollowsRedirect {
 using Match = std::variant<OwnRecord, Mismatch, ReadRelated, Outdated, FollowsRedirect>;
 
 /// Compares `request` with `record`, the record of its key, and with the redirects of that key (core/record/redirect).
-/// `record` has no ID if it only describes a request that is in flight in this process.
 Match match_record(const Presented& request, const RecordPtr& record, const RelatedRecords& related);
 
 /// Returns `record` if it belongs to the request whose attempt claimed the key with the fingerprint `claimed`. If the

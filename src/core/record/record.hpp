@@ -65,6 +65,8 @@ struct Record {
     Fingerprint fingerprint;
     std::int64_t created_ms = 0;
     std::int64_t lease_until_ms = 0;
+    std::int64_t ttl_ms = 0;  ///< The TTL that applies to the record, whatever the route's current setting is.
+    /// When the record expires, unless it awaits delivery or is written again. For a tombstone, this time has passed.
     std::int64_t expires_ms = 0;
     std::optional<std::int64_t> completed_ms;
     std::int64_t now_ms = 0;  ///< The store's time at the read, or 0 if unavailable.
@@ -72,6 +74,9 @@ struct Record {
     http::SpanContext trace;  ///< The trace of the latest attempt, without a span ID.
     std::shared_ptr<const StoredResponse> response;  ///< Set if and only if the state is completed.
     bool awaits_delivery = false;                    ///< An acknowledged request is queued for this record.
+    /// The record did not come from the store, but describes a request that is in flight in this process. Only `state`
+    /// and `fingerprint` are set.
+    bool is_local = false;
     /// The output of encode_summary() for the first attempt. It is empty if none is stored or it cannot be decrypted,
     /// and may be empty in the result of a claim and in a cached record.
     std::string summary;

@@ -118,7 +118,7 @@ bool redirects_elsewhere(const Policy& policy, const http::RequestHead& request,
     const auto& compared = policy.fingerprint.include;
     // An event route compares the query only to detect another endpoint. If it recorded a redirect, for example to a
     // login page, no redelivery would reach the receiver.
-    if (policy.credentials.for_events && policy.unknown_outcome == UnknownOutcome::retry &&
+    if (policy.credentials.for_events && policy.unknown_outcome == UnknownOutcomeRule::retry &&
         !has_kind(compared, FingerprintPart::Kind::path))
         return false;
     return (has_kind(compared, FingerprintPart::Kind::host) && changes_host(*location, request)) ||

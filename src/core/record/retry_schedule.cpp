@@ -51,7 +51,9 @@ std::optional<milliseconds> delay_without_route(std::uint32_t count) {
 std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt,
                                 Cause::Kind previous) {
     using enum Cause::Kind;
-    if (dequeue_count == 1 && (previous == backlog || previous == requeued || previous == waiting)) return 1;
+    // These causes mean that the previous attempt sent nothing. With `backlog`, that was the first attempt.
+    if (previous == backlog) return std::min(dequeue_count, attempt - 1);
+    if (dequeue_count == 1 && (previous == requeued || previous == waiting)) return 1;
     // With asynchronous delivery, the proxy makes the first attempt without dequeuing the request, so add one to
     // `dequeue_count`. Otherwise the first attempt was the client's own request, so subtract one from `attempt`.
     if (policy.delivery == Delivery::async) return std::min(dequeue_count + 1, attempt);
@@ -79,7 +81,7 @@ RetryDecision decide_retry(const Policy& policy, const Fingerprint& stored, Disp
 }
 
 bool sends_once(const Policy& policy, const Fingerprint& stored) {
-    return policy.unknown_outcome == UnknownOutcome::hold || (policy.receipts && !stored.operation);
+    return policy.unknown_outcome == UnknownOutcomeRule::hold || (policy.receipts && !stored.operation);
 }
 
 milliseconds first_due_delay(const Policy& policy) {

@@ -82,9 +82,7 @@ base::Sha256 hash_scope(const std::vector<ScopeValue>& scope) {
     base::Sha256 hash;
     hash.update_prefixed(identity_version);
     for (const auto& [name, value] : scope) {
-        const auto part = scope_input_name(name);
-        hash.update_uint64(part.size());
-        for (const char c : part) hash.update_byte(base::lower(c));
+        hash.update_prefixed(base::to_lower(scope_input_name(name)));
         hash.update_byte(value ? '\1' : '\0');
         hash.update_prefixed(value ? std::string_view(*value) : std::string_view());
     }
@@ -102,7 +100,8 @@ std::optional<boost::json::object> decode_token_segment(std::string_view segment
 }
 
 std::optional<std::string> token_caller(std::string_view token) {
-    if (std::ranges::count(token, '.') < 2 || !decode_token_segment(base::take_until(token, '.'))) return std::nullopt;
+    if (base::count_up_to(token, '.', 2) < 2 || !decode_token_segment(base::take_until(token, '.')))
+        return std::nullopt;
     const auto claims = decode_token_segment(base::take_until(token, '.'));
     const auto claim = [&](const char* name) {
         const auto* value = claims ? claims->if_contains(name) : nullptr;

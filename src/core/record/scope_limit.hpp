@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "core/credentials/selection.hpp"
+#include "core/credentials/caller.hpp"
 
 namespace oncegate::core {
 
@@ -15,7 +15,7 @@ struct ScopeLimit {
     std::size_t requests = 0;
 };
 
-/// Returns the limit for a request with the values `scope`, or nullopt if it has none. `upstream` and `pool_size` are
+/// Returns the limit for the result of read_caller(), or nullopt if it has none. `upstream` and `pool_size` are
 /// the name and the `max_connections` of the route's upstream.
 ///
 /// `auto` gives each caller half of the pool, across all routes and paths. It does not limit anonymous callers, because
@@ -23,7 +23,6 @@ struct ScopeLimit {
 ///
 /// Anyone can send an unverified scope value, so requests that have one are counted together only if their credentials
 /// are also equal.
-std::optional<ScopeLimit> scope_limit(const CredentialSource& source, const std::vector<ScopeValue>& scope,
-                                      const std::string& upstream, std::size_t pool_size);
+std::optional<ScopeLimit> scope_limit(const Caller& caller, const std::string& upstream, std::size_t pool_size);
 
 }  // namespace oncegate::core

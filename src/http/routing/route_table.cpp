@@ -343,20 +343,54 @@ std::string normalize_path(std::string_view raw_path) {
 }
 
 RouteTable::RouteTable(std::vector<RouteMatch> routes)
-    : methods_(common_methods.begin(), common_methods.end()), routes_(std::move(routes)) {
-    for (const auto& route : routes_) {
+    : methods_(common_methods.begin(), common_methods.end()), routes_(std::move(routes)), nodes_(1) {
+    for (std::size_t index = 0; const auto& route : routes_) {
         for (const auto& method : route.methods) {
             if (std::find(methods_.begin(), methods_.end(), method) == methods_.end()) methods_.push_back(method);
         }
+        std::size_t node = 0;
+        if (route.path) {
+            for (const auto& segment : route.path->segments()) node = find_or_add_child(node, segment);
+        }
+        nodes_[node].routes.push_back(index++);
     }
+}
+
+std::size_t RouteTable::find_or_add_child(std::size_t parent, const std::string& segment) {
+    auto& node = nodes_[parent];
+    // A literal with an escape has several spellings: `%24export` also matches `$export`.
+    const bool is_wildcard = segment == any_segment || base::contains(segment, "%");
+    if (is_wildcard && !node.wildcard) node.wildcard = nodes_.size();
+    const auto child = is_wildcard ? *node.wildcard : node.literals.try_emplace(segment, nodes_.size()).first->second;
+    if (child == nodes_.size()) nodes_.emplace_back();
+    return child;
+}
+
+template <class Accept>
+std::size_t RouteTable::find_below(const Node& node, std::string_view path, std::size_t limit,
+                                   const Accept& accept) const {
+    if (path.starts_with('/')) {
+        path.remove_prefix(1);
+        const auto segment = path.substr(0, path.find('/'));
+        path.remove_prefix(segment.size());
+        if (const auto child = node.literals.find(segment); child != node.literals.end())
+            limit = find_below(nodes_[child->second], path, limit, accept);
+        if (node.wildcard) limit = find_below(nodes_[*node.wildcard], path, limit, accept);
+    }
+    for (const auto index : node.routes) {
+        if (index >= limit) break;
+        if (accept(index)) return index;
+    }
+    return limit;
 }
 
 std::optional<std::size_t> RouteTable::find(std::string_view method, std::string_view host, std::string_view path,
                                             const Fields& fields, const Skip& skip) const {
-    for (std::size_t index = 0; index < routes_.size(); ++index) {
-        if (routes_[index].matches(method, host, path, fields) && !(skip && skip(index))) return index;
-    }
-    return std::nullopt;
+    const auto accept = [&](std::size_t index) {
+        return routes_[index].matches(method, host, path, fields) && !(skip && skip(index));
+    };
+    const auto first = find_below(nodes_.front(), path, routes_.size(), accept);
+    return first < routes_.size() ? std::optional(first) : std::nullopt;
 }
 
 Result<std::size_t, RouteTable::Miss> RouteTable::find(const RequestHead& head, const Skip& skip) const {

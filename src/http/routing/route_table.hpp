@@ -4,6 +4,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -34,6 +35,8 @@ class PathPattern {
     /// stands for a segment that neither pattern specifies.
     std::vector<std::string> common_examples(const PathPattern& other) const;
     const std::string& text() const { return text_; }
+    /// Returns the segments before a trailing `/**`. "{}" is a placeholder.
+    const std::vector<std::string>& segments() const { return segments_; }
 
  private:
     std::string text_ = "/**";
@@ -87,8 +90,21 @@ class RouteTable {
     const std::vector<std::string>& methods() const { return methods_; }
 
  private:
+    /// A node in the tree of pattern segments. The tree only excludes routes, and RouteMatch::matches() decides.
+    struct Node {
+        std::map<std::string, std::size_t, std::less<>> literals;  ///< Indexes into `nodes_`.
+        std::optional<std::size_t> wildcard;                       ///< The child for every segment.
+        std::vector<std::size_t> routes;                           ///< The routes whose segments end here, in order.
+    };
+
+    std::size_t find_or_add_child(std::size_t parent, const std::string& segment);
+    /// Returns the lowest accepted index below `limit` among the routes that `path` reaches from `node`, or `limit`.
+    template <class Accept>
+    std::size_t find_below(const Node& node, std::string_view path, std::size_t limit, const Accept& accept) const;
+
     std::vector<std::string> methods_;
     std::vector<RouteMatch> routes_;
+    std::vector<Node> nodes_;  ///< The first node is the root.
 };
 
 }  // namespace oncegate::http

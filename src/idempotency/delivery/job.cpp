@@ -34,8 +34,8 @@ constexpr milliseconds max_waiting_delay{30'000};
 /// shares, so that a receiver that hangs does not stop the others. A share is at least a quarter, because most routes
 /// are usually idle.
 std::size_t route_share(const proxy::RouteContext& request, std::size_t connections) {
-    const auto routes = std::ranges::count_if(request.config().routes, [&](const config::Route& route) {
-        return route.upstream == request.route.upstream && route.policy && route.policy->stores_requests();
+    const auto routes = std::ranges::count_if(request.snapshot().router().delivery_routes(), [&](std::size_t index) {
+        return request.config().routes[index].upstream == request.route.upstream;
     });
     const auto share = connections / std::clamp<std::size_t>(routes, 1, 4);
     return request.route.policy->completer->concurrency > 0 ? share : std::min(share, default_concurrency);
@@ -195,7 +195,10 @@ Task<void> DeliveryJob::send() {
     const auto route_permit = co_await queues_.permits.acquire("route " + request_.route.id(), share);
     if (!route_permit) co_return co_await postpone();
     async::SharedSemaphore::Permit process_permit;
-    if (const auto concurrency = policy_.completer->concurrency; concurrency > 0) {
+    const auto& reloaded = queues_.reloaded_concurrency;
+    const auto concurrency =
+        reloaded.contains(message_.route) ? reloaded.at(message_.route) : policy_.completer->concurrency;
+    if (concurrency > 0) {
         process_permit = co_await engine_.shared.deliveries.acquire(message_.route, concurrency, engine_.draining);
         if (!process_permit) co_return co_await postpone();
     }

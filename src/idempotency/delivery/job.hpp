@@ -18,6 +18,8 @@ struct JobQueues {
     async::KeyedSemaphore permits;
     /// The IDs of the records whose jobs wait for such a permit, by entity.
     std::multimap<core::RecordId, core::RecordId> waiting{};
+    /// The latest `completer.concurrency` by route ID. It also applies to the jobs that were created before a reload.
+    std::map<std::string, std::uint32_t> reloaded_concurrency{};
 
     /// Waits until the caller may run a store command for `order`. These commands run one after another, so those of a
     /// whole backlog would exceed `store.timeout` in the store's queue.

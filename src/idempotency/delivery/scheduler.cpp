@@ -28,21 +28,20 @@ constexpr std::uint64_t delivery_job_bytes = 16U << 10;
 
 bool stores_requests(const config::Route& route) { return route.policy && route.policy->stores_requests(); }
 
-std::optional<std::size_t> find_delivery_route(const config::Config& config, const std::string& id) {
-    const auto found = std::ranges::find_if(
-        config.routes, [&](const config::Route& route) { return route.id() == id && stores_requests(route); });
-    if (found == config.routes.end()) return std::nullopt;
-    return static_cast<std::size_t>(found - config.routes.begin());
+std::optional<std::size_t> find_delivery_route(const proxy::WorkerConfig& config, const std::string& id) {
+    for (const auto index : config.snapshot().router().delivery_routes()) {
+        if (config.config().routes[index].id() == id) return index;
+    }
+    return std::nullopt;
 }
 
 /// Returns how long a dequeued request is hidden. After a crash, it should be due again when its lease expires. The
 /// longest lease applies, so that a route with a short one does not change the timing of the others.
-milliseconds visibility_timeout(const config::Config& config) {
+milliseconds visibility_timeout(const proxy::WorkerConfig& config) {
     const auto limit = store::DequeueDue().visibility_timeout;
     milliseconds longest{0};
-    for (const auto& route : config.routes) {
-        if (stores_requests(route)) longest = std::max(longest, route.policy->lease);
-    }
+    for (const auto index : config.snapshot().router().delivery_routes())
+        longest = std::max(longest, config.config().routes[index].policy->lease);
     return longest.count() > 0 ? std::min(longest, limit) : limit;
 }
 
@@ -58,7 +57,7 @@ Task<void> shorten_visibility(const Attempt& attempt, milliseconds lease, core::
 /// Otherwise, a request that was queued for longer than the TTL would expire on becoming a dead letter.
 Task<store::StoreResult<store::WriteResult>> reschedule_with_new_ttl(Engine& engine, const core::Record& record,
                                                                      const store::Schedule& schedule) {
-    const store::Claim operation;
+    const store::TryClaim operation;
     const auto outcome = co_await take_over(engine.store, &engine.finalizer, operation, record);
     if (!outcome) co_return outcome.error();
     const auto* claim = std::get_if<Claim>(&*outcome);
@@ -100,7 +99,7 @@ bool DeliveryScheduler::has_room(const config::Route& route) {
 
 void DeliveryScheduler::poll_if_room(const std::string& route_id) {
     if (!backlogs_[route_id].has_more) return;
-    const auto index = find_delivery_route(config_->config(), route_id);
+    const auto index = find_delivery_route(*config_, route_id);
     if (index && has_room(config_->config().routes[*index])) wakeup_.notify();
 }
 
@@ -112,6 +111,10 @@ async::Account DeliveryScheduler::charge(const store::StoredRequest& request) co
 
 void DeliveryScheduler::apply_config(std::shared_ptr<proxy::WorkerConfig> config) {
     config_ = std::move(config);
+    for (const auto& route : config_->config().routes) {
+        if (route.policy && route.policy->stores_requests())
+            queues_.reloaded_concurrency[route.id()] = route.policy->completer->concurrency;
+    }
     wakeup_.notify();
 }
 
@@ -152,7 +155,7 @@ std::optional<store::DequeueDue> DeliveryScheduler::plan_dequeue() {
     const auto memory = spare_memory() / index_.workers / 4;
     command.limit = std::clamp<std::uint64_t>(memory / delivery_job_bytes, 1, max_dequeue_requests);
     command.max_bytes = std::clamp<std::uint64_t>(memory, 1, max_dequeue_bytes);
-    command.visibility_timeout = visibility_timeout(config_->config());
+    command.visibility_timeout = visibility_timeout(*config_);
     return command;
 }
 
@@ -175,7 +178,7 @@ Task<void> DeliveryScheduler::dequeue_due() {
         std::size_t bytes = 0;
         for (auto& due : *dequeued) {
             bytes += due.request.size();
-            if (!find_delivery_route(config_->config(), due.route)) ++orphans;
+            if (!find_delivery_route(*config_, due.route)) ++orphans;
             auto entry = std::make_unique<BacklogEntry>(backlogs_[due.route], charge(due.request), true);
             entry->backlog.has_more = true;
             tasks_.spawn(run_due(std::move(due), std::move(entry)));
@@ -201,7 +204,7 @@ void DeliveryScheduler::end_search(const std::vector<std::string>& excluded) {
 Task<void> DeliveryScheduler::deliver_new(QueuedRequest message) {
     const auto config = config_;
     const auto route_id = message.route;
-    const auto index = find_delivery_route(config->config(), route_id);
+    const auto index = find_delivery_route(*config, route_id);
     if (index && accepts_new(config->config().routes[*index])) {
         const BacklogEntry entry(backlogs_[route_id], charge(*message.request), false);
         co_await run_job(*config, *index, std::move(message));
@@ -241,18 +244,19 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest& due) {
         co_return;
     }
     const auto config = config_;
-    const auto index = find_delivery_route(config->config(), due.route);
+    const auto index = find_delivery_route(*config, due.route);
     if (!index) co_return co_await handle_missing_route(due);
     if (action.kind == core::DueAction::Kind::wait) co_return co_await defer(due, action.pause);
 
     const auto& route = config->config().routes[*index];
     auto attempt = co_await start_attempt(route, due);
     if (!attempt) co_return co_await defer(due, delay_while_busy);
-    if (route.policy->lease < visibility_timeout(config->config()))
+    if (route.policy->lease < visibility_timeout(*config))
         co_await shorten_visibility(*attempt, route.policy->lease, record.cause);
     if (record.awaits_delivery) attempt->mark_acknowledged();
-    const auto attempts =
-        core::delivery_attempts(*route.policy, due.tries, attempt->token().attempt, record.cause.kind);
+    // A crash replaces the cause of the record, but not that of the request.
+    const auto previous = due.cause == core::Cause::Kind::backlog ? due.cause : record.cause.kind;
+    const auto attempts = core::delivery_attempts(*route.policy, due.tries, attempt->token().attempt, previous);
     auto request = std::make_shared<const store::StoredRequest>(std::move(due.request));
     QueuedRequest message{due.route, std::move(*attempt), std::move(request),
                           attempts,  due.tries - 1,       record.cause.kind == core::Cause::Kind::backlog};

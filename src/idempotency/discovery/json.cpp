@@ -80,7 +80,7 @@ json::object route_json(const config::Route& route, std::string_view page_url, s
             {"unknown_outcome", to_string(policy.unknown_outcome)},
             {"delivery", to_string(policy.delivery)},
             {"accepted_status", is_async ? json::value(policy.accepted.status) : json::value()},
-            {"background_retry", policy.unknown_outcome == core::UnknownOutcome::retry && policy.stores_requests()},
+            {"background_retry", policy.unknown_outcome == core::UnknownOutcomeRule::retry && policy.stores_requests()},
             {"request_body_limit", is_async ? std::min(body_limit, max_stored_request_bytes) : body_limit},
             {"record",
              {{"free_statuses", policy.record.free_statuses.describe()},

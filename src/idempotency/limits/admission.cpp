@@ -2,31 +2,23 @@
 
 #include <fmt/format.h>
 
-#include "core/record/scope_limit.hpp"
-
 namespace oncegate::idempotency {
 
-Result<Admission, Obstacle> admit(SharedState& shared, const KeyedRequest& keyed, bool is_takeover) {
+Result<async::KeyedLimiter::Permit, Obstacle> admit(SharedState& shared, const KeyedRequest& keyed, bool is_takeover) {
     const auto& request = keyed.request;
     const auto client = request.client.account().client();
     if (!shared.storage.admits(client)) return Obstacle(async::Resource::storage);
     for (const auto resource : {async::Resource::memory, async::Resource::files}) {
         if (!request.process.budget.admits(client, resource, 0)) return Obstacle(resource);
     }
-    const auto& identity = keyed.identity;
-    const auto& upstream = request.upstream();
-    Admission admission;
-    if (const auto limit =
-            core::scope_limit(identity.credentials(request), identity.scope, upstream.name, upstream.max_connections)) {
-        admission.scope = shared.in_flight_per_scope.try_acquire(limit->group, limit->requests);
-        if (!admission.scope) return Obstacle(Limit::scope);
+    async::KeyedLimiter::Permit permit;
+    if (const auto& limit = keyed.identity.limit) {
+        permit = shared.in_flight_per_scope.try_acquire(limit->group, limit->requests);
+        if (!permit) return Obstacle(Limit::scope);
     }
-    if (is_takeover || !core::can_block_keys(*request.route.policy)) return admission;
+    if (is_takeover || !core::can_block_keys(*request.route.policy)) return permit;
     if (request.snapshot().upstream(request.route.upstream).health->has_outage()) return Obstacle(Limit::outage);
-    if (!upstream.throttle) return admission;
-    admission.throttle = shared.throttles.admit(upstream.name);
-    if (!admission.throttle) return Obstacle(Limit::throttle);
-    return admission;
+    return permit;
 }
 
 proxy::Rejection refuse(proxy::RequestContext& request, Obstacle obstacle) {
@@ -47,26 +39,16 @@ proxy::Rejection refuse(proxy::RequestContext& request, Obstacle obstacle) {
             "The caller has too many requests in progress. The request was not processed. Retry with the same key.",
             429);
     }
-    if (std::get<Limit>(obstacle) == Limit::outage) {
-        const auto& upstream = request.upstream();
-        request.warn("outage on route",
-                     fmt::format("refusing new keys, because the health check of upstream {} returns 502 or 504 "
-                                 "on every server",
-                                 upstream.name));
-        auto refusal = proxy::rejection(
-            ProblemKind::upstream_unreachable,
-            "The service is unavailable. The request was not processed. Retry later with the same key.", 503);
-        refusal.problem.retry_after = std::chrono::ceil<std::chrono::seconds>(upstream.health.value().interval);
-        return refusal;
-    }
-    ++request.metrics().throttled;
-    request.warn(
-        "throttle on route",
-        "refusing some new keys, because recent attempts ended with an unknown outcome; see oncegate keys list "
-        "--state unknown");
-    return proxy::rejection(
-        ProblemKind::overloaded,
-        "The service is overloaded or failing. The request was not processed. Retry later with the same key.");
+    const auto& upstream = request.upstream();
+    request.warn("outage on route",
+                 fmt::format("refusing new keys, because the health check of upstream {} returns 502 or 504 "
+                             "on every server",
+                             upstream.name));
+    auto refusal = proxy::rejection(
+        ProblemKind::upstream_unreachable,
+        "The service is unavailable. The request was not processed. Retry later with the same key.", 503);
+    refusal.problem.retry_after = std::chrono::ceil<std::chrono::seconds>(upstream.health.value().interval);
+    return refusal;
 }
 
 }  // namespace oncegate::idempotency

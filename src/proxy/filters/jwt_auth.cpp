@@ -39,6 +39,16 @@ std::vector<const RemoteKeys*> providers_for(const RequestContext& request, std:
     return providers;
 }
 
+/// The query has the keys of all providers, so that a cached token need not be decoded to find its issuer.
+base::TokenCache::Query token_query(const RequestContext& request, std::string_view token) {
+    const auto& route = request.snapshot().route(request.route_index);
+    base::TokenCache::Query query{token, route.token_rules};
+    for (const auto& provider : route.remote_keys) query.key_sets.push_back(provider.keys());
+    return query;
+}
+
+std::int64_t token_time() { return std::chrono::system_clock::to_time_t(base::SystemClock::now()); }
+
 Task<JwtResult> verify_with_refresh(const RequestContext& request, std::string_view token) {
     // The first refresh may only join a fetch that started before the provider published the key.
     constexpr int max_refreshes = 2;
@@ -48,11 +58,12 @@ Task<JwtResult> verify_with_refresh(const RequestContext& request, std::string_v
         co_return invalid_token("The token's issuer is missing or not allowed");
     for (int refreshes = 0;; ++refreshes) {
         const bool current = std::ranges::all_of(providers, &RemoteKeys::is_current);
+        // The query is read first. If another thread then replaces the keys, the new entry is never found.
+        const auto query = token_query(request, token);
         std::vector<base::SharedTokenKeys> fetched;
         for (const auto* provider : providers) fetched.push_back(provider->keys());
-        const auto now = std::chrono::system_clock::to_time_t(base::SystemClock::now());
-        auto claims = base::verify_token(token, rules, now, fetched);
-        if (claims) co_return std::optional(std::move(*claims));
+        auto claims = request.worker_config.token_cache().verify(query, token_time(), fetched);
+        if (claims) co_return std::move(*claims);
 
         const bool needs_keys = claims.error().unknown_key && !providers.empty();
         if (needs_keys && refreshes > 0 && !current) co_return token_keys_unavailable();
@@ -74,8 +85,10 @@ Task<JwtResult> verify_jwt(const RequestContext& request) {
     if (const auto scheme = token.substr(0, token.find(' ')); base::iequals(scheme, "Bearer")) {
         token = base::trim_ows(token.substr(scheme.size()));
     } else if (base::iequals(header, "Authorization") || token.empty()) {
-        co_return std::nullopt;
+        co_return base::SharedClaims();
     }
+    auto cached = request.worker_config.token_cache().find(token_query(request, token), token_time());
+    if (cached) co_return std::move(cached);
     co_return co_await verify_with_refresh(request, token);
 }
 

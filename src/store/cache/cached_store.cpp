@@ -42,7 +42,7 @@ class CachedStore final : public Store {
     CachedStore(std::unique_ptr<Store> store, ResponseCache& cache) : inner_(std::move(store)), cache_(cache) {}
 
     Task<CallResult> submit(Call&& call) override {
-        if (std::holds_alternative<Claim>(call) || std::holds_alternative<Lookup>(call))
+        if (std::holds_alternative<TryClaim>(call) || std::holds_alternative<Lookup>(call))
             return cache_result(cache_, inner_->submit(std::move(call)));
         if (const auto* deletion = std::get_if<Delete>(&call)) {
             const auto id = deletion->id;

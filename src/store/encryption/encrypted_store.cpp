@@ -67,7 +67,7 @@ class EncryptedStore final : public Store {
         if (const auto result = seal(call); !result) return failed(result.error());
         if (const auto* get_chunk = std::get_if<GetChunk>(&call)) return read_chunk(*get_chunk);
         const bool may_return_ciphertext =
-            std::holds_alternative<Claim>(call) || std::holds_alternative<Lookup>(call) || !is_batched(call);
+            std::holds_alternative<TryClaim>(call) || std::holds_alternative<Lookup>(call) || !is_batched(call);
         if (may_return_ciphertext) return decrypt_result(inner_->submit(std::move(call)));
         return inner_->submit(std::move(call));
     }
@@ -114,7 +114,7 @@ class EncryptedStore final : public Store {
     }
 
     StoreResult<void> seal(Call& call);
-    StoreResult<void> seal(Claim& operation);
+    StoreResult<void> seal(TryClaim& operation);
     StoreResult<void> seal(Complete& operation);
     StoreResult<void> seal(PutChunk& operation);
     StoreResult<void> open(Record& record);
@@ -141,13 +141,13 @@ StoreResult<void> check_token(const FencingToken& token) {
 }
 
 StoreResult<void> EncryptedStore::seal(Call& call) {
-    if (auto* operation = std::get_if<Claim>(&call)) return seal(*operation);
+    if (auto* operation = std::get_if<TryClaim>(&call)) return seal(*operation);
     if (auto* operation = std::get_if<Complete>(&call)) return seal(*operation);
     if (auto* operation = std::get_if<PutChunk>(&call)) return seal(*operation);
     return {};
 }
 
-StoreResult<void> EncryptedStore::seal(Claim& operation) {
+StoreResult<void> EncryptedStore::seal(TryClaim& operation) {
     auto& cipher = this->cipher();
     if (cipher.keys().empty()) return {};
     if (!operation.summary.empty()) {

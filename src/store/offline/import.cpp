@@ -63,10 +63,9 @@ constexpr ImportTable import_tables[] = {
 
 /// Opens the source and prevents all other writes to it.
 std::unique_ptr<OfflineTransaction> hold_source(const DatabaseOptions& options) {
-    if (options.url.starts_with("sqlite:"))
-        return std::make_unique<SqliteOfflineTransaction>(options, sqlite_migrations().back().version);
+    if (options.url.starts_with("sqlite:")) return std::make_unique<SqliteOfflineTransaction>(options);
     if (!is_postgres(options.url)) throw std::invalid_argument("the source must start with sqlite: or postgresql://");
-    auto source = std::make_unique<PgOfflineTransaction>(options, postgres_migrations().back().version);
+    auto source = std::make_unique<PgOfflineTransaction>(options);
     const auto refuse_if_used = [&] {
         if (!source->has_instances()) return;
         throw std::runtime_error("the source is in use; stop its instances, and wait 15 seconds");
@@ -81,10 +80,7 @@ std::unique_ptr<OfflineTransaction> hold_source(const DatabaseOptions& options) 
 class Import {
  public:
     Import(const DatabaseOptions& source, const DatabaseOptions& target, std::ostream& out)
-        : source_(hold_source(source)),
-          is_sqlite_(source.url.starts_with("sqlite:")),
-          target_(target, postgres_migrations().back().version),
-          out_(out) {}
+        : source_(hold_source(source)), is_sqlite_(source.url.starts_with("sqlite:")), target_(target), out_(out) {}
 
     std::int64_t run() {
         const auto target = target_.identity();

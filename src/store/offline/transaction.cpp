@@ -48,23 +48,25 @@ std::int64_t OfflineTransaction::number(const std::string& sql) {
 }
 
 /// A later schema is refused too, because a copy would lose its columns.
-void OfflineTransaction::check_format(FoundSchema found, int required) {
+void OfflineTransaction::check_format(FoundSchema found, std::span<const Migration> migrations) {
     if (found.version == 0) throw std::runtime_error("the source does not contain an Oncegate store");
     const auto version =
         number(fmt::format("SELECT max(version) FROM schema_migrations WHERE version <> {}", moved_schema_version));
+    const int required = migrations.back().version;
     if (version == required) return;
+    if (version < migrations.front().version)
+        throw std::runtime_error(describe_old_schema("source", static_cast<int>(version)));
     const auto* advice =
         version < required ? "first run `oncegate migrate` on the source" : "upgrade to a newer oncegate release";
     throw std::runtime_error(fmt::format("the source has schema version {}, but this release requires version {}: {}",
                                          version, required, advice));
 }
 
-SqliteOfflineTransaction::SqliteOfflineTransaction(const DatabaseOptions& options, int version)
-    : file_(sqlite_path(options.url)) {
+SqliteOfflineTransaction::SqliteOfflineTransaction(const DatabaseOptions& options) : file_(sqlite_path(options.url)) {
     if (!std::filesystem::exists(file_.path())) throw std::runtime_error(file_.path() + " does not exist");
     value_or_throw(file_.acquire(options.timeout));
     connection_ = value_or_throw(SqliteConnection::open_read_only(file_.path(), options.timeout));
-    check_format(value_or_throw(read_schema(*connection_)), version);
+    check_format(value_or_throw(read_schema(*connection_)), sqlite_migrations());
     connection_.reset();
     release_reserve_if_full(file_.path());
     connection_ = value_or_throw(SqliteConnection::open(file_.path(), options.timeout));
@@ -87,11 +89,7 @@ void SqliteOfflineTransaction::run(const std::string& sql, const TextRowVisitor&
     value_or_throw(connection_->query_while(value_or_throw(connection_->prepare(sql)), read));
 }
 
-void SqliteOfflineTransaction::run_script(const std::string& sql) {
-    if (connection_->run(sql.c_str()) != SQLITE_OK) throw std::runtime_error(connection_->message());
-}
-
-PgOfflineTransaction::PgOfflineTransaction(const DatabaseOptions& options, int version)
+PgOfflineTransaction::PgOfflineTransaction(const DatabaseOptions& options)
     : connection_(connect_blocking(options), offline_statement_timeout), schema_(pg_identifier(options.schema)) {
     text(
         "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL bytea_output = hex; SET LOCAL client_encoding = UTF8;"
@@ -102,7 +100,7 @@ PgOfflineTransaction::PgOfflineTransaction(const DatabaseOptions& options, int v
         schema_);
     const auto found = read_schema(connection_, options.schema);
     value_or_throw(connection_.status());
-    check_format(found, version);
+    check_format(found, postgres_migrations());
     run("SELECT unnest(partition_schemas()) AS name",
         [this](const TextRow& row) { partitions_.push_back(pg_identifier(row.at("name"))); });
     if (partitions_.empty()) return;

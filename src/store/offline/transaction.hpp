@@ -1,10 +1,11 @@
 #pragma once
-// One blocking write transaction on a store whose instances are stopped, for `oncegate migrate`.
+// One blocking write transaction on a store whose instances are stopped, for `oncegate migrate --from`.
 
 #include <cstdint>
 #include <functional>
 #include <map>
 #include <optional>
+#include <span>
 #include <stdexcept>
 #include <string>
 #include <string_view>
@@ -12,6 +13,7 @@
 #include <vector>
 
 #include "store/backend.hpp"
+#include "store/migrations.hpp"
 #include "store/postgres/blocking.hpp"
 #include "store/sqlite/schema.hpp"
 
@@ -36,14 +38,12 @@ T value_or_throw(Result<T, E> result) {
 std::string log_id_of(const TextRow& record, const std::string& secret);
 
 /// A write transaction on a store. The caller ends it with the statement COMMIT, and the destructor rolls it back. All
-/// functions throw std::runtime_error on error. A constructor also throws unless the schema has exactly `version`.
+/// functions throw std::runtime_error on error. A constructor also throws unless the schema is the current one.
 class OfflineTransaction {
  public:
     virtual ~OfflineTransaction() = default;
     /// Runs a statement, and passes each row of its result to `visit`.
     virtual void run(const std::string& sql, const TextRowVisitor& visit) = 0;
-    /// Runs any number of statements.
-    virtual void run_script(const std::string& sql) = 0;
     /// Returns the store's time in milliseconds since the Unix epoch.
     virtual std::int64_t now_ms() = 0;
     /// Returns a description that distinguishes this store from all others. The log secret is unsuitable, because an
@@ -64,16 +64,15 @@ class OfflineTransaction {
     std::int64_t number(const std::string& sql);
 
  protected:
-    void check_format(FoundSchema found, int required);
+    void check_format(FoundSchema found, std::span<const Migration> migrations);
 };
 
 /// Holds the lock that excludes instances from the file.
 class SqliteOfflineTransaction final : public OfflineTransaction {
  public:
-    SqliteOfflineTransaction(const DatabaseOptions& options, int version);
+    explicit SqliteOfflineTransaction(const DatabaseOptions& options);
 
     void run(const std::string& sql, const TextRowVisitor& visit) override;
-    void run_script(const std::string& sql) override;
     std::int64_t now_ms() override { return base::unix_time_ms(); }
     std::string identity() override { return file_.path(); }
 
@@ -85,12 +84,11 @@ class SqliteOfflineTransaction final : public OfflineTransaction {
 /// Takes no lock. The caller must check has_instances() before and after it locks the tables.
 class PgOfflineTransaction final : public OfflineTransaction {
  public:
-    PgOfflineTransaction(const DatabaseOptions& options, int version);
+    explicit PgOfflineTransaction(const DatabaseOptions& options);
 
     void run(const std::string& sql, const TextRowVisitor& visit) override { run(sql, nullptr, visit); }
     /// Binds `parameter` to $1 unless it is null.
     void run(const std::string& sql, const char* parameter, const TextRowVisitor& visit);
-    void run_script(const std::string& sql) override { text(sql); }
     std::int64_t now_ms() override { return number("SELECT now_ms()"); }
     /// The result needs no escaping in an SQL string.
     std::string identity() override;

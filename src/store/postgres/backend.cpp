@@ -171,7 +171,7 @@ class PgBackend final : public Backend, private QueryRunner {
             setup_->placement.update(result->back());
             co_return Probe::Output();
         }
-        Claim claim;
+        TryClaim claim;
         claim.id = probe_id_;
         Complete completion;
         completion.token = {claim.id, claim.owner, 1};

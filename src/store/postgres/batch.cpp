@@ -25,7 +25,7 @@ bool is_read(const Call& operation) {
 }
 
 void set_saw_record(Call& operation) {
-    if (auto* claim = std::get_if<Claim>(&operation)) claim->saw_record = true;
+    if (auto* claim = std::get_if<TryClaim>(&operation)) claim->saw_record = true;
     if (auto* lookup = std::get_if<Lookup>(&operation)) lookup->saw_record = true;
 }
 
@@ -101,7 +101,8 @@ Transition write_transition(const Call& operation, const StoredRecord* row) {
 /// response remains correct if a failover loses it, because its claim is durable.
 bool needs_replicated_row(const Call& operation, const RecordRow* row) {
     if (std::holds_alternative<Delete>(operation)) return row == nullptr;
-    if (const auto* claim = std::get_if<Claim>(&operation)) return row != nullptr && row->stored.owner == claim->owner;
+    if (const auto* claim = std::get_if<TryClaim>(&operation))
+        return row != nullptr && row->stored.owner == claim->owner;
     return write_transition(operation, row == nullptr ? nullptr : &row->stored) == Transition::repeat;
 }
 
@@ -132,7 +133,7 @@ PgBatch::PgBatch(Batch& batch, ClaimStrategy strategy, std::span<const std::stri
     : batch_(&batch), partitions_(partitions), progress_(batch.size()), results_(batch.size()) {
     pending_.reserve(batch.size());
     for (std::size_t index = 0; index < batch.size(); ++index) {
-        const auto* claim = std::get_if<Claim>(&batch[index]);
+        const auto* claim = std::get_if<TryClaim>(&batch[index]);
         const bool is_likely_retry = claim != nullptr && (strategy == ClaimStrategy::lookup_first || claim->previous);
         if (is_likely_retry || std::holds_alternative<Delete>(batch[index])) progress_[index].step = Step::inspect;
         const auto* lookup = std::get_if<Lookup>(&batch[index]);
@@ -148,7 +149,8 @@ PgBatch::Stage PgBatch::stage(std::size_t index) const {
     const auto step = progress_[index].step;
     if (step != Step::run) return step == Step::inspect ? Stage::lookups : Stage::other_writes;
     if (std::holds_alternative<Lookup>(operation)) return Stage::lookups;
-    if (const auto* claim = std::get_if<Claim>(&operation)) return claim->request ? Stage::other_claims : Stage::claims;
+    if (const auto* claim = std::get_if<TryClaim>(&operation))
+        return claim->request ? Stage::other_claims : Stage::claims;
     if (std::holds_alternative<Complete>(operation)) return Stage::completions;
     return is_read(operation) ? Stage::other_reads : Stage::other_writes;
 }
@@ -223,7 +225,7 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
     const auto job_stage = stage(first);
     job.result_query = queries.size();
     if (job_stage == Stage::claims) {
-        queries.push_back(claim_query(operations<Claim>(job), !partitions_.empty()));
+        queries.push_back(claim_query(operations<TryClaim>(job), !partitions_.empty()));
     } else if (job_stage == Stage::completions) {
         const auto completions = operations<Complete>(job);
         queries.push_back(complete_query(completions, !partitions_.empty()));
@@ -240,7 +242,7 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
     } else if (progress_[first].step == Step::confirm) {
         queries.push_back(make_query(Sql::lookup, id(first)));
         add_replication_check(id(first), queries);
-    } else if (std::holds_alternative<Claim>((*batch_)[first])) {
+    } else if (std::holds_alternative<TryClaim>((*batch_)[first])) {
         job.result_query += add_claim_queries(first, queries);
     } else if (std::holds_alternative<Delete>((*batch_)[first])) {
         add_delete_queries(first, queries);
@@ -262,7 +264,7 @@ void PgBatch::add_delete_queries(std::size_t index, std::vector<PgQuery>& querie
 
 /// Appends the statements of a claim that needs more than an insert. Returns the offset of the one that claims the key.
 std::size_t PgBatch::add_claim_queries(std::size_t index, std::vector<PgQuery>& queries) const {
-    const auto& claim = std::get<Claim>((*batch_)[index]);
+    const auto& claim = std::get<TryClaim>((*batch_)[index]);
     const auto& progress = progress_[index];
     const auto start = queries.size();
     if (progress.step == Step::replace_expired) {
@@ -333,7 +335,7 @@ void PgBatch::handle_row(std::size_t index, PgRow* row) {
         set_saw_record((*batch_)[index]);  // A claim affects no row only if a record exists.
         progress_[index].step = Step::inspect;
         pending_.push_back(index);
-    } else if (std::holds_alternative<Claim>(operation)) {
+    } else if (std::holds_alternative<TryClaim>(operation)) {
         row->id();
         Claimed claimed;
         claimed.attempt = row->count();
@@ -370,7 +372,7 @@ void PgBatch::inspect(std::size_t index, const RecordRow* record) {
         const bool is_kept = transition_for(*deletion, &record->stored, record->now_ms) == Transition::stale;
         if (!is_kept && !(deletion->unless_delivery_pending && record->is_queued)) return restart(index, Step::run);
         results_[index] = WriteResult::stale;
-    } else if (std::holds_alternative<Claim>(operation)) {
+    } else if (std::holds_alternative<TryClaim>(operation)) {
         if (record == nullptr) return restart(index, Step::run);
         resolve_claim(index, *record);
     } else {
@@ -381,7 +383,7 @@ void PgBatch::inspect(std::size_t index, const RecordRow* record) {
 }
 
 void PgBatch::resolve_claim(std::size_t index, const RecordRow& record) {
-    const auto& claim = std::get<Claim>((*batch_)[index]);
+    const auto& claim = std::get<TryClaim>((*batch_)[index]);
     const auto& stored = record.stored;
     switch (decide_claim(&stored, claim, encode_fingerprint(claim.fingerprint), record.now_ms)) {
         case ClaimDecision::fresh: return restart(index, Step::run);
@@ -443,7 +445,7 @@ void PgBatch::fail(std::size_t index, StoreError error, bool was_sent) {
     // A write that affected no row may repeat an earlier one that was applied, so its error stays uncertain.
     const bool is_inspecting = progress_[index].step == Step::inspect || progress_[index].step == Step::confirm;
     const bool is_unchanged =
-        is_inspecting ? std::holds_alternative<Claim>(operation) || std::holds_alternative<Delete>(operation)
+        is_inspecting ? std::holds_alternative<TryClaim>(operation) || std::holds_alternative<Delete>(operation)
                       : !was_sent;
     if (is_unchanged || is_read(operation)) error.certainty = StoreError::Certainty::not_applied;
     results_[index] = std::move(error);

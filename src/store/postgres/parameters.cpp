@@ -10,7 +10,7 @@
 namespace oncegate::store {
 namespace {
 
-auto parameter_values(const Claim& claim) {
+auto parameter_values(const TryClaim& claim) {
     return std::tuple(claim.id, claim.owner, PgText(claim.route), encode_fingerprint(claim.fingerprint),
                       PgText(claim.trace.trace()), claim.lease, claim.ttl, claim.tombstone, full_id(claim.id),
                       std::string_view(claim.summary), claim.fingerprint.operation);
@@ -49,7 +49,7 @@ PgQuery bind_batch(Sql batch, const std::vector<const Op*>& operations) {
 
 }  // namespace
 
-PgQuery claim_query(const std::vector<const Claim*>& claims, bool in_partition) {
+PgQuery claim_query(const std::vector<const TryClaim*>& claims, bool in_partition) {
     if (claims.size() > 1) return bind_batch(in_partition ? Sql::claim_partition : Sql::claim_batch, claims);
     return bind_tuple(Sql::claim, parameter_values(*claims.front()));
 }

@@ -10,7 +10,7 @@
 namespace oncegate::store {
 
 /// `in_partition` selects the batch statement for Citus.
-PgQuery claim_query(const std::vector<const Claim*>& claims, bool in_partition = false);
+PgQuery claim_query(const std::vector<const TryClaim*>& claims, bool in_partition = false);
 PgQuery complete_query(const std::vector<const Complete*>& completions, bool in_partition = false);
 
 /// Appends statements after which a successful commit proves that the synchronous standbys have everything that the

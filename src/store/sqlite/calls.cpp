@@ -53,7 +53,7 @@ class SqliteCall {
     SqliteCall(SqliteConnection& connection, std::int64_t now_ms, bool is_disk_full)
         : db_(connection), now_ms_(now_ms), is_disk_full_(is_disk_full) {}
 
-    CallResult run(const Claim& call) {
+    CallResult run(const TryClaim& call) {
         auto found = find(call.id);
         if (!found) return found.error();
         auto fingerprint = encode_fingerprint(call.fingerprint);

@@ -109,8 +109,8 @@ TEST_CASE("releasing a dead letter does not discard a concurrently requested red
 }
 
 TEST_CASE("redelivering a possibly executed request requires a retry policy or confirmation") {
-    const auto rule = GENERATE(core::UnknownOutcome::hold, core::UnknownOutcome::retry);
-    const bool allows_duplicates = rule == core::UnknownOutcome::retry;
+    const auto rule = GENERATE(core::UnknownOutcomeRule::hold, core::UnknownOutcomeRule::retry);
+    const bool allows_duplicates = rule == core::UnknownOutcomeRule::retry;
     AdminFixture fixture;
     auto& route = fixture.config.routes.emplace_back();
     route.name = "pay";

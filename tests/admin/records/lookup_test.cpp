@@ -4,8 +4,8 @@
 
 #include <boost/json/parse.hpp>
 
-#include "config/coverage.hpp"
 #include "core/key/key.hpp"
+#include "routing/selection.hpp"
 #include "support/catch.hpp"
 
 namespace records_lookup_test {
@@ -48,7 +48,7 @@ TEST_CASE("an operator-supplied scope is normalized like the scope of a request"
     const boost::json::object claims{{"org", 7}};
     core::ScopeSource source{route.name, head, "2001:db8::1"};
     source.claims = &claims;
-    const auto expected = config::canonical_scope(route, head, *core::read_scope(route.policy->scope, source));
+    const auto expected = routing::canonical_scope(route, head, *core::read_scope(route.policy->scope, source));
     REQUIRE(expected.has_value());
     const auto omitted = admin::read_scope(route, nullptr);
     CHECK(omitted.has_error());

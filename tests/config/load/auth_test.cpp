@@ -1,8 +1,8 @@
 // Tests loading and explaining valid `authorize`, `jwt` and `cors` blocks.
 
 #include "cli/commands.hpp"
-#include "config/explain.hpp"
 #include "config/support.hpp"
+#include "routing/explain.hpp"
 
 namespace load_auth_test {
 
@@ -73,7 +73,7 @@ TEST_CASE("the explain command shows the authorize and jwt settings") {
     const auto head =
         oncegate::cli::make_explain_request("POST", "/", {"Idempotency-Key: k", "Authorization: Bearer a"});
     REQUIRE(head.has_value());
-    const auto text = config::explain(config, *head);
+    const auto text = routing::explain(config, *head);
     CAPTURE(text);
     const auto has = [&](const std::string& lines) { return text.find(lines) != std::string::npos; };
     CHECK(
@@ -93,7 +93,7 @@ TEST_CASE("the explain command shows the authorize and jwt settings") {
 
     const auto without_token = oncegate::cli::make_explain_request("POST", "/", {"Idempotency-Key: k"});
     REQUIRE(without_token.has_value());
-    CHECK(config::explain(config, *without_token)
+    CHECK(routing::explain(config, *without_token)
               .find("rejected (400 principal-missing): the request is missing jwt:sub") != std::string::npos);
 }
 
@@ -111,12 +111,12 @@ TEST_CASE("the explain command reports that the proxy handles a CORS preflight")
     const auto preflight =
         oncegate::cli::make_explain_request("OPTIONS", "/pay", {origin, "Access-Control-Request-Method: POST"});
     REQUIRE(preflight.has_value());
-    const auto text = config::explain(config, *preflight);
+    const auto text = routing::explain(config, *preflight);
     CHECK(text.find("route: pay") != std::string::npos);
     CHECK(text.find("preflight: handled by the proxy") != std::string::npos);
     const auto other = oncegate::cli::make_explain_request("OPTIONS", "/pay", {origin});
     REQUIRE(other.has_value());
-    CHECK(config::explain(config, *other).find("route: rest") != std::string::npos);
+    CHECK(routing::explain(config, *other).find("route: rest") != std::string::npos);
 }
 
 TEST_CASE("JWT keys are fetched only over HTTPS or from a loopback address") {

@@ -244,7 +244,7 @@ TEST_CASE("an unreadable configuration file produces one error at line 0") {
         {directory.path().string(), "Is a directory"},
         {"/proc/self/mem", "Input/output error"}};  // opens, but address 0 cannot be read
     for (const auto& [path, reason] : cases) {
-        const auto result = config::load_file(path, no_variables);
+        const auto result = oncegate::routing::load_file(path, no_variables);
         CHECK_FALSE(result.config);
         REQUIRE(result.errors.size() == 1);
         CHECK(result.errors[0].text() == path + ":0:0: cannot read the configuration file: " + reason);
@@ -254,7 +254,7 @@ TEST_CASE("an unreadable configuration file produces one error at line 0") {
 TEST_CASE("errors are prefixed with the file name") {
     const TemporaryDirectory directory;
     const auto path = directory.write("a.yaml", "servr: {}\n" + upstream_and_route);
-    const auto result = config::load_file(path, no_variables);
+    const auto result = oncegate::routing::load_file(path, no_variables);
     REQUIRE(result.errors.size() == 2);
     CHECK(result.errors[0].text() == path + ":1:1: missing required key 'server'");
     CHECK(result.errors[1].text() == path + ":1:1: unknown key 'servr'; did you mean 'server'?");

@@ -1,4 +1,4 @@
-// Tests the settings that version 0.5.0 accepted and that have since been removed.
+// Tests the settings that earlier versions accepted and that have since been removed.
 
 #include <fmt/format.h>
 
@@ -21,6 +21,14 @@ std::string with_setting(const std::string& path, const std::string& value) {
     return with_policy("{ scope: [route], " + setting + " }");
 }
 
+/// Returns a configuration whose upstream is called `throttle` and has `setting`.
+std::string with_upstream_setting(const std::string& setting) {
+    return "server: { listeners: [{ bind: 127.0.0.1:8080 }] }\n"
+           "routes: [{ name: one, match: { path: /** }, upstream: throttle }]\n"
+           "upstreams: { throttle: { servers: [http://127.0.0.1:9000], " +
+           setting + " } }\n";
+}
+
 }  // namespace
 
 TEST_CASE("a removed setting causes a warning with its former default, and an error with any other value") {
@@ -38,6 +46,15 @@ TEST_CASE("a removed setting causes a warning with its former default, and an er
     CAPTURE(errors);
     CHECK(contains(errors, message));
     CHECK(std::ranges::count(errors, '\n') == 1);
+}
+
+TEST_CASE("an upstream's throttle still loads, with a warning if it is true") {
+    CHECK(load_valid(with_upstream_setting("throttle: false")).ignored_settings.empty());
+    const auto warnings = load_valid(with_upstream_setting("throttle: true")).ignored_settings;
+    REQUIRE(warnings.size() == 1);
+    CHECK(warnings[0].starts_with("upstreams.throttle.throttle: was removed"));
+    CHECK(contains(load_errors(with_upstream_setting("throttle: 5")), "upstreams.throttle.throttle"));
+    CHECK(contains(load_errors(with_upstream_setting("pool: { throttle: true }")), "unknown key 'throttle'"));
 }
 
 TEST_CASE("a name that the operator chose is not taken for a removed setting") {

@@ -128,7 +128,7 @@ TEST_CASE("a fully specified policy is loaded") {
     CHECK(policy.in_flight.action == InFlightRule::Action::wait);
     CHECK(policy.in_flight.wait == 200ms);
     CHECK(policy.lease == 5s);
-    CHECK(policy.unknown_outcome == UnknownOutcome::fail);
+    CHECK(policy.unknown_outcome == UnknownOutcomeRule::fail);
     CHECK(policy.record.free_statuses == StatusSet().add(400, 499));
     CHECK(policy.record.unknown_statuses == StatusSet().add(500, 504));
     CHECK(policy.record.upstream_decides);
@@ -178,7 +178,8 @@ TEST_CASE("delivery: async enables background retries by default and reports the
     const auto config = load_valid(with_policy("{ preset: webhook, scope: [route], delivery: async }"));
     const auto& policy = *config.routes[0].policy;
     CHECK(policy.stores_requests());
-    CHECK(policy_value(config.routes[0], "completer").value == "{after: 60s, attempts: 200, backoff: 5s..5m}");
+    CHECK(policy_value(config.routes[0], "completer").value ==
+          "{after: 60s, attempts: 200, backoff: 5s..5m, concurrency: 0}");
     CHECK(policy_value(config.routes[0], "completer").origin == "default");
     CHECK(policy_value(config.routes[0], "accepted").value == "{status: 202}");
 

@@ -45,7 +45,10 @@ FingerprintRule pointer_rule(const std::vector<std::string>& pointers) {
 }
 
 Fingerprint compute(const FingerprintRule& rule, std::string_view body, const RequestHead& head = post()) {
-    return fingerprint(rule, head, BodyView{hash(body), body});
+    auto result = fingerprint(rule, head, BodyView{hash(body), body});
+    // The proxy omits the digest of a short body.
+    if (body.size() <= 8U << 10) CHECK(fingerprint(rule, head, BodyView{std::nullopt, body}) == result);
+    return result;
 }
 
 /// Returns the fingerprint that a new record has under the default settings.

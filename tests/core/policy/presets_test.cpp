@@ -29,7 +29,7 @@ struct Row {
     milliseconds wait;  // Zero means that a concurrent duplicate gets 409 immediately.
     milliseconds ttl;
     milliseconds lease;
-    UnknownOutcome unknown_outcome;
+    UnknownOutcomeRule unknown_outcome;
 };
 
 const std::vector<Row>& table() {
@@ -45,11 +45,11 @@ const std::vector<Row>& table() {
     using Kind = KeyLocation::Kind;
     static const std::vector<Row> rows{
         {"default", key, KeySyntax::any, 255, yes, default_free_statuses(), gateway, 422, 0s, 24h, 60s,
-         UnknownOutcome::hold},
+         UnknownOutcomeRule::hold},
         {"ietf", key, KeySyntax::string, 255, yes, default_free_statuses(), gateway, 422, 0s, 24h, 60s,
-         UnknownOutcome::hold},
+         UnknownOutcomeRule::hold},
         {"stripe-v1", key, KeySyntax::bare, 255, yes, StatusSet{307, 308, 401, 409, 429, 503}.add_conditional({529}),
-         gateway, 400, 0s, 24h, 60s, UnknownOutcome::fail},
+         gateway, 400, 0s, 24h, 60s, UnknownOutcomeRule::fail},
         {"stripe-v2",
          key,
          KeySyntax::bare,
@@ -61,11 +61,11 @@ const std::vector<Row>& table() {
          0s,
          30 * 24h,
          60s,
-         UnknownOutcome::retry},
+         UnknownOutcomeRule::retry},
         {"brandur", key, KeySyntax::any, 255, yes, default_free_statuses(), gateway, 409, 0s, 72h, 60s,
-         UnknownOutcome::hold},
+         UnknownOutcomeRule::hold},
         {"toss", key, KeySyntax::bare, 300, yes, default_free_statuses(), gateway, 422, 0s, 15 * 24h, 60s,
-         UnknownOutcome::hold},
+         UnknownOutcomeRule::hold},
         {"aws-client-token",
          {{{Kind::query, "ClientToken"}}, {{Kind::form, "ClientToken"}}},
          KeySyntax::bare,
@@ -77,7 +77,7 @@ const std::vector<Row>& table() {
          5s,
          24h,
          60s,
-         UnknownOutcome::hold},
+         UnknownOutcomeRule::hold},
         {"webhook",
          {{header("webhook-id")}},
          KeySyntax::bare,
@@ -89,7 +89,7 @@ const std::vector<Row>& table() {
          0s,
          5 * 24h,
          60s,
-         UnknownOutcome::retry},
+         UnknownOutcomeRule::retry},
         {"cloudevents",
          {{header("ce-source"), header("ce-id")}, {{Kind::json, "/source"}, {Kind::json, "/id"}}},
          KeySyntax::bare,
@@ -101,7 +101,7 @@ const std::vector<Row>& table() {
          0s,
          7 * 24h,
          60s,
-         UnknownOutcome::retry},
+         UnknownOutcomeRule::retry},
         {"grpc",
          {{header("Idempotency-Key")}},
          KeySyntax::bare,
@@ -113,9 +113,9 @@ const std::vector<Row>& table() {
          0s,
          24h,
          60s,
-         UnknownOutcome::hold},
+         UnknownOutcomeRule::hold},
         {"lenient", sdk_keys, KeySyntax::any, 255, no, default_free_statuses(), gateway, 422, 5s, 24h, 60s,
-         UnknownOutcome::hold},
+         UnknownOutcomeRule::hold},
     };
     return rows;
 }

@@ -28,7 +28,7 @@ Disposition classify_first(const Policy& policy, const UpstreamOutcome& outcome)
     return classify(policy, outcome, {1});
 }
 
-Policy make_policy(UnknownOutcome rule) {
+Policy make_policy(UnknownOutcomeRule rule) {
     Policy policy;
     policy.unknown_outcome = rule;
     return policy;
@@ -39,7 +39,7 @@ Policy make_policy(UnknownOutcome rule) {
 TEST_CASE("any failure before the request is sent releases the key") {
     for (const auto cause : {Failure::Cause::unreachable, Failure::Cause::broken, Failure::Cause::timeout}) {
         for (const auto rule :
-             {UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail}) {
+             {UnknownOutcomeRule::hold, UnknownOutcomeRule::ask, UnknownOutcomeRule::retry, UnknownOutcomeRule::fail}) {
             CHECK(classify_first(make_policy(rule), Failure{cause, SendState::not_sent}) == Disposition::release);
         }
     }
@@ -47,11 +47,11 @@ TEST_CASE("any failure before the request is sent releases the key") {
 
 TEST_CASE("a failure after the first request byte is sent upstream leaves the outcome unknown") {
     for (const auto cause : {Failure::Cause::broken, Failure::Cause::timeout}) {
-        CHECK(classify_first(make_policy(UnknownOutcome::hold), Failure{cause, SendState::maybe_processed}) ==
+        CHECK(classify_first(make_policy(UnknownOutcomeRule::hold), Failure{cause, SendState::maybe_processed}) ==
               Disposition::unknown);
-        CHECK(classify_first(make_policy(UnknownOutcome::retry), Failure{cause, SendState::maybe_processed}) ==
+        CHECK(classify_first(make_policy(UnknownOutcomeRule::retry), Failure{cause, SendState::maybe_processed}) ==
               Disposition::unknown);
-        CHECK(classify_first(make_policy(UnknownOutcome::fail), Failure{cause, SendState::maybe_processed}) ==
+        CHECK(classify_first(make_policy(UnknownOutcomeRule::fail), Failure{cause, SendState::maybe_processed}) ==
               Disposition::complete_failure);
     }
 }
@@ -98,19 +98,19 @@ TEST_CASE("a conditional status releases the key only with evidence, and a liste
 }
 
 TEST_CASE("unknown_outcome: fail records an upstream 502 or 504") {
-    CHECK(classify_first(make_policy(UnknownOutcome::fail), make_response(502)) == Disposition::complete);
-    CHECK(classify_first(make_policy(UnknownOutcome::fail), make_response(504)) == Disposition::complete);
+    CHECK(classify_first(make_policy(UnknownOutcomeRule::fail), make_response(502)) == Disposition::complete);
+    CHECK(classify_first(make_policy(UnknownOutcomeRule::fail), make_response(504)) == Disposition::complete);
 }
 
 TEST_CASE("a failed attempt releases the idempotency key only if it is the first attempt") {
-    const auto policy = make_policy(UnknownOutcome::retry);
+    const auto policy = make_policy(UnknownOutcomeRule::retry);
     CHECK(classify(policy, make_response(429), {2}) == Disposition::unknown);
     CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, {2}) == Disposition::unknown);
     CHECK(classify(policy, make_response(201), {2}) == Disposition::complete);
 }
 
 TEST_CASE("a server error is neither recorded nor released with receipts") {
-    auto policy = make_policy(UnknownOutcome::retry);
+    auto policy = make_policy(UnknownOutcomeRule::retry);
     policy.record.free_statuses = StatusSet{429, 502, 503};
     CHECK(classify_first(policy, make_response(500)) == Disposition::complete);
     policy.receipts = true;
@@ -166,8 +166,8 @@ TEST_CASE("the Idempotency-Outcome header overrides the status code rules only i
 
 TEST_CASE("a request that the upstream refused before processing it is treated as never sent") {
     const auto cause = GENERATE(Failure::Cause::unreachable, Failure::Cause::broken, Failure::Cause::timeout);
-    auto policy =
-        make_policy(GENERATE(UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry, UnknownOutcome::fail));
+    auto policy = make_policy(GENERATE(UnknownOutcomeRule::hold, UnknownOutcomeRule::ask, UnknownOutcomeRule::retry,
+                                       UnknownOutcomeRule::fail));
     const Failure refused{cause, SendState::refused};
     const Failure not_sent{cause, SendState::not_sent};
     CHECK(classify_first(policy, refused) == Disposition::release);
@@ -219,7 +219,7 @@ TEST_CASE("only the defined values of Idempotency-Receipt are receipts") {
 
 TEST_CASE("with receipts, a committed response is recorded, and an error cannot replace an earlier commit") {
     using enum Disposition;
-    auto policy = make_policy(UnknownOutcome::retry);
+    auto policy = make_policy(UnknownOutcomeRule::retry);
     policy.receipts = true;
     struct Row {
         int status;
@@ -247,7 +247,7 @@ TEST_CASE("with receipts, a committed response is recorded, and an error cannot 
 }
 
 TEST_CASE("a receipt is missing if a status below 400 may have had an effect and is not committed") {
-    auto policy = make_policy(UnknownOutcome::retry);
+    auto policy = make_policy(UnknownOutcomeRule::retry);
     const auto missing = [&](int status, Receipt receipt, bool redirects_elsewhere = false) {
         UpstreamResponse response{.status = status, .outcome_field = "", .receipt = receipt};
         response.redirects_elsewhere = redirects_elsewhere;
@@ -269,7 +269,7 @@ TEST_CASE("a receipt is missing if a status below 400 may have had an effect and
 }
 
 TEST_CASE("a retry is refused by a final 4xx from outside the middleware") {
-    auto policy = make_policy(UnknownOutcome::retry);
+    auto policy = make_policy(UnknownOutcomeRule::retry);
     policy.receipts = true;
     const auto refuses = [&](int status, Receipt receipt, std::uint32_t attempt) {
         return refuses_retry(policy, {.status = status, .outcome_field = "", .receipt = receipt}, attempt);
@@ -281,9 +281,9 @@ TEST_CASE("a retry is refused by a final 4xx from outside the middleware") {
 }
 
 TEST_CASE("an attempt keeps its claim after a timeout only if another one could run beside it") {
-    for (const auto rule : {UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::fail})
+    for (const auto rule : {UnknownOutcomeRule::hold, UnknownOutcomeRule::ask, UnknownOutcomeRule::fail})
         CHECK_FALSE(stays_in_flight(make_policy(rule)));
-    auto policy = make_policy(UnknownOutcome::retry);
+    auto policy = make_policy(UnknownOutcomeRule::retry);
     CHECK(stays_in_flight(policy));
     policy.receipts = true;
     CHECK_FALSE(stays_in_flight(policy));
@@ -291,36 +291,30 @@ TEST_CASE("an attempt keeps its claim after a timeout only if another one could 
     CHECK(stays_in_flight(policy));
 }
 
-TEST_CASE("new keys are throttled only if an unknown outcome would block a client") {
-    CHECK_FALSE(can_block_keys(make_policy(UnknownOutcome::retry)));
-    auto policy = make_policy(GENERATE(UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::fail));
+TEST_CASE("an unknown outcome blocks a key unless the policy retries or queues the request") {
+    CHECK_FALSE(can_block_keys(make_policy(UnknownOutcomeRule::retry)));
+    auto policy = make_policy(GENERATE(UnknownOutcomeRule::hold, UnknownOutcomeRule::ask, UnknownOutcomeRule::fail));
     CHECK(can_block_keys(policy));
     policy.delivery = Delivery::async;
     CHECK_FALSE(can_block_keys(policy));
 }
 
-TEST_CASE("the throttle distinguishes results, refusals and unknown outcomes") {
-    using enum Throttle::Outcome;
-    const auto policy = make_policy(GENERATE(UnknownOutcome::hold, UnknownOutcome::fail));
+TEST_CASE("only a conditional free status can lack evidence") {
+    const auto policy = make_policy(GENERATE(UnknownOutcomeRule::hold, UnknownOutcomeRule::fail));
     struct Row {
         int status;
         Evidence evidence;
-        Throttle::Outcome outcome;
         bool needs_evidence;
     };
     const Row rows[] = {
-        {201, Evidence::none, definite, false},      {401, Evidence::none, definite, false},
-        {502, Evidence::none, unknown, false},       {502, Evidence::not_forwarded, not_served, false},
-        {503, Evidence::refusal, not_served, false}, {503, Evidence::none, unknown, true},
+        {201, Evidence::none, false},          {401, Evidence::none, false},    {502, Evidence::none, false},
+        {502, Evidence::not_forwarded, false}, {503, Evidence::refusal, false}, {503, Evidence::none, true},
     };
     for (const auto& row : rows) {
         CAPTURE(row.status, row.evidence);
         const UpstreamResponse response{.status = row.status, .outcome_field = "", .evidence = row.evidence};
-        CHECK(throttle_outcome(policy, response) == row.outcome);
         CHECK(lacks_evidence(policy, response) == row.needs_evidence);
     }
-    CHECK(throttle_outcome(policy, Failure{Failure::Cause::timeout, SendState::maybe_processed}) == unknown);
-    CHECK(throttle_outcome(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}) == not_served);
 }
 
 }  // namespace record_classify_test

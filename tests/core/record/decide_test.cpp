@@ -16,8 +16,8 @@ namespace {
 
 constexpr std::array states{State::in_flight, State::unknown, State::completed, State::not_replayable};
 constexpr std::array in_flight_actions{InFlightRule::Action::reject, InFlightRule::Action::wait};
-constexpr std::array unknown_rules{UnknownOutcome::hold, UnknownOutcome::ask, UnknownOutcome::retry,
-                                   UnknownOutcome::fail};
+constexpr std::array unknown_rules{UnknownOutcomeRule::hold, UnknownOutcomeRule::ask, UnknownOutcomeRule::retry,
+                                   UnknownOutcomeRule::fail};
 
 Record make_record(State state) {
     Record record;
@@ -60,7 +60,7 @@ TEST_CASE("a retry takes over a key or probes the upstream only if it matches a 
     for_every_case([](const Policy& policy, const Record& record, bool, const Action& action) {
         if (!reaches_upstream(action) && !std::holds_alternative<RecordFailure>(action)) return;
         CHECK(record.state == State::unknown);
-        CHECK(policy.unknown_outcome != UnknownOutcome::hold);
+        CHECK(policy.unknown_outcome != UnknownOutcomeRule::hold);
     });
 }
 
@@ -90,20 +90,20 @@ TEST_CASE("with receipts, a duplicate that waits outlasts the lease") {
 
 TEST_CASE("the unknown_outcome setting decides how a retry is handled when the original outcome is unknown") {
     const auto record = make_record(State::unknown);
-    const auto decide_with = [&](UnknownOutcome rule) {
+    const auto decide_with = [&](UnknownOutcomeRule rule) {
         Policy policy;
         policy.unknown_outcome = rule;
         return decide(policy, own(record), true);
     };
-    CHECK(is_rejected_as(decide_with(UnknownOutcome::hold), ProblemKind::outcome_unknown));
-    CHECK(std::holds_alternative<Probe>(decide_with(UnknownOutcome::ask)));
-    CHECK(std::holds_alternative<TakeOver>(decide_with(UnknownOutcome::retry)));
-    CHECK(std::holds_alternative<RecordFailure>(decide_with(UnknownOutcome::fail)));
+    CHECK(is_rejected_as(decide_with(UnknownOutcomeRule::hold), ProblemKind::outcome_unknown));
+    CHECK(std::holds_alternative<Probe>(decide_with(UnknownOutcomeRule::ask)));
+    CHECK(std::holds_alternative<TakeOver>(decide_with(UnknownOutcomeRule::retry)));
+    CHECK(std::holds_alternative<RecordFailure>(decide_with(UnknownOutcomeRule::fail)));
 }
 
 TEST_CASE("no probe is sent after a timeout or a status until the request can no longer be running") {
     Policy policy;
-    policy.unknown_outcome = UnknownOutcome::ask;
+    policy.unknown_outcome = UnknownOutcomeRule::ask;
     policy.ask.not_done_after = milliseconds(60'000);
     const auto probes = [&](const UpstreamOutcome& outcome, std::int64_t age_ms) {
         auto record = make_record(State::unknown);

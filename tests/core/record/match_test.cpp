@@ -43,8 +43,9 @@ struct Key {
         return *record;
     }
 
-    Match match(const http::RequestHead& head) {
-        const auto record = stored.at(key_id);
+    /// Compares `head` with `local`, or with the stored record if that is null.
+    Match match(const http::RequestHead& head, const RecordPtr& local = nullptr) {
+        const auto record = local ? local : stored.at(key_id);
         const auto own = fingerprint(*parse_fingerprint_spec(record->fingerprint.spec), head, {});
         for (RelatedRecords related;;) {
             auto result = match_record({key_id, {policy, head, "k"}, own, true, 0}, record, related);
@@ -122,6 +123,14 @@ TEST_CASE("only the Location of a kept redirect continues with another record") 
     CHECK(std::get<FollowsRedirect>(key.match(post("/b"))).id == next_target_id(key_id));
     CHECK(std::get<FollowsRedirect>(key.match(post("/c"))).id == next_target_id(next_target_id(key_id)));
     CHECK(key.error(post("/d")) == ProblemKind::key_reused);
+}
+
+TEST_CASE("a local record of another target is outdated if the store has its redirect") {
+    Key key;
+    const auto local = std::make_shared<Record>();
+    local->is_local = true;
+    local->fingerprint = key.add(key_id, post("/a"), State::completed, 307, {{"Location", "/b"}}).fingerprint;
+    CHECK(std::get<Outdated>(key.match(post("/b"), local)).current == key.stored.at(key_id));
 }
 
 TEST_CASE("an attempt does not own the record of another request or caller") {

@@ -64,7 +64,7 @@ TEST_CASE("an event route does not keep a redirect to a login page, which would 
     response.status = 307;
     response.fields.add("Location", "/login?next=hook");
     core::Policy policy;
-    policy.unknown_outcome = core::UnknownOutcome::retry;
+    policy.unknown_outcome = core::UnknownOutcomeRule::retry;
     policy.fingerprint.include.assign(1, {core::FingerprintPart::Kind::query, {}, false});
     CHECK(core::redirects_elsewhere(policy, request, response));
     policy.credentials.for_events = true;

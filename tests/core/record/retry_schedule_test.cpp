@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::int64_t created_ms = 1'000;
 
-Policy async_policy(UnknownOutcome rule) {
+Policy async_policy(UnknownOutcomeRule rule) {
     Policy policy;
     policy.delivery = Delivery::async;
     policy.unknown_outcome = rule;
@@ -32,7 +32,7 @@ Record make_record(State state) {
 }
 
 Disposition classify_status(int status, std::string_view outcome_field = {},
-                            UnknownOutcome rule = UnknownOutcome::retry) {
+                            UnknownOutcomeRule rule = UnknownOutcomeRule::retry) {
     auto policy = async_policy(rule);
     policy.record.upstream_decides = !outcome_field.empty();
     UpstreamResponse response;
@@ -41,7 +41,7 @@ Disposition classify_status(int status, std::string_view outcome_field = {},
     return classify(policy, response, {1});
 }
 
-RetryDecision::Kind next_step(UnknownOutcome rule, Disposition disposition) {
+RetryDecision::Kind next_step(UnknownOutcomeRule rule, Disposition disposition) {
     return decide_retry(async_policy(rule), {}, disposition, 1, {}).kind;
 }
 
@@ -54,7 +54,7 @@ Record record_in(State state) {
 }
 
 TEST_CASE("a duplicate asynchronous request is acknowledged in every state of an unexpired record") {
-    const auto policy = async_policy(UnknownOutcome::retry);
+    const auto policy = async_policy(UnknownOutcomeRule::retry);
     for (const auto state : {State::in_flight, State::unknown, State::completed, State::not_replayable}) {
         const auto record = match_claim({}, std::make_shared<Record>(make_record(state)));
         CHECK(std::holds_alternative<Accept>(decide(policy, *record, {})));
@@ -62,8 +62,8 @@ TEST_CASE("a duplicate asynchronous request is acknowledged in every state of an
 }
 
 TEST_CASE("a resent dead letter is delivered unless that could be a forbidden duplicate") {
-    const auto retry = async_policy(UnknownOutcome::retry);
-    const auto hold = async_policy(UnknownOutcome::hold);
+    const auto retry = async_policy(UnknownOutcomeRule::retry);
+    const auto hold = async_policy(UnknownOutcomeRule::hold);
     for (const auto& policy : {retry, hold}) {
         CHECK(decide_resend(policy, record_in(State::unknown), StoredCopy::not_executed) == ResendAction::deliver);
         CHECK(decide_resend(policy, record_in(State::unknown), StoredCopy::queued) == ResendAction::acknowledge);
@@ -91,7 +91,7 @@ TEST_CASE("asynchronous delivery completes only on success and never releases th
     CHECK(classify_status(400, "record") == Disposition::complete);
     CHECK(classify_status(200, "free") == Disposition::retryable);
     CHECK(classify_status(200, "unknown") == Disposition::unknown);
-    const auto policy = async_policy(UnknownOutcome::retry);
+    const auto policy = async_policy(UnknownOutcomeRule::retry);
     CHECK(classify(policy, Failure{Failure::Cause::unreachable, SendState::not_sent}, {1}) == Disposition::retryable);
     CHECK(classify(policy, Failure{Failure::Cause::timeout, SendState::maybe_processed}, {1}) == Disposition::unknown);
 }
@@ -120,20 +120,20 @@ TEST_CASE("the delivery scheduler rechecks an in-flight record at lease expiry a
 }
 
 TEST_CASE("retryable failures are always retried and unknown outcomes only if the policy allows it") {
-    for (const auto rule : {UnknownOutcome::hold, UnknownOutcome::retry}) {
+    for (const auto rule : {UnknownOutcomeRule::hold, UnknownOutcomeRule::retry}) {
         CHECK(next_step(rule, Disposition::complete) == RetryDecision::Kind::done);
         CHECK(next_step(rule, Disposition::complete_unreplayable) == RetryDecision::Kind::done);
         CHECK(next_step(rule, Disposition::retryable) == RetryDecision::Kind::retry);
         CHECK(next_step(rule, Disposition::permanent_failure) == RetryDecision::Kind::dead_letter);
     }
-    CHECK(next_step(UnknownOutcome::retry, Disposition::unknown) == RetryDecision::Kind::retry);
-    CHECK(next_step(UnknownOutcome::hold, Disposition::unknown) == RetryDecision::Kind::dead_letter);
-    CHECK(sends_once(async_policy(UnknownOutcome::hold), {}));
-    CHECK_FALSE(sends_once(async_policy(UnknownOutcome::retry), {}));
+    CHECK(next_step(UnknownOutcomeRule::retry, Disposition::unknown) == RetryDecision::Kind::retry);
+    CHECK(next_step(UnknownOutcomeRule::hold, Disposition::unknown) == RetryDecision::Kind::dead_letter);
+    CHECK(sends_once(async_policy(UnknownOutcomeRule::hold), {}));
+    CHECK_FALSE(sends_once(async_policy(UnknownOutcomeRule::retry), {}));
 }
 
 TEST_CASE("Retry-After extends the delay up to the maximum backoff") {
-    auto policy = async_policy(UnknownOutcome::retry);
+    auto policy = async_policy(UnknownOutcomeRule::retry);
     policy.completer = CompleterRule{milliseconds(60'000), 6, milliseconds(5'000), milliseconds(30'000)};
     const auto pause = [&](milliseconds retry_after) {
         return decide_retry(policy, {}, Disposition::retryable, 2, retry_after).pause.count();
@@ -144,7 +144,7 @@ TEST_CASE("Retry-After extends the delay up to the maximum backoff") {
 }
 
 TEST_CASE("backoff doubles up to the maximum and the last failure creates a dead letter") {
-    auto policy = async_policy(UnknownOutcome::retry);
+    auto policy = async_policy(UnknownOutcomeRule::retry);
     policy.completer = CompleterRule{milliseconds(60'000), 6, milliseconds(5'000), milliseconds(30'000)};
     const auto pause = [&](std::uint32_t attempts) {
         const auto decision = decide_retry(policy, {}, Disposition::unknown, attempts, {});
@@ -169,18 +169,20 @@ TEST_CASE("the delivery attempt count is bounded by the dequeue count and the at
     CHECK(delivery_attempts(completer, 1, 7) == 1);   // the client retried five times
     CHECK(delivery_attempts(completer, 40, 2) == 1);  // dequeued repeatedly during a slow client attempt
     CHECK(delivery_attempts(completer, 4, 5) == 4);
-    const auto policy = async_policy(UnknownOutcome::retry);
+    const auto policy = async_policy(UnknownOutcomeRule::retry);
     CHECK(delivery_attempts(policy, 1, 2) == 2);    // the first attempt needed no dequeue
     CHECK(delivery_attempts(policy, 500, 3) == 3);  // dequeued repeatedly while waiting for capacity
 }
 
 TEST_CASE("waiting in the queue does not use up an attempt") {
-    const auto policy = async_policy(UnknownOutcome::retry);
+    const auto policy = async_policy(UnknownOutcomeRule::retry);
     auto previous = GENERATE(Cause::Kind::backlog, Cause::Kind::requeued, Cause::Kind::waiting);
     for (std::uint32_t sent = 0; sent < 4; ++sent) {
         CHECK(delivery_attempts(policy, dequeue_count_after(policy, sent) + 1, sent + 9, previous) == sent + 1);
         previous = Cause::Kind::status;
     }
+    // An instance has crashed after the first dequeue, and may have sent the request.
+    CHECK(delivery_attempts(policy, 2, 3, Cause::Kind::backlog) == 2);
 }
 
 }  // namespace record_retry_schedule_test

@@ -20,7 +20,7 @@ namespace {
 
 void enable_completer(config::Config& config) {
     auto& policy = *config.routes[0].policy;
-    policy.unknown_outcome = core::UnknownOutcome::retry;
+    policy.unknown_outcome = core::UnknownOutcomeRule::retry;
     policy.completer.emplace();
 }
 

@@ -12,7 +12,7 @@
 namespace delivery_inbox_test {
 
 using namespace oncegate;
-using core::UnknownOutcome;
+using core::UnknownOutcomeRule;
 using test::Gate;
 using test::has_line;
 using test::MemoryDatabase;
@@ -29,7 +29,7 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 ProxyUnderTest::Adjust inbox(const std::function<void(core::Policy&)>& adjust = {},
-                             UnknownOutcome rule = UnknownOutcome::retry) {
+                             UnknownOutcomeRule rule = UnknownOutcomeRule::retry) {
     return [adjust, rule](config::Config& config) {
         auto& policy = *config.routes[0].policy;
         policy.delivery = core::Delivery::async;
@@ -179,7 +179,8 @@ TEST_CASE("a store failure at any step of a resend does not lose the message") {
     const auto step = GENERATE(as<std::string>{}, "claim", "find_request", "reschedule");
     const auto when = GENERATE(When::before_applying, When::after_applying);
     Receiver upstream({400, 200});
-    ProxyUnderTest proxy(upstream.peer.port(), inbox({}, GENERATE(UnknownOutcome::retry, UnknownOutcome::hold)));
+    ProxyUnderTest proxy(upstream.peer.port(),
+                         inbox({}, GENERATE(UnknownOutcomeRule::retry, UnknownOutcomeRule::hold)));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
     proxy.wait_for_metric(undelivered(1));
     proxy.store().fail_next(make_store_error(when), when, step);
@@ -192,7 +193,7 @@ TEST_CASE("a store failure at any step of a resend does not lose the message") {
 
 TEST_CASE("unknown_outcome 'hold' does not resend a message that may have been processed") {
     Receiver upstream({0});
-    ProxyUnderTest proxy(upstream.peer.port(), inbox({}, UnknownOutcome::hold));
+    ProxyUnderTest proxy(upstream.peer.port(), inbox({}, UnknownOutcomeRule::hold));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
     proxy.wait_for_metric(undelivered(1));
     proxy.store().advance(std::chrono::hours(1));
@@ -202,7 +203,7 @@ TEST_CASE("unknown_outcome 'hold' does not resend a message that may have been p
 
 TEST_CASE("unknown_outcome 'hold' resends a message after a retryable status") {
     Receiver upstream({503, 200});
-    ProxyUnderTest proxy(upstream.peer.port(), inbox({}, UnknownOutcome::hold));
+    ProxyUnderTest proxy(upstream.peer.port(), inbox({}, UnknownOutcomeRule::hold));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
     proxy.wait_for_metric(rescheduled(1));
     proxy.store().advance(seconds(5));
@@ -214,9 +215,9 @@ TEST_CASE("a store failure at any step does not lose an acknowledged message") {
     const auto step = GENERATE(as<std::string>{}, "claim", "complete", "mark_unknown", "find_request", "dequeue_due",
                                "reschedule", "find_earlier_request", "lock_entity", "advance_sequence");
     const auto when = GENERATE(When::before_applying, When::after_applying);
-    const auto rule = GENERATE(UnknownOutcome::retry, UnknownOutcome::hold);
+    const auto rule = GENERATE(UnknownOutcomeRule::retry, UnknownOutcomeRule::hold);
     INFO(step << (when == When::before_applying ? " before" : " after"));
-    INFO((rule == UnknownOutcome::hold ? "hold" : "retry"));
+    INFO((rule == UnknownOutcomeRule::hold ? "hold" : "retry"));
     Receiver upstream({503, 200});
     const auto ordered = [](core::Policy& policy) { policy.order = core::OrderRule{"/id", "/at"}; };
     ProxyUnderTest proxy(upstream.peer.port(), inbox(ordered, rule));
@@ -261,7 +262,7 @@ TEST_CASE("unknown_outcome 'hold' resends after a retryable status even if resch
              proxy.send("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
              proxy.wait_end();
          }});
-    ProxyUnderTest proxy(upstream.port(), inbox({}, UnknownOutcome::hold));
+    ProxyUnderTest proxy(upstream.port(), inbox({}, UnknownOutcomeRule::hold));
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
     // With `unknown_outcome: hold`, the proxy marks the message as a dead letter before sending it, so that a crash
     // cannot cause a resend. Wait until that write is done, so that the injected failures affect only later writes.
@@ -311,7 +312,7 @@ TEST_CASE("a message for a removed route becomes a dead letter on the tenth dequ
     auto request = std::make_shared<store::StoredRequest>();
     request->after = milliseconds(0);
     request->acknowledged = true;
-    store::Claim claim;
+    store::TryClaim claim;
     claim.id.fill(1);
     claim.route = "gone";
     claim.ttl = seconds(120);  // The dead letter must be retained although the message is older than this.
@@ -414,7 +415,7 @@ TEST_CASE("messages for one entity are delivered serially and never after a newe
 TEST_CASE("an ordered message that may have been processed is never queued again with unknown_outcome 'hold'") {
     Receiver upstream({0});
     const auto ordered = [](core::Policy& policy) { policy.order = core::OrderRule{"/id", "/at"}; };
-    ProxyUnderTest proxy(upstream.peer.port(), inbox(ordered, UnknownOutcome::hold));
+    ProxyUnderTest proxy(upstream.peer.port(), inbox(ordered, UnknownOutcomeRule::hold));
     CHECK(status_code(proxy.send(pay("k", "{\"id\":1,\"at\":1}")).head) == 202);
     proxy.wait_for_metric(undelivered(1));
     // The message is marked as a dead letter before and after the attempt. A crash after any write between these two

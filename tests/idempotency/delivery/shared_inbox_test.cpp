@@ -54,7 +54,7 @@ ProxyUnderTest::Adjust serial_delivery(const std::function<void(core::Policy&)>&
     return [adjust](config::Config& config) {
         auto& policy = *config.routes[0].policy;
         policy.delivery = core::Delivery::async;
-        policy.unknown_outcome = core::UnknownOutcome::retry;
+        policy.unknown_outcome = core::UnknownOutcomeRule::retry;
         policy.completer.emplace();
         config.upstreams[0].max_connections = 2;
         adjust(policy);
@@ -99,7 +99,7 @@ void attempt_from_other_instance(ProxyUnderTest& proxy, const std::vector<store:
         return test::run(io, backend->apply(batch)).at(0);
     };
     const auto record = std::get<std::optional<store::Record>>(apply(store::Lookup{id})).value();
-    store::Claim claim;
+    store::TryClaim claim;
     claim.id = id;
     claim.owner.fill(7);
     claim.route = record.route;
@@ -117,7 +117,7 @@ void attempt_from_other_instance(ProxyUnderTest& proxy, const std::vector<store:
 TEST_CASE("a proxy instance that no longer owns a message's key does not cause a second delivery") {
     Receiver upstream;
     ProxyUnderTest proxy(upstream.peer.port(), serial_delivery([](core::Policy& policy) {
-                             policy.unknown_outcome = core::UnknownOutcome::hold;
+                             policy.unknown_outcome = core::UnknownOutcomeRule::hold;
                          }));
     CHECK(status_code(proxy.send(pay("first")).head) == 202);
     upstream.arrived.wait();

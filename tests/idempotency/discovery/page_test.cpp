@@ -147,7 +147,7 @@ TEST_CASE("the policy discovery page describes asynchronous delivery and backgro
     CHECK(has_row(config, "accepted_status", "202"));
     CHECK(has_row(config, "request_body_limit", "8MiB"));
     const auto completer = make_config([](config::Route& route) {
-        route.policy->unknown_outcome = core::UnknownOutcome::retry;
+        route.policy->unknown_outcome = core::UnknownOutcomeRule::retry;
         route.policy->completer.emplace();
     });
     CHECK(has_row(completer, "background_retry", "yes"));
@@ -169,7 +169,7 @@ TEST_CASE("the policy discovery page describes expiry, waiting, store outages an
         policy.in_flight.action = core::InFlightRule::Action::wait;
         policy.in_flight.wait = std::chrono::milliseconds(200);
         policy.store_down = core::StoreDown::pass;
-        policy.unknown_outcome = core::UnknownOutcome::retry;
+        policy.unknown_outcome = core::UnknownOutcomeRule::retry;
         policy.replay.mode = core::ReplayRule::Content::refresh;
         policy.errors = {{core::ProblemKind::key_missing, {"application/vnd.api+json", "{}"}}};
         policy.documentation = "https://docs.example/idem?a&b";

@@ -9,7 +9,6 @@ import json
 import logging
 import os
 import threading
-import time
 
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
@@ -19,6 +18,7 @@ from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
 
 from app import Payment, post_payment, urlpatterns
+from harness.waiting import let_time_pass, wait_until
 from receipts import OnceMixin, once
 
 settings.SECRET_KEY = "probe"
@@ -63,12 +63,11 @@ def perform(request, action):
         case "throw":
             raise Refusal(action["status"])
         case "sleep":
-            time.sleep(action["milliseconds"] / 1000)
+            let_time_pass(action["milliseconds"] / 1000, "concurrent handlers read the same balance")
         case "gate":
             with open(f"{action['file']}.reached", "a") as file:
                 file.write(".")
-            while not os.path.exists(action["file"]):
-                time.sleep(0.01)
+            wait_until(lambda: os.path.exists(action["file"]), "the test opens the gate", 600)
         case "transaction":
             with transaction.atomic():
                 if action["serializable"] and connection.vendor == "postgresql":

@@ -69,8 +69,9 @@ void delayed_writes() {
     wait(90s);
     check_received(2);
 
-    // The mark of an attempt that was not sent commits during the backoff. It must not create a dead letter.
-    new_key();
+    // The mark of an attempt that was not sent commits during the backoff. It must neither create a dead letter
+    // nor use up the only attempt.
+    begin({"delivery: async\nunknown_outcome: hold\ncompleter: { attempts: 1, backoff: 2s..2s }"});
     state().reschedule_delay = 1s;
     send({}, "202");
     wait(5s);
@@ -82,7 +83,7 @@ void backlog() {
     constexpr std::size_t events = 520;
     begin({"delivery: async\nunknown_outcome: hold\ncompleter: { attempts: 2, backoff: 30s..30s, concurrency: 4 }"});
     state().instance = world().running_instances().front();
-    const Answer slow{.status = 429, .delay = 10s};
+    const Answer slow{.status = 429, .delay = 4s};
     for (std::size_t event = 0; event < events; ++event) {
         new_key({slow, slow});
         send({}, "202");
@@ -93,6 +94,24 @@ void backlog() {
     new_key();
     wait(40s);
     check_received(events);
+}
+
+/// A lower limit also applies to the events that already wait in memory.
+void lowered_concurrency() {
+    begin({"delivery: async\nunknown_outcome: retry"});
+    state().instance = world().running_instances().front();
+    const std::deque<Answer> slow(8, {.delay = 4s});
+    for (int event = 0; event < 40; ++event) {
+        new_key(slow);
+        send({}, "202");
+    }
+    state().settings.policy += "\ncompleter: { concurrency: 2 }";
+    reload();
+    new_key(slow);
+    wait(6s);
+    check_received(2);
+    wait(40s);
+    check_received(8);
 }
 
 void changed_delivery() {
@@ -199,6 +218,7 @@ void run_delivery_examples() {
     slow_receivers();
     delayed_writes();
     backlog();
+    lowered_concurrency();
     changed_delivery();
     large_requests();
     ordering();

@@ -191,7 +191,7 @@ void answer(Link& link, const Message& request) {
 }
 
 std::optional<store::StoreError> apply_claim_fault(Instance& instance, store::Call& call) {
-    auto* claim = std::get_if<store::Claim>(&call);
+    auto* claim = std::get_if<store::TryClaim>(&call);
     if (claim == nullptr || state().claim_faults.empty()) return std::nullopt;
     const auto fault = state().claim_faults.front();
     state().claim_faults.pop_front();

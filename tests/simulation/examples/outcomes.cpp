@@ -355,23 +355,6 @@ void limits() {
     check(admitted(4, slow, {.fields = "Authorization: a"}) == 4);
 }
 
-void throttle() {
-    begin({.upstream = "throttle: true"});
-    state().instance = &world().any_instance();
-    const Answer slow{.delay = 100ms};
-    for (int count = 0; count < 10; ++count) check(admitted(1, {502}) == 1);
-    check(admitted(1, {}) == 0 && metric("throttled_requests") == 1);
-    send({}, "overloaded");
-    // After a pause, single requests test the upstream. A refusal shows nothing, so the next test follows at once.
-    wait(2s);
-    check(admitted(3, {503}) == 1 && admitted(3, slow) == 1);
-    check(admitted(3, slow) == 1 && admitted(3, slow) == 2);
-    wait(11s);
-    check(admitted(20, {502, "", "", 100ms}) == 20);
-    const int limit = admitted(20, slow);
-    check(limit > 1 && limit < 20);
-}
-
 }  // namespace
 
 void run_outcome_examples() {
@@ -386,7 +369,6 @@ void run_outcome_examples() {
     store_outage();
     store_failure_with_used_key();
     limits();
-    throttle();
 }
 
 }  // namespace oncegate::simulation::example

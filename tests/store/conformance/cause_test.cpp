@@ -16,7 +16,7 @@ TEST_CASE("a record keeps its cause and its operation ID, whether its calls run 
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const bool is_batched = GENERATE(false, true);
-    std::vector<store::Claim> claims;
+    std::vector<store::TryClaim> claims;
     // The IDs share a Citus partition, so that one statement writes all records.
     for (auto id = make_id(0); claims.size() < causes.size(); ++id.front()) claims.push_back(make_claim(id));
     claims[0].fingerprint.operation = core::OperationId{};

@@ -27,7 +27,8 @@ TEST_CASE("the first claim of a key succeeds as attempt 1") {
     CHECK(record.fingerprint == claim.fingerprint);
     CHECK(record.created_ms == claimed.created_ms);
     CHECK(record.lease_until_ms == record.created_ms + 60'000);
-    CHECK(record.expires_ms == record.created_ms + 86'400'000);
+    CHECK(record.ttl_ms == 86'400'000);
+    CHECK(record.expires_ms == record.lease_until_ms + 86'400'000);
     CHECK_FALSE(record.completed_ms);
     CHECK(record.response == nullptr);
 }
@@ -35,7 +36,7 @@ TEST_CASE("the first claim of a key succeeds as attempt 1") {
 TEST_CASE("a record stores the trace ID of its latest attempt in every state") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
-    const auto stored_trace = [&](const store::Claim& claim) {
+    const auto stored_trace = [&](const store::TryClaim& claim) {
         return std::string(require_record(client.lookup(claim.id)).trace.trace());
     };
     auto first = make_claim(make_id(1));
@@ -127,7 +128,6 @@ TEST_CASE("take_over_unknown lets an identical request take over a record with a
     Client client(sut->database());
     const auto first = make_claim(make_id(1));
     const auto original = require_claimed(client.claim(first));
-    const auto expires_ms = require_record(client.lookup(first.id)).expires_ms;
     if (GENERATE(true, false)) {
         sut->advance(60s);
     } else {
@@ -146,7 +146,8 @@ TEST_CASE("take_over_unknown lets an identical request take over a record with a
     const auto record = require_record(client.lookup(first.id));
     CHECK(record.state == State::in_flight);
     CHECK(record.attempt == 2);
-    CHECK(record.expires_ms == expires_ms);
+    CHECK(record.created_ms == original.created_ms);
+    CHECK(record.ttl_ms == first.ttl.count());
     CHECK(record.cause.empty());
 }
 

@@ -39,7 +39,7 @@ struct Message {
 
     std::unique_ptr<StoreUnderTest> sut;
     Client client{sut->database()};
-    store::Claim claim = with_request(make_claim(make_id(1)));
+    store::TryClaim claim = with_request(make_claim(make_id(1)));
     std::uint32_t attempt = 1;
 };
 

@@ -9,7 +9,7 @@ using core::State;
 using store::WriteResult;
 using namespace std::chrono_literals;
 
-store::Claim claim_and_complete(Client& client, const store::RecordId& id, std::string body = "done") {
+store::TryClaim claim_and_complete(Client& client, const store::RecordId& id, std::string body = "done") {
     auto claim = make_claim(id);
     require_claimed(client.claim(claim));
     const auto completed = client.complete(make_completion(make_token(claim), std::move(body)));

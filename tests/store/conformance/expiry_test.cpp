@@ -11,8 +11,8 @@ using store::WriteResult;
 using namespace std::chrono_literals;
 
 /// Creates a completed record and returns its claim.
-store::Claim claim_and_complete(Client& client, const store::RecordId& id, store::milliseconds ttl,
-                                store::milliseconds tombstone) {
+store::TryClaim claim_and_complete(Client& client, const store::RecordId& id, store::milliseconds ttl,
+                                   store::milliseconds tombstone) {
     auto claim = make_claim(id);
     claim.ttl = ttl;
     claim.tombstone = tombstone;
@@ -49,7 +49,7 @@ TEST_CASE("claiming an expired key creates a new record") {
     const auto record = require_record(client.lookup(make_id(1)));
     CHECK(record.state == State::in_flight);
     CHECK(record.fingerprint == next.fingerprint);
-    CHECK(record.expires_ms == record.created_ms + 7'200'000);
+    CHECK(record.expires_ms == record.lease_until_ms + 7'200'000);
     CHECK_FALSE(record.completed_ms);
     CHECK(write_status(client.complete(make_completion(make_token(old), "old"))) == WriteResult::stale);
 }
@@ -391,7 +391,7 @@ TEST_CASE("the maximum TTL can be stored") {
     claim.tombstone = 24h * 3653;
     require_claimed(client.claim(claim));
     const auto record = require_record(client.lookup(make_id(1)));
-    CHECK(record.expires_ms == record.created_ms + store::milliseconds(claim.ttl).count());
+    CHECK(record.expires_ms == record.lease_until_ms + store::milliseconds(claim.ttl).count());
 }
 
 }  // namespace

@@ -36,7 +36,7 @@ class Message {
         REQUIRE(write_status(client_.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
     }
 
-    store::Claim claim;
+    store::TryClaim claim;
 
  private:
     Client& client_;

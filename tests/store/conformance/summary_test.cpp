@@ -9,7 +9,7 @@ namespace {
 using store::WriteResult;
 using namespace std::chrono_literals;
 
-store::Claim claim_with_summary(std::string summary) {
+store::TryClaim claim_with_summary(std::string summary) {
     auto claim = make_claim(make_id(1));
     claim.summary = std::move(summary);
     return claim;

@@ -21,8 +21,8 @@ struct TakenOverKey {
         second.previous = ended;
         require_claimed(client.claim(second));
     }
-    store::Claim first;
-    store::Claim second;
+    store::TryClaim first;
+    store::TryClaim second;
     store::EndedAttempt ended;  ///< The attempt of `first`.
 };
 

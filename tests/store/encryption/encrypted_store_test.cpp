@@ -29,7 +29,7 @@ class EncryptionFixture {
     void clear_keys() { keys.replace(std::make_shared<const base::KeyRing>()); }
 
     /// Runs the claim and returns its fencing token, including the creation time that encryption requires.
-    store::FencingToken claim_key(const store::Claim& claim) {
+    store::FencingToken claim_key(const store::TryClaim& claim) {
         auto token = make_token(claim);
         token.created_ms = require_claimed(encrypted.claim(claim)).created_ms;
         return token;

@@ -95,7 +95,7 @@ TEST_CASE("after a server crash, each record matches the reported result of its 
     const auto database = open(server, 5s);
     REQUIRE(database->migrate().has_value());
     Client client(*database);
-    std::vector<store::Claim> claims;
+    std::vector<store::TryClaim> claims;
     for (std::uint32_t number = 0; number < 600; ++number) claims.push_back(make_claim(make_id(number)));
     std::size_t finished = 0;
     for (const auto& claim : claims)
@@ -415,7 +415,7 @@ TEST_CASE("an operation that the database rejects does not fail the rest of its 
     REQUIRE(database->migrate().has_value());
     server.query("ALTER TABLE " + schema + ".responses ADD CHECK (length(body) < 1000)");
     Client client(*database);
-    std::vector<store::Claim> claims;
+    std::vector<store::TryClaim> claims;
     for (std::uint32_t number = 0; number < 8; ++number) {
         claims.push_back(make_claim(make_id(number)));
         require_claimed(client.claim(claims.back()));

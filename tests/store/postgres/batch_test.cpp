@@ -28,8 +28,8 @@ RecordId make_id(std::uint8_t number) {
 /// Returns the short ID of make_id(number).
 std::string id_bytes(std::uint8_t number) { return std::string(15, static_cast<char>(number)); }
 
-Claim make_claim(std::uint8_t number) {
-    Claim claim;
+TryClaim make_claim(std::uint8_t number) {
+    TryClaim claim;
     claim.id = make_id(number);
     claim.owner = {number};
     return claim;
@@ -288,7 +288,7 @@ TEST_CASE("a claim fails eventually if its record is repeatedly created and dele
 
 TEST_CASE("a claim takes over a record whose lease has expired") {
     Batch batch = {make_claim(1)};
-    std::get<Claim>(batch[0]).take_over_unknown = true;
+    std::get<TryClaim>(batch[0]).take_over_unknown = true;
     PgBatch run(batch, ClaimStrategy::lookup_first);
     run.next_round();
     run.handle_replies(make_replies(rows({record_row(1)})));

@@ -27,7 +27,7 @@ struct Fixture {
     }
 
     /// Creates an unknown record with a TTL of one hour, a stored request and two chunks.
-    store::Claim add_unknown(std::uint32_t number, store::milliseconds tombstone = {}, bool acknowledged = false) {
+    store::TryClaim add_unknown(std::uint32_t number, store::milliseconds tombstone = {}, bool acknowledged = false) {
         auto claim = with_request(make_claim(make_id(number)));
         auto request = *claim.request;
         request.acknowledged = acknowledged;

@@ -142,7 +142,7 @@ std::vector<store::RecordId> MemoryDatabase::select_ids(std::string_view sql) co
 
 std::vector<CallResult> MemoryDatabase::apply(const store::Batch& batch) {
     const auto is_takeover = [](const store::Call& operation) {
-        const auto* claim = std::get_if<store::Claim>(&operation);
+        const auto* claim = std::get_if<store::TryClaim>(&operation);
         return claim != nullptr && claim->take_over_unknown;
     };
     std::unique_lock lock(mutex_);

@@ -97,8 +97,8 @@ core::Fingerprint make_fingerprint(std::string_view request) {
     return fingerprint;
 }
 
-store::Claim make_claim(const store::RecordId& id, std::string_view request) {
-    store::Claim claim;
+store::TryClaim make_claim(const store::RecordId& id, std::string_view request) {
+    store::TryClaim claim;
     claim.id = id;
     claim.owner = new_owner();
     claim.route = "create-payment";
@@ -106,7 +106,7 @@ store::Claim make_claim(const store::RecordId& id, std::string_view request) {
     return claim;
 }
 
-store::Claim with_request(store::Claim claim, std::string body) {
+store::TryClaim with_request(store::TryClaim claim, std::string body) {
     http::RequestHead head;
     head.method = "POST";
     head.target = "/v1/payments";
@@ -119,7 +119,7 @@ store::Claim with_request(store::Claim claim, std::string body) {
     return claim;
 }
 
-store::FencingToken make_token(const store::Claim& claim, std::uint32_t attempt) {
+store::FencingToken make_token(const store::TryClaim& claim, std::uint32_t attempt) {
     store::FencingToken token;
     token.id = claim.id;
     token.owner = claim.owner;

@@ -64,7 +64,7 @@ class Client {
     static store::BatcherLimits relaxed_limits();
     ~Client();
 
-    store::StoreResult<store::ClaimOutcome> claim(store::Claim operation) {
+    store::StoreResult<store::ClaimOutcome> claim(store::TryClaim operation) {
         return run(io, store->execute(std::move(operation)));
     }
     store::StoreResult<store::WriteResult> complete(store::Complete operation) {
@@ -116,11 +116,11 @@ store::RecordId make_id(std::uint32_t number);
 store::OwnerToken new_owner();
 core::Fingerprint make_fingerprint(std::string_view request);
 /// Returns a claim with a new owner, a lease of one minute and a TTL of one day.
-store::Claim make_claim(const store::RecordId& id, std::string_view request = "POST /v1/payments");
+store::TryClaim make_claim(const store::RecordId& id, std::string_view request = "POST /v1/payments");
 /// Returns `claim` with a stored request that becomes due after one hour.
-store::Claim with_request(store::Claim claim, std::string body = "{\"amount\":5}");
+store::TryClaim with_request(store::TryClaim claim, std::string body = "{\"amount\":5}");
 /// Returns the fencing token for a claim that succeeded as attempt number `attempt`.
-store::FencingToken make_token(const store::Claim& claim, std::uint32_t attempt = 1);
+store::FencingToken make_token(const store::TryClaim& claim, std::uint32_t attempt = 1);
 std::shared_ptr<const core::StoredResponse> make_response(std::string body);
 store::Complete make_completion(const store::FencingToken& token, std::string body);
 

@@ -22,7 +22,6 @@ class RsaSigner:
     """Signs with RS256. `public_key` is the path of the verification key."""
 
     def __init__(self, directory, name="issuer"):
-        self._directory = directory
         self._key = os.path.join(directory, f"{name}.key")
         self.public_key = os.path.join(directory, f"{name}.pub")
         openssl("genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", self._key)
@@ -44,12 +43,26 @@ class RsaSigner:
         return make_token({"alg": "RS256"}, claims, self._sign, lambda data: base64.urlsafe_b64encode(data).decode())
 
     def _sign(self, message):
-        input_path, signature = (os.path.join(self._directory, name) for name in ("to-sign", "signature"))
-        with open(input_path, "wb") as file:
-            file.write(message)
-        openssl("dgst", "-sha256", "-sign", self._key, "-out", signature, input_path)
-        with open(signature, "rb") as file:
-            return file.read()
+        return sign_with_sha256(self._key, message)
+
+
+class EcSigner:
+    """Signs with ES256. `public_key` is the path of the verification key."""
+
+    def __init__(self, directory, name="ec-issuer"):
+        self._key = os.path.join(directory, f"{name}.key")
+        self.public_key = os.path.join(directory, f"{name}.pub")
+        openssl("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", self._key)
+        openssl("pkey", "-in", self._key, "-pubout", "-out", self.public_key)
+
+    def token(self, **claims):
+        return make_token({"alg": "ES256", "typ": "JWT"}, claims, self._sign)
+
+    def _sign(self, message):
+        # OpenSSL writes a DER sequence of two integers. A JWS has each in 32 bytes (RFC 7518, section 3.4).
+        der = sign_with_sha256(self._key, message)
+        integers = der[4:4 + der[3]], der[6 + der[3]:]
+        return b"".join(integer[-32:].rjust(32, b"\0") for integer in integers)
 
 
 class HmacSigner:
@@ -64,6 +77,15 @@ class HmacSigner:
     def token(self, **claims):
         return make_token({"alg": "HS256", "kid": self._kid}, claims,
                       lambda message: hmac.new(self._secret, message, hashlib.sha256).digest())
+
+
+def sign_with_sha256(key_path, message):
+    input_path, signature = f"{key_path}.input", f"{key_path}.signature"
+    with open(input_path, "wb") as file:
+        file.write(message)
+    openssl("dgst", "-sha256", "-sign", key_path, "-out", signature, input_path)
+    with open(signature, "rb") as file:
+        return file.read()
 
 
 def make_token(header, claims, sign, encode=base64url):

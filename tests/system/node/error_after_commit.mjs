@@ -29,12 +29,12 @@ const addErrorHandler = eval(`async () => {
 
 if (framework === 'fastify') await addErrorHandler();
 app.get('/count', (request, response) => response.send({ payments }));
-app.post('/pay/:library', async (request, response) => {
+app.post('/pay/:client', async (request, response) => {
   const [refusal, status] = request.headers['x-refusal']?.split(' ') ?? [];
   if (refusal === 'throw') throw createError(Number(status), { headers: { 'Retry-After': '1' } });
   if (refusal === 'declare') response.header('Idempotency-Outcome', 'free');
   if (refusal) return response.status(Number(status)).header('Retry-After', '1').send({});
-  await handlers[request.params.library](request);
+  await handlers[request.params.client](request);
   return response.status(201).send({});
 });
 

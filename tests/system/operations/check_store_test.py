@@ -105,7 +105,7 @@ class Sqlite(CheckCase):
         with contextlib.closing(sqlite3.connect(self.path)) as database:
             database.executescript(dump.decode())
         with self.assert_files_unchanged():
-            self.assert_notice(self.check(), "oncegate migrate")
+            self.assert_notice(self.check(), "commit c5143654")
 
 
 class Postgres(OnPostgres, CheckCase):

@@ -364,6 +364,7 @@ class Scope(InitCase):
 
     def test_tenants_do_not_share_records(self):
         outcomes = {"X-Tenant-Id": "forwarded", "Stripe-Account": "forwarded", "X-Org-Id": "forwarded",
+                    "X-Organization-Id": "forwarded", "X-Organisation-Id": "forwarded",
                     "X-Tenant-Context": "credentials-mismatch", "X-Trace": "replayed"}
         self.serve(document({"/pay": headers(*outcomes)}))
         for name, expected in outcomes.items():

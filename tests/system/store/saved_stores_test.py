@@ -8,9 +8,13 @@ import os
 
 from harness.client import Response
 from harness.http import response_bytes
+from harness.proxy import EXIT_STARTUP_FAILED
 from harness.saved_stores import STORES, SavedCitusCase, SavedPostgresCase, SavedSqliteCase, saved_request, send
 from harness.upstream import CLOSE, Gate
 from harness.waiting import wait_until
+
+UNSUPPORTED = "0.5.0"
+CONVERTED = "0.5.0-converted"  # The same store after `oncegate migrate` of 1.0.0.
 
 FIELDS = [("Date", "Mon, 01 Jan 2024 00:00:00 GMT"), ("X-Tag", "a"), ("location", "/pay/1"), ("X-Tag", b"\xe9")]
 RESPONSES = {"binary": response_bytes(201, bytes(range(256)), FIELDS),
@@ -46,14 +50,12 @@ OPERATIONS_AFTER_0_5_0 = {
 class Saving:
     """Writes records in every state."""
 
-    def fill_store(self, version):
+    def fill_store(self):
         """Fills a new store, and returns what the upstream and the operator have observed."""
         self.set_time(0)
         self.use_new_store()
         self.migrate()
         self.app = self.upstream(response_bytes(503))
-        if version == "0.5.0":
-            self.write_upstream_transactions()
         self.gate = self.start(self.app, key=None)
         self.write_finished_records()
         self.write_unknown_outcomes()
@@ -66,8 +68,7 @@ class Saving:
         self.write(RESPONSES["encrypted"], PAY, "encrypted")
         self.write(CLOSE, "/probe", '"encrypted-probe"')
         self.enqueue("/queue", "encrypted-event", b"secret")
-        records = [{name: record[name] for name in LISTED_MEMBERS} for record in self.records(self.gate)
-                   if record["route"] not in ("token", "checkpoint")]
+        records = [{name: record[name] for name in LISTED_MEMBERS} for record in self.records(self.gate)]
         self.app.respond_with(Gate())
         for route in ("pay", "retry", "receipts"):
             count = self.app.hits()
@@ -128,40 +129,15 @@ class Saving:
         self.enqueue("/ordered", "second", event("b", 1), reason="waiting")
         self.enqueue("/dead", "dead", b"dead letter")
 
-    def write_upstream_transactions(self):
-        """Writes the records that only version 0.5.0 can have. conversion_test.py checks them."""
-        def put(request, name, body):
-            path = f"/v1/attempts/{request.get('Idempotency-Token')}/{name}"
-            self.assertEqual(self.gate.admin_request("PUT", path, body).status, 200)
-
-        def commit(request):
-            if self.backend == "sqlite":
-                put(request, "response", {"status": 201, "body_text": "saved"})
-            else:
-                self.query(f"SELECT complete('{request.get('Idempotency-Token')}', 201, '[]', 'saved')")
-            return CREATED
-
-        def save_checkpoint(request):
-            put(request, "checkpoint", {"name": "charged", "state": {}})
-            return response_bytes(502)
-
-        policy = {"expose_token": True}
-        self.gate = self.start(self.app, key=None, committed=policy, token=policy, checkpoint=policy)
-        self.write(commit, "/committed", "committed")
-        self.write(CREATED, "/token", "finished")
-        self.write(CLOSE, "/token", "unfinished")
-        self.write(save_checkpoint, "/checkpoint", "checkpoint")
-        self.assertIsNone(self.gate.stop())
-
 
 class SavedStores(Saving):
     def test_records_keep_their_behavior(self):
         if version := os.environ.get("ONCEGATE_SAVE_STORES"):
-            self.save(version, self.fill_store(version))
+            self.save(version, self.fill_store())
         suffix = f".{self.backend}.sql.gz"
-        versions = sorted(path.name.removesuffix(suffix) for path in STORES.glob("*" + suffix))
-        self.assertLessEqual({"0.5.0", "1.0.0"}, set(versions))
-        for version in versions:
+        versions = {path.name.removesuffix(suffix) for path in STORES.glob("*" + suffix)} - {UNSUPPORTED}
+        self.assertLessEqual({CONVERTED, "1.0.0"}, versions)
+        for version in sorted(versions):
             with self.subTest(version):
                 observed = self.restore(version)
                 self.migrate()
@@ -173,12 +149,14 @@ class SavedStores(Saving):
         self.gate = self.start(self.app)
         self.check_listing(observed["records"])
         self.check_replays()
+        if version == CONVERTED:  # An upstream transaction of 0.5.0 stored this response.
+            self.assert_replayed(send(self.gate, "/committed", "committed"), 201, b"saved")
         self.check_refusals()
         self.assertEqual(self.app.requests, [])
         self.check_further_attempts()
         self.check_events()
         saved = observed["operations"]
-        self.check_operation_ids(saved, OPERATIONS_AFTER_0_5_0 if version == "0.5.0" else saved)
+        self.check_operation_ids(saved, OPERATIONS_AFTER_0_5_0 if version == CONVERTED else saved)
         self.assertIsNone(self.gate.stop())
 
     def check_routes(self):
@@ -281,12 +259,35 @@ class SavedStores(Saving):
                              f"{key} after a release")
 
 
-class SavedSqlite(SavedStores, SavedSqliteCase):
+class UnsupportedStore:
+    def test_store_of_0_5_0_is_refused_and_unchanged(self):
+        self.restore(UNSUPPORTED)
+        before = self.dump()
+        result = self.try_migrate()
+        self.assertEqual(result.returncode, EXIT_STARTUP_FAILED, result)
+        self.assertIn("commit c5143654", result.stderr)
+        app = self.upstream()
+        proxy = self.start(app, until="alive", pay={"store_down": "pass"})
+        wait_until(lambda: "commit c5143654" in proxy.stderr_text(), "the log names the commit")
+        self.assertEqual(proxy.admin("/readyz").status, 503)
+        self.assert_problem(send(proxy, PAY, "binary"), "store-unavailable")
+        self.assertIsNone(proxy.stop())
+        self.assertEqual(app.requests, [])
+        self.assertEqual(self.dump(), before)
+
+
+class SavedSqlite(SavedStores, UnsupportedStore, SavedSqliteCase):
     pass
 
 
-class SavedPostgres(SavedStores, SavedPostgresCase):
-    pass
+class SavedPostgres(SavedStores, UnsupportedStore, SavedPostgresCase):
+    def test_store_of_0_5_0_is_not_copied(self):
+        self.restore(UNSUPPORTED)
+        before = self.dump()
+        result = self.try_migrate("--from", self.url, store={"url": self.server.new_database()})
+        self.assertEqual(result.returncode, EXIT_STARTUP_FAILED, result)
+        self.assertIn("commit c5143654", result.stderr)
+        self.assertEqual(self.dump(), before)
 
 
 class SavedCitus(SavedStores, SavedCitusCase):

@@ -26,7 +26,7 @@ pytestmark = pytest.mark.early
 BODY = b'{"amount":100}'
 PASS = {"store_down": "pass"}
 NEW_STORE = r"set store\.url to a new"
-CONVERT = r"run `oncegate migrate`.*first run that command with version 0\.5\.0"
+CONVERT = r"run `oncegate migrate` with version 1\.0\.0 \(commit c5143654\)"
 NEWER_RELEASE = "upgrade to a newer oncegate release"
 
 # The older schema keeps the current tables, so that the proxy's statements would succeed on it.

@@ -1,0 +1,294 @@
+#include "routing/change_plan.hpp"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/result.hpp"
+#include "config/format.hpp"
+#include "routing/stored_routes.hpp"
+
+namespace oncegate::routing {
+namespace {
+
+/// Returns true if both routes have the same scope, and that scope omits `route`.
+bool has_common_scope(const RouteIdentity& a, const RouteIdentity& b) {
+    return !a.scope_has_route && a.keys.scope && a.keys.scope == b.keys.scope;
+}
+
+/// Returns true if the scope of `stored` omits `route`, and `next` conflicts with it at most in the route ID.
+bool keeps_record_ids(RouteIdentity stored, const std::vector<RouteIdentity>& next) {
+    stored.keys.route_id.reset();
+    return !stored.scope_has_route && find_identity_change(stored, next).refusal.empty();
+}
+
+/// Marks the routes that take the ID of a renamed route, whose records still have that ID.
+void mark_reused_ids(std::vector<RouteIdentity>& routes, const std::vector<RouteRow>& rows) {
+    for (const auto& row : rows) {
+        for (auto& route : routes) {
+            if (route.id != row.id) continue;
+            const auto leaves_records = [&](const RouteIdentity& each) {
+                return each.is_reused || (!has_common_scope(each, route) && keeps_record_ids(each, routes));
+            };
+            if (row.routes.empty() || std::ranges::any_of(row.routes, leaves_records)) route.is_reused = true;
+        }
+    }
+}
+
+/// Adds the access rules of `stored` that a new or changed route with its scope lacks. That route finds the records
+/// even if it matches other requests. If `stored` is still configured with a rule, loading has compared the routes.
+void add_lost_access_rules(std::set<std::string>& lost, const RouteIdentity& stored,
+                           const std::vector<RouteIdentity>& routes, const std::vector<RouteRow>& rows) {
+    for (const auto& rule : stored.access_rules) {
+        const auto keeps_rule = [&](const RouteIdentity& route) {
+            return route.id == stored.id && has_common_scope(stored, route) && route.access_rules.contains(rule);
+        };
+        if (stored.scope_has_route || std::ranges::any_of(routes, keeps_rule)) continue;
+        auto changed = encode_identities(routes);
+        for (const auto& row : rows) {
+            if (changed.contains(row.id) && changed.at(row.id) == row.text) changed.erase(row.id);
+        }
+        for (const auto& route : routes) {
+            if (changed.contains(route.id) && has_common_scope(stored, route) && !route.access_rules.contains(rule))
+                lost.insert(rule);
+        }
+    }
+}
+
+PlannedChange::Kind change_kind(const IdentityChange& change, const std::set<std::string>& acknowledgments) {
+    using Kind = PlannedChange::Kind;
+    if (change.refusal.empty()) return Kind::compatible;
+    return acknowledgments.contains(change.acknowledgment) ? Kind::acknowledged : Kind::needs_search;
+}
+
+/// Returns the states in which a record of `stored` prevents the change to `next`.
+std::vector<core::State> conflicting_states(const RouteIdentity& stored, const std::vector<RouteIdentity>& next) {
+    using core::State;
+    // The completer needs the ID only for unfinished requests. The ordering of `delivery: async` also depends on it.
+    if (stored.has_completer && keeps_record_ids(stored, next)) return {State::in_flight, State::unknown};
+    std::vector states{State::in_flight, State::unknown, State::completed, State::not_replayable};
+    if (stored.keeps_tombstones) states.push_back(State::tombstone);
+    return states;
+}
+
+/// Returns the IDs of the routes whose records `route` can use and `next` cannot. An empty ID stands for all routes.
+std::set<std::string> record_writers(const RouteIdentity& route, const std::vector<RouteRow>& rows,
+                                     const std::vector<RouteIdentity>& next) {
+    if (!route.keys.scope) return {std::string()};
+    if (route.scope_has_route) return {route.id};
+    // An ID that is not part of the scope concerns only the requests that the route itself has stored.
+    if (keeps_record_ids(route, next)) return {route.id};
+    const auto may_share = [&](const RouteIdentity& other) {
+        return !other.keys.scope || other.is_reused || has_common_scope(route, other);
+    };
+    std::set<std::string> ids;
+    for (const auto& row : rows) {
+        if (row.routes.empty() || std::ranges::any_of(row.routes, may_share)) ids.insert(row.id);
+    }
+    return ids;
+}
+
+/// Returns the IDs of the stored routes, except for those that only an unready instance has stored.
+std::set<std::string> established_ids(const std::vector<RouteRow>& rows) {
+    std::set<std::string> ids;
+    for (const auto& row : rows) {
+        for (const auto& route : row.routes) {
+            if (!route.is_provisional) ids.insert(row.id);
+        }
+    }
+    return ids;
+}
+
+/// Returns true if the stored route is gone and its requests use routes that existed before. The requests of a renamed
+/// route use a new ID instead.
+bool is_removal(const RouteConflict& conflict, const std::vector<RouteIdentity>& routes,
+                const std::set<std::string>& established) {
+    const auto existed = [&](std::size_t index) { return established.contains(routes[index].id); };
+    return std::ranges::count(routes, conflict.stored.id, &RouteIdentity::id) == 0 &&
+           std::ranges::all_of(conflict.change.routes, existed);
+}
+
+/// Names the requests to which a refusal is limited, or returns an empty string if it concerns the whole stored route.
+std::string describe_extent(const RouteIdentity& stored, const IdentityChange& change,
+                            const std::vector<RouteIdentity>& next) {
+    const auto pattern = [](const http::RouteMatch& match) {
+        return match.host + match.path.value_or(http::PathPattern()).text();
+    };
+    std::set<std::string> affected;
+    for (const auto index : change.routes) affected.insert(pattern(next[index].match));
+    if (!change.keeps_other_keys || affected.contains(pattern(stored.match))) return {};
+    return fmt::format("; only the keys that route '{}' recorded for {} are affected", stored.id,
+                       fmt::join(affected, ", "));
+}
+
+/// A change that loses keys and is not acknowledged, with the result of its search.
+struct RefusedChange {
+    RouteConflict conflict;
+    SearchResult search;
+};
+
+/// The changes that would separate retries from their records.
+struct IncompatibleChanges {
+    std::vector<RefusedChange> refused;
+    std::vector<RouteConflict> permitted;  ///< These changes are acknowledged or affect no records.
+};
+
+IncompatibleChanges classify_changes(const ChangePlan& plan, const std::vector<SearchResult>& results) {
+    base::require(results.size() == plan.searches.size(), "each search must have a result");
+    IncompatibleChanges changes;
+    auto next_result = results.begin();
+    for (const auto& [stored, change, kind] : plan.changes) {
+        if (kind == PlannedChange::Kind::compatible) continue;
+        const auto result = kind == PlannedChange::Kind::needs_search ? *next_result++ : SearchResult::none;
+        if (result == SearchResult::none) {
+            changes.permitted.push_back({stored, change});
+        } else {
+            changes.refused.push_back({{stored, change}, result});
+        }
+    }
+    return changes;
+}
+
+/// Returns the message for the operator, or an empty string if no change is refused.
+std::string describe_refusal(const std::vector<RefusedChange>& refused, const std::vector<RouteIdentity>& routes) {
+    if (refused.empty()) return {};
+    std::set<std::string> conflicts, entries;
+    for (const auto& [conflict, search] : refused) {
+        conflicts.insert(fmt::format("route '{}' {} unexpired keys, and {}{}", conflict.stored.id,
+                                     search == SearchResult::found ? "has" : "may have", conflict.change.refusal,
+                                     describe_extent(conflict.stored, conflict.change, routes)));
+        entries.insert(conflict.change.acknowledgment);
+    }
+    return fmt::format(
+        "{0}; restore the previous settings, or retries of the affected keys would execute again; to accept that with "
+        "store.abandon_keys, add 'abandon_keys: {1}' to the store section "
+        "(for oncegate proxy: --set 'store.abandon_keys={1}')",
+        fmt::join(conflicts, "; "), config::yaml_text(std::vector(entries.begin(), entries.end())));
+}
+
+void add_change_warnings(RouteVerdict& verdict, const ChangePlan& plan) {
+    for (const auto& [stored, change, kind] : plan.changes) {
+        if (!change.warning.empty()) {
+            verdict.warnings.insert(fmt::format("route '{}' has changed: {}", stored.id, change.warning));
+        }
+        for (const auto& rule : change.lost_access_rules) {
+            verdict.warnings.insert(fmt::format(
+                "route '{}' has removed or changed {}; other callers may receive replays of its existing keys",
+                stored.id, rule));
+        }
+        if (kind == PlannedChange::Kind::acknowledged && !verdict.prevents_readiness) {
+            verdict.warnings.insert(
+                fmt::format("store.abandon_keys permits the change {}; retries of the affected keys execute again",
+                            change.acknowledgment));
+        }
+    }
+}
+
+/// Returns the routes to store. Refused requests remain with their stored routes, so that a restart finds the same
+/// conflicts and a rollback finds none.
+std::vector<RouteIdentity> identities_to_store(const ChangePlan& plan, const RouteVerdict& verdict,
+                                               const std::set<std::string>& established) {
+    auto next = plan.routes;
+    for (auto& route : next) route.is_provisional = verdict.prevents_readiness && !established.contains(route.id);
+    std::set<std::string> narrowed;
+    for (const auto& conflict : verdict.conflicts) {
+        auto refused = conflict.stored.match;
+        refused.methods = conflict.stored.methods;
+        for (const auto index : conflict.change.routes) {
+            next[index].earlier.push_back(refused);
+            narrowed.insert(next[index].id);
+        }
+        next.push_back(conflict.stored);
+    }
+    // `refused` also covers the requests that a route took ahead of the conflicting route, and that it still serves.
+    for (const auto& each : plan.changes) {
+        if (each.kind == PlannedChange::Kind::compatible && narrowed.contains(each.stored.id))
+            next.push_back(each.stored);
+    }
+    return next;
+}
+
+/// Empties the rows of the routes whose records now belong to configured routes, so that later changes are not compared
+/// with them. If all routes are new, the rows may be those of another service, which the store cannot determine.
+void retire_superseded(RouteVerdict& verdict, const ChangePlan& plan, const std::set<std::string>& established) {
+    const bool are_new =
+        std::ranges::none_of(plan.routes, [&](const auto& each) { return established.contains(each.id); });
+    for (const auto& row : plan.rows) {
+        const auto is_needed = [&](const PlannedChange& each) {
+            return each.stored.id == row.id && !each.change.is_superseded;
+        };
+        if (row.routes.empty() || std::ranges::any_of(plan.changes, is_needed)) continue;
+        verdict.rows.try_emplace(row.id, empty_route_row);
+        if (!are_new) continue;
+        verdict.warnings.insert(
+            fmt::format("these routes use the keys of the stored route '{}'; that is correct after a rename, but "
+                        "another service needs its own store.schema",
+                        row.id));
+    }
+}
+
+/// Sets the rows to store, once the conflicts and the readiness are decided. A row that is omitted stays as it is.
+void choose_rows(RouteVerdict& verdict, const ChangePlan& plan, const std::set<std::string>& established) {
+    std::set<std::string> changed, suspended;
+    for (const auto& each : plan.changes) {
+        if (!each.change.refusal.empty() || !each.change.warning.empty()) changed.insert(each.stored.id);
+        if (each.change.is_suspended) suspended.insert(each.stored.id);
+    }
+    verdict.rows = encode_identities(identities_to_store(plan, verdict, established));
+    // The stored settings must still apply when the suspended requests are protected again.
+    for (const auto& id : suspended) {
+        if (!changed.contains(id)) verdict.rows.erase(id);
+    }
+    // An empty row replaces that of a route that was renamed or has lost its policy.
+    for (const auto& id : changed) verdict.rows.try_emplace(id, empty_route_row);
+    if (verdict.conflicts.empty() && suspended.empty()) retire_superseded(verdict, plan, established);
+    // An unreadable row may belong to a later version.
+    for (const auto& conflict : verdict.conflicts) {
+        if (conflict.stored.is_unreadable) verdict.rows.erase(conflict.stored.id);
+    }
+}
+
+}  // namespace
+
+RouteRow::RouteRow(std::string route_id, std::string settings)
+    : id(std::move(route_id)), text(std::move(settings)), routes(decode_identities(id, text)) {}
+
+ChangePlan plan_change(std::vector<RouteRow> rows, const config::Config& next) {
+    ChangePlan plan;
+    plan.rows = std::move(rows);
+    plan.routes = route_identities(next);
+    mark_reused_ids(plan.routes, plan.rows);
+    for (const auto& row : plan.rows) {
+        for (const auto& stored : row.routes) {
+            auto change = find_identity_change(stored, plan.routes);
+            add_lost_access_rules(change.lost_access_rules, stored, plan.routes, plan.rows);
+            const auto kind = change_kind(change, next.store.abandon_keys);
+            if (kind == PlannedChange::Kind::needs_search)
+                plan.searches.push_back(
+                    {record_writers(stored, plan.rows, plan.routes), conflicting_states(stored, plan.routes)});
+            plan.changes.push_back({stored, std::move(change), kind});
+        }
+    }
+    return plan;
+}
+
+RouteVerdict decide_change(const ChangePlan& plan, const std::vector<SearchResult>& results) {
+    const auto [refused, permitted] = classify_changes(plan, results);
+    const auto established = established_ids(plan.rows);
+    RouteVerdict verdict;
+    verdict.refusal = describe_refusal(refused, plan.routes);
+    for (const auto& each : refused) {
+        verdict.conflicts.push_back(each.conflict);
+        if (!is_removal(each.conflict, plan.routes, established)) verdict.prevents_readiness = true;
+    }
+    // The previous configuration then probably stays in service, and must remain compatible with the store.
+    if (verdict.prevents_readiness)
+        verdict.conflicts.insert(verdict.conflicts.end(), permitted.begin(), permitted.end());
+    add_change_warnings(verdict, plan);
+    choose_rows(verdict, plan, established);
+    return verdict;
+}
+
+}  // namespace oncegate::routing

@@ -1,0 +1,206 @@
+#include "routing/identity_change.hpp"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <iterator>
+
+#include "base/text/ascii.hpp"
+#include "config/format.hpp"
+#include "http/routing/variants.hpp"
+#include "http/target.hpp"
+#include "routing/stored_routes.hpp"
+
+namespace oncegate::routing {
+namespace {
+
+/// Describes changes for the operator, as in "scope (based on host, not route)".
+std::string describe_changes(const SettingChanges& changes) {
+    return config::comma_separated(changes, [&](const SettingChange& change) {
+        auto values = fmt::format("{}, not {}", change.after, change.before);
+        if (change.setting == IdentitySetting::scope) values = fmt::format("based on {}", values);
+        if (change.setting == IdentitySetting::route_id && changes.size() == 1)
+            values += fmt::format("; set id: {} to keep the keys", change.before);
+        return fmt::format("{} ({})", display_name(change.setting), values);
+    });
+}
+
+/// Describes a change of `key.from` and its effect on retries.
+std::string key_source_warning(const RouteIdentity& previous, const RouteIdentity& next) {
+    auto removed = previous.keys.sources;
+    std::erase_if(removed, [&](const auto& source) { return std::ranges::count(next.keys.sources, source) > 0; });
+    if (removed.empty()) return "reads key.from in another order, so a retry that has several keys can execute again";
+    return fmt::format(
+        "no longer has {} in key.from, so a retry that relies on a removed source receives 400 if it now lacks a "
+        "required key, and otherwise executes again",
+        fmt::join(removed, " or "));
+}
+
+/// Returns advice for a store that `oncegate proxy` or a shipped file wrote when their scope still had `route`.
+std::string_view scope_remedy(const SettingChanges& changes) {
+    const auto scope = std::ranges::find(changes, IdentitySetting::scope, &SettingChange::setting);
+    if (scope == changes.end() || scope->before != "route and caller" || scope->after != "caller") return {};
+    return " (to keep the keys, set scope: [route, \"caller?\"]; for oncegate proxy: "
+           "--set 'routes[0].idempotency.scope=[route, \"caller?\"]')";
+}
+
+/// Routes the requests of a stored route through a new configuration.
+class ChangeFinder {
+ public:
+    ChangeFinder(const RouteIdentity& stored, const std::vector<RouteIdentity>& next) : stored_(stored), next_(next) {}
+
+    IdentityChange find() {
+        try_requests(stored_.match);
+        for (const auto& route : next_) try_requests(route.match);
+        // Otherwise, the route was removed or belongs to another service.
+        if (is_configured_ || reaches_a_policy_) {
+            for (const auto& [kind, text] : warnings_) change_.warning += (change_.warning.empty() ? "" : "; ") + text;
+        }
+        change_.acknowledgment = encode_acknowledgment(stored_.id, refused_);
+        change_.keeps_other_keys = examples_with_record_ > 0;
+        change_.is_superseded = !is_configured_ && examples_ > 0 && examples_ == examples_with_record_;
+        return change_;
+    }
+
+ private:
+    enum class Loss { policy, method, key_source };
+
+    void try_requests(const http::RouteMatch& other) {
+        for (const auto& request : common_requests(stored_.match, other)) {
+            for (const auto& method : stored_.methods) add(request, method);
+        }
+    }
+
+    void add(const ExampleRequest& request, const std::string& method) {
+        const auto matches = [&](const http::RouteMatch& match) { return request.matches(match, method); };
+        if (!matches(stored_.match) || std::ranges::any_of(stored_.earlier, matches)) return;
+        ++examples_;
+        const auto next = std::ranges::find_if(next_, matches, &RouteIdentity::match);
+        const auto example = fmt::format("{} {}{}", method, request.host, request.path);
+        // Such a mode must remain available in an emergency.
+        if (next != next_.end() && next->mode.value_or(core::Mode::enforce) != core::Mode::enforce) {
+            change_.is_suspended = true;
+            return;
+        }
+        if (next == next_.end() || std::ranges::count(next->methods, method) == 0) {
+            warnings_.try_emplace(Loss::policy, example + " has no idempotency policy, so its retries execute again");
+            return;
+        }
+        reaches_a_policy_ = true;
+        const auto changes = changes_for(request, *next);
+        compare_access_rules(*next, changes);
+        if (changes.empty()) {
+            ++examples_with_record_;
+            return;
+        }
+        if (changes.back().setting == IdentitySetting::key_sources) {
+            warnings_.try_emplace(Loss::key_source, fmt::format("{} {}", example, key_source_warning(stored_, *next)));
+            if (changes.size() == 1) return;
+        }
+        const auto effect = describe_changes(changes);
+        // The rollback of an added method must not be refused, even if a later route takes that method.
+        if (has_lost_method(request, method)) {
+            warnings_.try_emplace(Loss::method,
+                                  fmt::format("{} uses a different {}, so its retries execute again", example, effect));
+            return;
+        }
+        if (change_.refusal.empty())
+            change_.refusal = fmt::format("{} would use a different {}{}", example, effect, scope_remedy(changes));
+        change_.routes.insert(static_cast<std::size_t>(next - next_.begin()));
+        refused_.push_back(changes);
+    }
+
+    /// Notes the access rules that `next` lacks, if it finds the records despite `changes`.
+    void compare_access_rules(const RouteIdentity& next, const SettingChanges& changes) {
+        const auto keeps_record_ids = [&](const SettingChange& change) {
+            return change.setting == IdentitySetting::key_sources ||
+                   (change.setting == IdentitySetting::route_id && !stored_.scope_has_route);
+        };
+        if (std::ranges::all_of(changes, keeps_record_ids)) {
+            std::ranges::set_difference(stored_.access_rules, next.access_rules,
+                                        std::inserter(change_.lost_access_rules, change_.lost_access_rules.end()));
+        }
+    }
+
+    /// Returns true if a route with the stored ID still matches `request`, but no longer with `method`.
+    bool has_lost_method(const ExampleRequest& request, const std::string& method) const {
+        return std::ranges::any_of(next_, [&](const RouteIdentity& route) {
+            return route.id == stored_.id && !route.methods.empty() && !request.matches(route.match, method) &&
+                   request.matches(route.match, route.methods.front());
+        });
+    }
+
+    /// Lists the reasons why `next` would not find the request's record. `key.from` is the last one.
+    SettingChanges changes_for(const ExampleRequest& request, const RouteIdentity& next) const {
+        if (stored_.is_unreadable) return {SettingChange{IdentitySetting::stored_format, "unreadable", next.id}};
+        auto changes = changed_settings(stored_, next);
+        // The completer finds its route by ID, so it still delivers the requests that another route now matches.
+        // With another scope, that ID may now belong to another service.
+        const auto delivers = [&](const RouteIdentity& route) {
+            return route.id == stored_.id && route.has_completer && route.keys.scope == stored_.keys.scope;
+        };
+        if (!stored_.scope_has_route && std::ranges::any_of(next_, delivers))
+            std::erase_if(changes,
+                          [](const SettingChange& change) { return change.setting == IdentitySetting::route_id; });
+        // Every route looks for a record under the exact spelling of the path first, so only the others can be lost.
+        if (stored_.scope_has_path && !stored_.match.exact_path &&
+            (next.match.exact_path ||
+             stored_.match.canonical_path(request.path) != next.match.canonical_path(request.path)))
+            changes.insert(changes.begin(), {IdentitySetting::match, path_text(stored_.match), path_text(next.match)});
+        return changes;
+    }
+
+    static std::string path_text(const http::RouteMatch& match) {
+        return match.path.value_or(http::PathPattern()).text() + (match.exact_path ? " with exact" : "");
+    }
+
+    const RouteIdentity& stored_;
+    const std::vector<RouteIdentity>& next_;
+    const bool is_configured_ = std::ranges::count(next_, stored_.id, &RouteIdentity::id) > 0;
+    IdentityChange change_;
+    std::vector<SettingChanges> refused_;
+    std::map<Loss, std::string> warnings_;  ///< The first example of each kind.
+    bool reaches_a_policy_ = false;
+    std::size_t examples_ = 0;
+    std::size_t examples_with_record_ = 0;
+};
+
+/// Returns true if a request with the normalized `path` satisfies `match`, whose header values are hashed.
+bool matches_stored(const http::RouteMatch& match, const http::RequestHead& head, std::string_view path) {
+    http::Fields fields;
+    for (const auto field : head.fields) {
+        if (match.headers.contains(field.name)) {
+            fields.add(field.name, hash_setting(base::to_lower(field.name), field.value));
+        } else if (base::iequals(field.name, "Connection")) {
+            fields.add(field.name, field.value);
+        }
+    }
+    return match.matches(head.method, http::extract_host(http::effective_host(head)), path, fields);
+}
+
+}  // namespace
+
+IdentityChange find_identity_change(const RouteIdentity& stored, const std::vector<RouteIdentity>& next) {
+    return ChangeFinder(stored, next).find();
+}
+
+bool RouteConflict::affects(std::size_t index, const http::RequestHead& head) const {
+    if (!change.routes.contains(index)) return false;
+    const auto is_protected = [&](const auto& method) { return std::ranges::count(stored.methods, method) > 0; };
+    // A POST can also have a method override in its body.
+    if (head.method != "POST" && !is_protected(head.method) &&
+        std::ranges::none_of(http::method_overrides(head, stored.methods), is_protected))
+        return false;
+    const auto received = [&](const std::string& path) {
+        const auto matches = [&](const http::RouteMatch& match) { return matches_stored(match, head, path); };
+        return matches(stored.match) && std::ranges::none_of(stored.earlier, matches);
+    };
+    const auto path = http::normalize_path(http::split_target(head.target).path);
+    if (received(path)) return true;
+    // The router also gives a route the requests that differ from its pattern only in the trailing slash.
+    return !stored.match.exact_path && path != "/" && !matches_stored(stored.match, head, path) &&
+           received(path.ends_with('/') ? path.substr(0, path.size() - 1) : path + '/');
+}
+
+}  // namespace oncegate::routing

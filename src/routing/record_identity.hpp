@@ -1,0 +1,115 @@
+#pragma once
+// Describes how a route derives record IDs, and compares two routes in that respect.
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "config/config.hpp"
+
+namespace oncegate::routing {
+
+/// The settings on which the record IDs of a route depend. Each value is a canonical text, which is stored and must
+/// never be reworded. A value is absent if the route does not depend on the setting.
+struct KeyDerivation {
+    using Value = std::optional<std::string>;
+
+    std::vector<std::string> sources;  ///< The alternatives of `key.from`.
+    Value scope;                       ///< For example, "[route, caller]".
+    Value ignore_uuid_case;
+    Value route_id;          ///< Present if the scope has `route`, or the route stores requests.
+    Value key_syntax;        ///< Present if a key source is a CloudEvents header.
+    Value random_key_scope;  ///< Present if the scope has `caller`.
+    Value jwt_header;        ///< Present if the route verifies tokens.
+    Value trusted_proxies;   ///< Present if the scope has `client_ip`.
+    Value proxy_protocol;    ///< Present if the scope has `client_ip`.
+    Value signed_payload;    ///< The hash of the payload template. Present if the signed content is a key source.
+};
+
+/// The settings that decide which record a request on one route finds. They contain no secret, and the values in
+/// `match.headers` are hashed.
+struct RouteIdentity {
+    std::string id;
+    http::RouteMatch match;
+    std::vector<http::RouteMatch> earlier;  ///< The earlier routes that take some of the requests in `match`.
+    std::optional<core::Mode> mode;         ///< Absent if the route has no policy.
+    std::vector<std::string> methods;       ///< The methods to which the policy applies.
+    KeyDerivation keys;
+    /// The settings that keep other callers from the records without affecting their IDs, such as "signature".
+    std::set<std::string> access_rules;
+    bool scope_has_route = false;   ///< If false, the route also finds records that other routes wrote.
+    bool scope_has_path = false;    ///< If true, record IDs also depend on `match`.
+    bool keeps_tombstones = false;  ///< Tombstones prevent an execution (`after_ttl: reject`).
+    bool has_completer = false;     ///< The route stores requests with `delivery: sync`.
+
+    /// An unready instance has introduced the ID. Without this mark, the next comparison would mistake a renamed route
+    /// for a removed one.
+    bool is_provisional = false;
+    bool is_reused = false;      ///< The ID belonged to a renamed route, whose records may have another scope.
+    bool is_unreadable = false;  ///< The stored settings could not be read, so the route differs from every route.
+    /// The stored settings that this version does not know. They are not compared, but are written back with the route.
+    std::map<std::string, std::string> unknown_settings;
+};
+
+/// Returns one entry for each route of `config`, in the same order.
+std::vector<RouteIdentity> route_identities(const config::Config& config);
+
+/// Returns a hash of `value` in hexadecimal, which can be stored in place of the value.
+std::string hash_setting(std::string_view name, std::string_view value);
+
+/// A property in which a route can differ from the route that wrote a record.
+enum class IdentitySetting : std::uint8_t {
+    stored_format,
+    match,
+    route_id,
+    jwt_header,
+    ignore_uuid_case,
+    key_syntax,
+    scope,
+    proxy_protocol,
+    trusted_proxies,
+    signed_payload,
+    random_key_scope,
+    key_sources,
+};
+
+/// Returns the name of a setting for messages. It completes the phrase "a different ...", and is never stored.
+std::string_view display_name(IdentitySetting setting);
+
+/// A difference between two routes. The values appear in messages, and acknowledgment codes depend on them.
+struct SettingChange {
+    IdentitySetting setting;
+    std::string before;
+    std::string after;
+};
+/// The differences between two routes, in the order of IdentitySetting. Acknowledgment codes depend on that order.
+using SettingChanges = std::vector<SettingChange>;
+
+/// Lists the settings that prevent `next` from finding the records of `previous`. The `match` blocks are not compared.
+SettingChanges changed_settings(const RouteIdentity& previous, const RouteIdentity& next);
+
+/// Returns the name of a setting that prevents `next` from finding the records that `previous` wrote, or an empty
+/// string if there is none. Both routes must have a policy and belong to one configuration. The `match` blocks are not
+/// compared.
+std::string identity_difference(const config::Route& previous, const config::Route& next);
+
+/// A request in which everything is unspecified that the routes under comparison do not require.
+struct ExampleRequest {
+    std::string host;
+    std::string path;
+    http::Fields fields;
+
+    bool matches(const http::RouteMatch& match, std::string_view method) const {
+        return match.matches(method, host, path, fields);
+    }
+};
+
+/// Returns the most general requests that match both conditions, apart from their methods. If another route takes such
+/// a request, it also takes every more specific one, so these examples cover all requests.
+std::vector<ExampleRequest> common_requests(const http::RouteMatch& first, const http::RouteMatch& second);
+
+}  // namespace oncegate::routing

@@ -1,0 +1,27 @@
+#pragma once
+// Checks routes that share their records because their scopes are equal and lack `route`, as the default scope does.
+
+#include <optional>
+#include <string>
+
+#include "config/config.hpp"
+
+namespace oncegate::routing {
+
+/// Returns an error message if `route` has the default scope although its policy needs an explicit one.
+std::optional<std::string> default_scope_error(const config::Route& route);
+
+/// Returns an error message if two routes share the default scope but are not endpoints of one service with one set of
+/// access rules. This also applies if one of them spells out that scope. `earlier` precedes `route` in the file.
+std::optional<std::string> shared_scope_error(const config::Route& earlier, const config::Route& route);
+
+/// Returns a warning if two routes have the same explicit scope, so that one can replay the response to a different
+/// operation on the other. Routes with the same ID are declared to serve the same operations, and are not reported.
+std::optional<std::string> shared_scope_warning(const config::Route& earlier, const config::Route& route);
+
+/// Returns a warning if `route` takes its keys from the body or the query, and shares them with other endpoints. Such
+/// IDs are often unique only for one kind of object, so order 17 would make refund 17 fail. `route` must be an element
+/// of `config.routes` and have a policy.
+std::optional<std::string> shared_ids_warning(const config::Config& config, const config::Route& route);
+
+}  // namespace oncegate::routing

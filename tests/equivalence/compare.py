@@ -1,0 +1,246 @@
+#!/usr/bin/env python3
+"""Compares how two programs route, refuse and record generated requests. See tests/README.md."""
+
+import argparse
+import collections
+import contextlib
+import itertools
+import json
+import os
+import re
+import shutil
+import signal
+import socket
+import sqlite3
+import subprocess
+import sys
+import tempfile
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
+
+from configurations import Choices, RouteGenerator  # noqa: E402
+from echo_upstream import EchoUpstream, read_body, read_head  # noqa: E402
+from harness.ports import free_port  # noqa: E402
+from harness.proxy import Oncegate  # noqa: E402
+from harness.waiting import DEFAULT_TIMEOUT, wait_until  # noqa: E402
+from traffic import Tokens, Traffic  # noqa: E402
+
+REQUESTS_BEFORE_RELOAD, REQUESTS_AFTER_RELOAD = 250, 100
+MAX_FAILED_CONFIGURATIONS = 3
+
+# The queries omit times and the random owner of a claim. The column `fingerprint` includes the binding.
+RECORDS = """SELECT trace_id, hex(id) AS id, route, state, attempt, fingerprint, hex(operation_id) AS operation_id,
+    summary, ttl_ms, tombstone_ms, cause, cause_status, head, body FROM records LEFT JOIN responses USING (number)
+    ORDER BY trace_id, id"""
+ROUTES = "SELECT id, settings FROM routes ORDER BY id"
+VARYING_LOG_FIELDS = ("time", "duration_ms", "upstream_ms", "store_ms", "bytes_in", "bytes_out")
+DATE = re.compile(rb"\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT")
+
+
+class Difference(Exception):
+    pass
+
+
+def expect_equal(subject, old, new, request=None):
+    """Returns `old` if it equals `new`, and raises Difference otherwise."""
+    if old == new:
+        return old
+    if isinstance(old, dict) and isinstance(new, dict):
+        names = [name for name in {**old, **new} if old.get(name) != new.get(name)]
+        old, new = ({name: values.get(name) for name in names} for values in (old, new))
+    cause = f"\n  request: {request!r:.4000}" if request else ""
+    raise Difference(f"{subject}\n  old: {old!r}\n  new: {new!r}{cause}")
+
+
+class Client:
+    """Sends requests on a persistent connection. For speed, it parses only the framing of a response."""
+
+    def __init__(self, port):
+        self._port, self._socket, self._reader = port, None, None
+
+    def send(self, request):
+        if not self._socket:
+            self._socket = socket.create_connection(("127.0.0.1", self._port), DEFAULT_TIMEOUT)
+            self._reader = self._socket.makefile("rb")
+        self._socket.sendall(request)
+
+    def receive(self, request):
+        """Returns the response without its dates and its Connection header, which depend on timing."""
+        if not (head := read_head(self._reader)):
+            raise Difference(f"a proxy closed the connection\n  request: {request!r:.4000}")
+        body = b"" if request.startswith(b"HEAD ") else read_body(self._reader, head)
+        if b"\nConnection: close" in head:
+            self.close()
+        return DATE.sub(b"", head).replace(b"Connection: close\r\n", b"") + b"\r\n" + body
+
+    def close(self):
+        if self._socket:
+            self._reader.close()
+            self._socket.close()
+        self._socket = None
+
+
+class Proxy(Oncegate):
+    """One of the two programs. Its store is `oncegate.db` in `directory`."""
+
+    def __init__(self, directory, config, program, ports):
+        super().__init__(directory, config, program=program)
+        self.port, self.admin_port = ports
+
+    def errors(self):
+        """Returns the exit status of `oncegate check`, and its messages if the configuration is invalid."""
+        self._write_config()
+        result = subprocess.run([self.program, "check", "-c", os.path.basename(self.config_path)], check=False,
+                                cwd=self._directory, capture_output=True, text=True, timeout=DEFAULT_TIMEOUT)
+        return result.returncode, result.stderr if result.returncode else ""
+
+    def try_reload(self, config):
+        """Returns whether the proxy accepted `config`, and the acknowledgment codes that it requested."""
+        def results():
+            return dict(re.findall(rb'config_reloads_total{result="(\w+)"} (\d+)', self.admin("/metrics").body))
+
+        before, log_size = results(), len(self.stderr_text())
+        self._config = config
+        self._write_config()
+        self.process.send_signal(signal.SIGHUP)
+        wait_until(lambda: results() != before, "the reload ends")
+        if results().get(b"success") != before.get(b"success"):
+            return True, []
+        message = wait_until(lambda: self.stderr_text()[log_size:], "the refusal is logged")
+        return False, sorted(set(re.findall(r"[\w-]+@\w+", message)))
+
+    def log_entries(self):
+        return [{name: value for name, value in json.loads(line).items() if name not in VARYING_LOG_FIELDS}
+                for line in self.stdout_text().split("\n")[:-1]]
+
+    def rows(self, query):
+        with contextlib.closing(sqlite3.connect(os.path.join(self._directory, "oncegate.db"))) as database:
+            database.row_factory = sqlite3.Row
+            return [{name: DATE.sub(b"", value or b"") if name == "head" else value
+                     for name, value in dict(row).items()} for row in database.execute(query)]
+
+
+class Comparison:
+    """Holds the servers that all configurations share. `counts` has the number of each result."""
+
+    def __init__(self, programs, directory, cleanup):
+        self.counts = collections.Counter()
+        self._programs, self._directory, self._tokens = programs, directory, Tokens(directory)
+        self._ports = [(free_port(), free_port()) for _ in programs]
+        self._urls = {}
+        for name in ("app", "other"):
+            server = EchoUpstream()
+            cleanup.callback(server.stop)
+            self._urls[name] = server.url
+        self._urls["alias"] = self._urls["app"]
+        # Both programs start with a copy of one empty store, because the hashes in the log depend on its secret.
+        config = self._config([{"name": "empty", "match": {"path": "/"}, "upstream": "app", "idempotency": {}}], False)
+        Proxy(directory, config, programs[0], self._ports[0]).start().stop()
+        self._empty_store = os.path.join(directory, "oncegate.db")
+        with contextlib.closing(sqlite3.connect(self._empty_store)) as database:
+            database.executescript("DELETE FROM routes")
+
+    def _config(self, routes, trusts_client):
+        return {"server": {"threads": 1, "trusted_proxies": ["127.0.0.1"] if trusts_client else []},
+                "store": {"url": "sqlite:oncegate.db", "timeout": "10s"}, "log": {"keys": "plain"}, "routes": routes,
+                "upstreams": {name: {"servers": [url], "handoff": "reuse"} for name, url in self._urls.items()}}
+
+    def run(self, seed):
+        """Compares the programs on one configuration and a change of it. Raises Difference for the first difference."""
+        choices = Choices(seed)
+        generator = RouteGenerator(choices, self._tokens.key_files, self._urls["other"] + "/authorize")
+        config = self._config(generator.routes(), choices.chance(0.3))
+        changed = {**config, "routes": generator.changed(config["routes"])}
+        with contextlib.ExitStack() as cleanup:
+            directories = [cleanup.enter_context(tempfile.TemporaryDirectory(dir=self._directory)) for _ in range(2)]
+            proxies = [Proxy(directory, config, program, ports)
+                       for directory, program, ports in zip(directories, self._programs, self._ports)]
+            try:
+                status, _ = expect_equal("configuration errors", *(proxy.errors() for proxy in proxies))
+                self.counts[f"configurations: {'invalid' if status else 'valid'}"] += 1
+                if status:
+                    return
+                for proxy, directory in zip(proxies, directories):
+                    shutil.copy(self._empty_store, directory)
+                    cleanup.callback(proxy.start("spawned").stop)
+                self._exercise(proxies, Traffic(choices, self._tokens), config, changed)
+            except Difference as difference:
+                raise Difference(f"{difference}\n  routes: {json.dumps(config['routes'])}\n  routes after request "
+                                 f"{REQUESTS_BEFORE_RELOAD}: {json.dumps(changed['routes'])}") from None
+
+    def _exercise(self, proxies, traffic, config, changed):
+        before = [traffic.request(config["routes"]) for _ in range(REQUESTS_BEFORE_RELOAD)]
+        after = [traffic.request(config["routes"] + changed["routes"]) for _ in range(REQUESTS_AFTER_RELOAD)]
+        for proxy in proxies:
+            proxy.wait_for_start("ready")
+        self._compare_responses(proxies, before)
+        self._compare_reloads(proxies, changed)
+        self._compare_responses(proxies, after)
+        for proxy in proxies:
+            if error := proxy.stop():
+                raise Difference(f"{proxy.program}: {error}\n{proxy.stderr_text()}")
+        requests = {f"{number:032}": request for number, request in enumerate(before + after, 1)}
+        self._compare_stores(proxies, requests)
+        self._compare_logs(proxies, requests)
+
+    def _compare_responses(self, proxies, requests):
+        with contextlib.closing(Client(proxies[0].port)) as old, contextlib.closing(Client(proxies[1].port)) as new:
+            for request in requests:
+                old.send(request)
+                new.send(request)
+                response = expect_equal("response", old.receive(request), new.receive(request), request)
+                self.counts["pairs"] += 1
+                if problem := re.search(rb'"status":(\d+),"detail":"([A-Za-z ,_\'-]{,80})', response):
+                    self.counts[f"refusal: {problem[1].decode()} {problem[2].decode().strip()}"] += 1
+
+    def _compare_reloads(self, proxies, config):
+        is_accepted, codes = expect_equal("reload", *(proxy.try_reload(config) for proxy in proxies))
+        if codes:
+            config = {**config, "store": {**config["store"], "abandon_keys": codes}}
+            is_accepted, _ = expect_equal("acknowledged reload", *(proxy.try_reload(config) for proxy in proxies))
+        self.counts[f"reloads: {'accepted' if is_accepted else 'refused'}{' with abandon_keys' if codes else ''}"] += 1
+
+    def _compare_stores(self, proxies, requests):
+        for table, query in (("records", RECORDS), ("routes", ROUTES)):
+            for old, new in itertools.zip_longest(*(proxy.rows(query) for proxy in proxies), fillvalue={}):
+                expect_equal(f"row of {table}", old, new, requests.get(old.get("trace_id")))
+                self.counts[f"stored: {table}{' with an operation ID' if old.get('operation_id') else ''}"] += 1
+
+    def _compare_logs(self, proxies, requests):
+        for old, new in itertools.zip_longest(*(proxy.log_entries() for proxy in proxies), fillvalue={}):
+            request = requests.get(old.pop("trace_id", None))
+            new.pop("trace_id", None)  # The trace ID of a malformed request is random.
+            expect_equal("access log", old, new, request)
+            self.counts[f"outcome: {old['outcome']}{', repeated write' if old.get('repeat') else ''}"] += 1
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("old", type=os.path.abspath, help="path to the program that defines the expected behavior")
+    parser.add_argument("new", type=os.path.abspath, help="path to the program to test")
+    parser.add_argument("--pairs", type=int, default=100_000, help="minimum number of requests to compare")
+    parser.add_argument("--seed", type=int, default=1, help="seed of the first configuration; each further one adds 1")
+    options = parser.parse_args()
+    failures = 0
+    with tempfile.TemporaryDirectory(prefix="oncegate-compare-") as directory, contextlib.ExitStack() as cleanup:
+        comparison = Comparison((options.old, options.new), directory, cleanup)
+        for seed in itertools.count(options.seed):
+            try:
+                comparison.run(seed)
+            except Difference as difference:
+                failures += 1
+                print(f"Difference with --seed {seed}: {difference}\n", flush=True)
+            if comparison.counts["pairs"] >= options.pairs or failures == MAX_FAILED_CONFIGURATIONS:
+                break
+            if seed - options.seed > 100 and not comparison.counts["pairs"]:
+                raise SystemExit("The programs reject every configuration.")
+    pairs = comparison.counts.pop("pairs", 0)
+    for name, count in sorted(comparison.counts.items()):
+        print(f"{count:9,} {name}")
+    print(f"Compared {pairs:,} pairs. Configurations with a difference: {failures}.")
+    return 1 if failures else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

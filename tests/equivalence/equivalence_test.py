@@ -1,0 +1,32 @@
+"""Checks that compare.py accepts equal programs, and reports a program that stores other values."""
+
+import pathlib
+
+import pytest
+
+from harness.proxy import binary
+from harness.scripts import run_script
+
+pytestmark = pytest.mark.full
+
+
+def test_program_equals_itself(capsys):
+    run_script("equivalence/compare.py", binary(), binary(), "--pairs", "5000")
+    output = capsys.readouterr().out
+    for result in ("outcome: forwarded", "outcome: replayed", "outcome: passthrough", "refusal: 400", "refusal: 401",
+                   "refusal: 409", "refusal: 422", "stored: records with an operation ID", "stored: routes"):
+        assert result in output, output
+
+
+@pytest.mark.parametrize("text, report", [(b"*oidc-data", "row of records"), (b"oncegate operation 1", "response"),
+                                          (b"keeps_tombstones", "row of routes")],
+                         ids=["credential name", "operation ID", "stored route"])
+def test_changed_string_in_the_program_is_reported(text, report, tmp_path, capsys):
+    content, changed = pathlib.Path(binary()).read_bytes(), tmp_path / "oncegate"
+    assert text in content, "the program no longer contains this string"
+    changed.write_bytes(content.replace(text, text[:1] + b"z" + text[2:]))
+    changed.chmod(0o755)
+    with pytest.raises(pytest.fail.Exception, match="exited with status 1"):
+        run_script("equivalence/compare.py", binary(), changed, "--pairs", "5000")
+    output = capsys.readouterr().out
+    assert f": {report}\n" in output, output
