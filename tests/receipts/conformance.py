@@ -140,7 +140,8 @@ class Errors(Probe):
 
     @with_and_without_key
     def test_commit_of_another_transaction_confirms_nothing(self):
-        self.assert_replaced(self.attempt(catch(transaction(self.pay_once, throw(409))), transaction(query("SELECT 1"))))
+        rolled_back = catch(transaction(self.pay_once, throw(409)))
+        self.assert_replaced(self.attempt(rolled_back, transaction(query("SELECT 1"))))
         self.assert_retry_executes()
 
     @with_and_without_key

@@ -49,7 +49,7 @@ bool warning_has_cause(const Instance& instance, std::string_view line) {
         const auto differs = [](const Key& key) {
             return key.payloads.size() > 1 || key.callers.size() > 1 || key.versions.size() > 1 || key.is_redirected;
         };
-        if (says("from outside"))
+        if (says("without a receipt"))
             return any_attempt([](const Attempt& attempt) { return attempt.is_takeover && attempt.status == 404; });
         return scenario.has_receipts && std::ranges::any_of(world().checker.keys, differs);
     }

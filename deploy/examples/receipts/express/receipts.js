@@ -90,7 +90,7 @@ async function insertReceipt(trx, id) {
   return rowCount === 1;
 }
 
-// Calls `callback` when the current writes of `trx` have committed. Knex also resolves the promise of a transaction after
+// Calls `callback` when the current writes of `trx` have committed. Knex also resolves a transaction's promise after
 // a rollback without an error, and after the COMMIT of a failed transaction, so this function watches the statements.
 function afterCommit(trx, callback) {
   if (trx.parentTransaction) return afterCommit(trx.parentTransaction, callback);
