@@ -206,10 +206,9 @@ Task<Finished> Attempt::finish(const proxy::RouteContext& request, UpstreamResul
     if (const auto bytes = stored_response_bytes(result, finished.disposition); bytes > 0)
         engine_.shared.storage.add(record_storage_.client, with_page_overhead(bytes), request.route.policy->ttl);
     if (delivery_ > 0) {
-        // A failure of the store says nothing about the upstream, so it must not use up an attempt.
-        if (result.is_withheld) finished.cause = {core::Cause::Kind::requeued};
-        const auto attempts = result.is_withheld ? delivery_ - 1 : delivery_;
-        finished.schedule = next_delivery(*request.route.policy, fingerprint_, finished, attempts);
+        const auto delivery = core::end_delivery(delivery_, finished.cause, result.is_withheld);
+        finished.cause = delivery.cause;
+        finished.schedule = next_delivery(*request.route.policy, fingerprint_, finished, delivery.attempts);
     }
     auto ending = ending_for(finished, result);
     auto pending = result.failure ? nullptr : result.response->take_pending();

@@ -18,14 +18,16 @@ constexpr int sextet(char c, Base64 alphabet) {
     return c == (alphabet == Base64::url ? '_' : '/') ? 63 : -1;
 }
 
-/// Lookup table for sextet().
-template <Base64 Alphabet>
-constexpr auto sextet_table = [] {
+/// Returns a lookup table for sextet().
+constexpr std::array<std::int16_t, 256> sextet_table(Base64 alphabet) {
     std::array<std::int16_t, 256> table{};
     for (std::size_t byte = 0; byte < table.size(); ++byte)
-        table[byte] = static_cast<std::int16_t>(sextet(static_cast<char>(byte), Alphabet));
+        table[byte] = static_cast<std::int16_t>(sextet(static_cast<char>(byte), alphabet));
     return table;
-}();
+}
+
+constexpr auto standard_sextets = sextet_table(Base64::standard);
+constexpr auto url_sextets = sextet_table(Base64::url);
 
 /// Returns the length of the UTF-8 sequence at the start of `text`, or 0 if it is malformed, overlong, a surrogate or
 /// above U+10FFFF.
@@ -75,7 +77,7 @@ Result<std::string, std::size_t> decode_base64(std::string_view text, Base64 alp
     while (alphabet == Base64::standard && length > 0 && text[length - 1] == '=') --length;
     const auto padding = text.size() - length;
     if (length % 4 == 1 || (padding != 0 && (padding > 2 || text.size() % 4 != 0))) return text.size();
-    const auto& sextets = alphabet == Base64::url ? sextet_table<Base64::url> : sextet_table<Base64::standard>;
+    const auto& sextets = alphabet == Base64::url ? url_sextets : standard_sextets;
     std::string out(length * 3 / 4, '\0');
     auto next = out.begin();
     std::uint32_t bits = 0;

@@ -64,6 +64,11 @@ std::uint32_t dequeue_count_after(const Policy& policy, std::uint32_t attempts) 
     return policy.delivery == Delivery::async && attempts > 0 ? attempts - 1 : attempts;
 }
 
+DeliveryEnd end_delivery(std::uint32_t attempt, const Cause& cause, bool is_withheld) {
+    if (is_withheld) return {attempt - 1, {Cause::Kind::requeued}};
+    return {attempt, cause};
+}
+
 RetryDecision decide_retry(const Policy& policy, const Fingerprint& stored, Disposition disposition,
                            std::uint32_t attempts, milliseconds retry_after) {
     switch (disposition) {

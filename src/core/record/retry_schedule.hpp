@@ -43,6 +43,17 @@ std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_coun
 /// in the queue does not use up attempts.
 std::uint32_t dequeue_count_after(const Policy& policy, std::uint32_t attempts);
 
+/// The end of a background delivery attempt.
+struct DeliveryEnd {
+    std::uint32_t attempts = 0;  ///< The number of the proxy's attempts that count toward the limit.
+    Cause cause;
+};
+
+/// Returns the end of the proxy's attempt number `attempt`, which starts at 1. `is_withheld` means that the request was
+/// not sent because the store did not confirm the claim. Such an attempt does not count, because it says nothing about
+/// the upstream.
+DeliveryEnd end_delivery(std::uint32_t attempt, const Cause& cause, bool is_withheld);
+
 /// The next step after a background delivery attempt.
 struct RetryDecision {
     enum class Kind : std::uint8_t {

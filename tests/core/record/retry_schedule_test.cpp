@@ -174,6 +174,14 @@ TEST_CASE("the delivery attempt count is bounded by the dequeue count and the at
     CHECK(delivery_attempts(policy, 500, 3) == 3);  // dequeued repeatedly while waiting for capacity
 }
 
+TEST_CASE("a delivery that is withheld because of the store uses no attempt") {
+    const Cause cause{Cause::Kind::timeout};
+    CHECK(end_delivery(3, cause, false).attempts == 3);
+    CHECK(end_delivery(3, cause, false).cause.kind == Cause::Kind::timeout);
+    CHECK(end_delivery(3, cause, true).attempts == 2);
+    CHECK(end_delivery(3, cause, true).cause.kind == Cause::Kind::requeued);
+}
+
 TEST_CASE("waiting in the queue does not use up an attempt") {
     const auto policy = async_policy(UnknownOutcomeRule::retry);
     auto previous = GENERATE(Cause::Kind::backlog, Cause::Kind::requeued, Cause::Kind::waiting);
