@@ -114,7 +114,7 @@ selection=$keywords$names$label
 install_node_modules() {
     local lock folder locks=(tests/*/node/package-lock.json)
     if [ "$tier" = full ]; then
-        locks+=(tests/{system/sdks,differential/packages,receipts/outbox,bench/graphile}/package-lock.json)
+        locks+=(tests/{system/sdks,differential/packages,receipts/outbox,bench/packages}/package-lock.json)
         locks+=(deploy/examples/receipts/express/package-lock.json)
     fi
     for lock in "${locks[@]}"; do

@@ -18,6 +18,7 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
 
+import npm_packages  # noqa: E402
 from harness.postgres import psql  # noqa: E402
 from harness.processes import spawn  # noqa: E402
 from harness.proxy import Oncegate  # noqa: E402
@@ -261,14 +262,12 @@ def slow(options):
 
 
 def graphile(options):
-    folder = os.path.join(HERE, "graphile")
-    if not os.path.isdir(os.path.join(folder, "node_modules")):
-        subprocess.run(["npm", "ci", "--prefix", folder, "--ignore-scripts", "--no-audit", "--no-fund"], check=True)
+    npm_packages.install()
 
     def measure(mode):
         with Run(options) as run:
             run.receiver.call("pause")
-            run.script("graphile/worker.js", run.url, run.receiver_port, run.events, CLIENTS, mode).read()
+            run.script("packages/graphile_worker.js", run.url, run.receiver_port, run.events, CLIENTS, mode).read()
             run.wait_for_arrivals(1)
             run.receiver.call("resume")
             return run.wait_for_arrivals(run.events)

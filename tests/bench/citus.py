@@ -18,7 +18,7 @@ sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
 from cases import wrk  # noqa: E402
 from cpu import CPU_GROUPS, cpu_quota, cpu_seconds  # noqa: E402
 from harness.citus import CITUS_BINDIR, CitusCluster  # noqa: E402
-from harness.postgres import Postgres  # noqa: E402
+from harness.postgres import Postgres, psql  # noqa: E402
 from nginx import Nginx  # noqa: E402
 from open_loop import open_loop  # noqa: E402
 from proxies import Proxy  # noqa: E402
@@ -34,12 +34,16 @@ SETTINGS = ["max_connections=300", "shared_buffers=128MB"]  # All servers keep t
 class Store(contextlib.ExitStack):
     """A plain server or, with `workers`, a cluster, for one binary. The servers stop with the `with` block.
 
+    `partitions` overrides the option --partitions.
     The servers are suspended outside proxy(), so that their background work does not disturb another case."""
 
-    def __init__(self, options, binary, workers=0):
+    def __init__(self, options, binary, workers=0, partitions=None):
         super().__init__()
         self.name = f"{workers} workers" if workers else "plain"
+        if partitions:
+            self.name += f" with {partitions} partitions"
         self.binary, self._options, self._workers = binary, options, workers
+        self._partitions = partitions or options.partitions
         self._numbers = itertools.count()
 
     def __enter__(self):
@@ -59,7 +63,7 @@ class Store(contextlib.ExitStack):
         return server.start().new_database(), {"server": server}
 
     def _start_cluster(self):
-        cluster = CitusCluster(self._workers, self._options.partitions, SETTINGS)
+        cluster = CitusCluster(self._workers, self._partitions, SETTINGS)
         self.callback(cluster.stop)
         cluster.start()
         workers = {f"worker {number}": worker for number, worker in enumerate(cluster.workers, 1)}
@@ -82,6 +86,13 @@ class Store(contextlib.ExitStack):
         finally:
             proxy.stop()
         self._suspend()
+
+    def count_partitions(self):
+        """Returns the number of partitions on each worker that has any."""
+        with self.proxy():
+            counts = psql(self._url, "SELECT count(*) FROM pg_dist_shard JOIN pg_dist_placement USING (shardid) "
+                                     "WHERE logicalrelid::text LIKE 'oncegate_p%.records' GROUP BY groupid")
+        return [int(count) for count in counts.split()]
 
     def new_keys(self):
         """Returns the arguments of load.lua for keys that this store has not seen."""
@@ -178,6 +189,20 @@ def expiry(options):
     return capacity(options, "expiry", CAPACITY_CLIENTS // 4)
 
 
+def partitions(options):
+    for binary in options.binaries:
+        with contextlib.ExitStack() as stack:
+            stores = [stack.enter_context(Store(options, binary, workers, count))
+                      for workers, count in ((0, None), (4, None), (4, 4))]
+            if (counts := stores[-1].count_partitions()) != [1, 1, 1, 1]:
+                raise SystemExit(f"each of 4 workers must have one partition, but the counts are {counts}")
+            server, four, one_each = results = interleave(options, stores, CAPACITY_CLIENTS, "keys", options.quota)
+        yield [Figure("rate of 4 workers / one server", ratio(four, "rate", server, "rate")),
+               Figure("rate with one partition each / one server", ratio(one_each, "rate", server, "rate")),
+               Figure("rate with one partition each / 4 workers", ratio(one_each, "rate", four, "rate")),
+               *(figure for store, runs in zip(stores, results) for figure in details(store.name, store, runs))]
+
+
 # --- A hung worker
 
 
@@ -231,7 +256,7 @@ def plain(options):
 
 
 # A condition produces one list of figures for each binary.
-CONDITIONS = {condition.__name__: condition for condition in (keys, replays, expiry, hung, plain)}
+CONDITIONS = {condition.__name__: condition for condition in (keys, replays, expiry, partitions, hung, plain)}
 
 
 def main():
@@ -249,8 +274,8 @@ def main():
         options.seconds = options.warm_up = options.rounds = 1
     if not CITUS_BINDIR and options.only != ["plain"]:
         parser.error("all conditions except plain require ONCEGATE_TEST_CITUS_BINDIR")
-    if {"keys", "replays", "expiry"} & set(options.only) and not os.access(CPU_GROUPS / "cpu.cfs_quota_us", os.W_OK):
-        parser.error(f"keys, replays and expiry require write access to the cgroup v1 controller in {CPU_GROUPS}")
+    if set(options.only) - {"hung", "plain"} and not os.access(CPU_GROUPS / "cpu.cfs_quota_us", os.W_OK):
+        parser.error(f"the CPU limits require write access to the cgroup v1 controller in {CPU_GROUPS}")
     for name in options.only:
         print_figures(name, options.binaries, list(CONDITIONS[name](options)))
 

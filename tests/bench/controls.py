@@ -7,6 +7,7 @@ from instructions import regressions  # Adds the harness to sys.path.
 from cases import Case, wrk
 from harness.http import response_bytes
 from harness.upstream import RESET, RecordingUpstream
+from node_peer import check_replays
 from open_loop import open_loop
 from report import Figure, Target
 
@@ -25,6 +26,12 @@ class Controls(unittest.TestCase):
     def test_wrk_counts_rejections_and_lost_connections(self):
         for step, counter in ((response_bytes(503), "refused"), (RESET, "failed")):
             self.assertGreater(wrk(self.serve(step), 1, 1, ["first", "k"])[counter], 0, counter)
+
+    def test_peer_that_executes_a_retry_is_rejected(self):
+        upstream = RecordingUpstream()
+        self.addCleanup(upstream.stop)
+        with self.assertRaisesRegex(SystemExit, "a retry"):
+            check_replays(upstream.port, upstream)
 
     def test_count_more_than_five_percent_above_the_reference_is_a_regression(self):
         self.assertFalse(regressions({"a": 104}, {"a": 100}))

@@ -8,6 +8,7 @@ import json
 import math
 import os
 import random
+import shutil
 import statistics
 import sys
 import tempfile
@@ -19,6 +20,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
 sys.path.append(os.path.join(os.path.dirname(HERE), "peers"))
 
+import node_peer  # noqa: E402
 import redis_peer  # noqa: E402
 from cases import Load, Recorded, wrk  # noqa: E402
 from cluster import Cluster, pgbench  # noqa: E402
@@ -68,17 +70,29 @@ class Servers(contextlib.ExitStack):
                                handoff=handoff, **settings))
 
     def variants(self, binary):
-        """Returns the proxies that are compared with the peer, by name. The peer always reuses its connections."""
+        """Returns the proxies that are compared with the peers, by name. The peers always reuse connections."""
         variants = (("PostgreSQL", self.cluster.new_database(), "auto"),
                     ("PostgreSQL, reuse", self.cluster.new_database(), "reuse"),
                     ("SQLite", f"sqlite:{tempfile.mkdtemp(dir=self.directory)}/bench.db", "auto"))
         return {name: self.proxy(binary, url, handoff, threads=DEFAULT_THREADS) for name, url, handoff in variants}
 
-    def peer(self, workers="auto"):
+    def redis_peer(self, workers="auto"):
         """Returns nginx and its Redis server. Like Debian's nginx.conf, the default has a worker for each core."""
         directory = tempfile.mkdtemp(dir=self.directory)
         redis = self.keep(redis_peer.Redis(directory).start())
         return self.keep(redis_peer.NginxLua(directory, self.upstream.port, redis.port, workers)), redis
+
+    def node_peer(self, options):
+        """Checks that the Node.js proxy replays, and returns a new instance that has had its warm-up."""
+        recording = self.keep(RecordingUpstream())
+        checked = node_peer.NodeProxy(self.cluster.new_database(), recording.port)
+        try:
+            node_peer.check_replays(checked.port, recording)
+        finally:
+            checked.stop()
+        proxy = self.keep(node_peer.NodeProxy(self.cluster.new_database(), self.upstream.port))
+        proxy.warm_up(CLIENTS, 1 if options.smoke else node_peer.WARM_UP_KEYS)
+        return proxy
 
     def configure(self, name, value):
         for statement in (f"ALTER SYSTEM SET {name} = '{value}'", "SELECT pg_reload_conf()"):
@@ -381,13 +395,15 @@ def latency(options):
     with Servers() as servers:
         groups = [servers.variants(binary) for binary in options.binaries]
         proxies = [proxy for group in groups for proxy in group.values()]
-        peer, _ = servers.peer()
-        runs = {server: [] for server in (servers.upstream, peer, *proxies)}
+        node = servers.node_peer(options)
+        peers = {"the Redis peer": servers.redis_peer()[0], node_peer.NAME: node}
+        runs = {server: [] for server in (servers.upstream, *peers.values(), *proxies)}
         for index, server in itertools.product(range(options.rounds), runs):
             runs[server].append(open_loop(server.port, MODERATE_RATE, options.seconds or 5, f"r{index}"))
+        node.check_new_records(sum(run["requests"] for run in runs[node]))
     direct = runs[servers.upstream]
     for group in groups:
-        compared = {**group, "the peer": peer}
+        compared = {**group, **peers}
         yield [*(Figure(f"{title}: added {name}, ms", median(runs[server], name) - median(direct, name))
                  for name in ("p50", "p99") for title, server in compared.items()),
                Figure("errors", sum(run["errors"] for server in compared.values() for run in runs[server]), at_most=0)]
@@ -403,8 +419,9 @@ def throughput(options, clients=CLIENTS, required=-math.inf):
         groups = [[Recorded(name, proxy, *load, cluster) for name, proxy in servers.variants(binary).items()]
                   for binary in options.binaries]
         cases = list(itertools.chain(*groups))
-        peers = [Load(name, nginx, *load, redis)
-                 for name, (nginx, redis) in (("the peer", servers.peer()), ("the one-worker peer", servers.peer(1)))]
+        peers = [Load(name, nginx, *load, redis) for name, (nginx, redis) in (
+            ("the Redis peer", servers.redis_peer()), ("the one-worker Redis peer", servers.redis_peer(1)))]
+        peers.append(node_peer.NodeLoad(node_peer.NAME, servers.node_peer(options), *load, cluster))
         for index, case in itertools.product(range(options.rounds), cases + peers):
             idle_before, total_before = machine_ticks()
             case.run(options.seconds or 5, index)
@@ -424,7 +441,8 @@ def throughput(options, clients=CLIENTS, required=-math.inf):
                    Figure(f"CPU per key of {peer.name}, us", peer.median("proxy") + peer.median("store")))),
                *(figure for variant in variants for figure in (
                    Figure(f"{variant.name}: requests/s", variant.median("rate")),
-                   Figure(f"{variant.name}: rate / the peer", rate_ratio(variant, peers[0]))))]
+                   Figure(f"{variant.name}: rate / the Redis peer", rate_ratio(variant, peers[0])))),
+               Figure(f"{node_peer.NAME}: rate / the Redis peer", rate_ratio(peers[-1], peers[0]))]
 
 
 def saturation(options):
@@ -448,8 +466,9 @@ def main():
     if options.smoke:
         options.minutes, options.seconds, options.rounds = 1 / 60, 1, 1
         Load.repeats_empty_rounds = True
-    if {"latency", "throughput", "saturation"} & set(options.only) and not redis_peer.is_installed():
-        parser.error(f"the comparison with the peer requires the packages {redis_peer.PACKAGES}")
+    has_peers = redis_peer.is_installed() and shutil.which("node") and shutil.which("npm")
+    if {"latency", "throughput", "saturation"} & set(options.only) and not has_peers:
+        parser.error(f"the comparison with the peers requires the packages nodejs, npm, {redis_peer.PACKAGES}")
     for name in options.only:
         print_figures(name, options.binaries, list(CONDITIONS[name](options)))
 

@@ -1,6 +1,6 @@
 // Queues the events of backlog.py in Graphile Worker, which posts them to the receiver. It prints a line when all
 // events are queued.
-// Usage: node worker.js DATABASE_URL RECEIVER_PORT EVENTS CONCURRENCY default|batching
+// Usage: node graphile_worker.js DATABASE_URL RECEIVER_PORT EVENTS CONCURRENCY default|batching
 
 const http = require("node:http");
 const { Logger, makeWorkerUtils, run } = require("graphile-worker");

@@ -1,0 +1,80 @@
+"""Runs and checks the hand-written alternative on PostgreSQL: a Node.js proxy with one INSERT and one UPDATE."""
+
+import os
+import subprocess
+
+import npm_packages
+from cases import Load, wrk
+from harness.client import Connection, keyed
+from harness.http import response_bytes
+from harness.postgres import psql
+from harness.processes import spawn
+from harness.waiting import wait_until
+
+NAME = "the Node.js peer"
+PROCESSES = len(os.sched_getaffinity(0))
+WARM_UP_KEYS = 6_000 * PROCESSES  # Until Node.js has optimized the code, a request needs several times the CPU time.
+
+
+class NodeProxy:
+    """Runs postgres_proxy.js with one process for each core, on the empty database `url` and in front of the port
+    `upstream`. Like Nginx, it has `pid`, `port` and `stop`."""
+
+    def __init__(self, url, upstream):
+        npm_packages.install()
+        self._url, self._records = url, 0
+        self._process = spawn(["node", os.path.join(npm_packages.FOLDER, "postgres_proxy.js"), url, str(upstream),
+                               str(PROCESSES)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+        if not (line := self._process.stdout.readline()):
+            raise SystemExit(f"{NAME} did not start")
+        self.pid, self.port = self._process.pid, int(line)
+
+    def stop(self):
+        self._process.terminate()
+        self._process.communicate()  # The output ends when the workers have also exited.
+
+    def warm_up(self, clients, keys):
+        """Sends new keys from `clients` connections until the proxy has recorded at least `keys` responses."""
+        for index in range(60):
+            self.check_new_records(wrk(self.port, clients, 2, ["first", f"warm-up-{index}"])["requests"])
+            if self._records >= keys:
+                return
+        raise SystemExit(f"{NAME} recorded only {self._records} of the {keys} keys of its warm-up")
+
+    def check_new_records(self, responses):
+        """Aborts the benchmark unless at least `responses` responses were recorded since the previous call.
+
+        It first waits for the requests that wrk left unfinished, which would otherwise slow down the next case."""
+        wait_until(lambda: psql(self._url, "SELECT count(*) FROM records WHERE body IS NULL") == "0",
+                   f"{NAME} has recorded every response")
+        previous, self._records = self._records, int(psql(self._url, "SELECT count(body) FROM records"))
+        if self._records - previous < responses:
+            raise SystemExit(f"{NAME} recorded {self._records - previous} of {responses} responses")
+
+
+class NodeLoad(Load):
+    """Sends new keys to a NodeProxy, and aborts the benchmark unless each response has a new record."""
+
+    def measure(self, seconds, round_index):
+        run = super().measure(seconds, round_index)
+        self.proxy.check_new_records(run["requests"])
+        return run
+
+
+def check_replays(port, upstream):
+    """Aborts the benchmark unless the proxy on `port` replays a response, and only for the same caller and body.
+
+    `upstream` is the proxy's RecordingUpstream, and must not have received a request."""
+    for number in (1, 2):
+        upstream.respond_once(response_bytes(201, b"payment %d" % number, [("Location", f"/{number}")]))
+    for name, caller, body, expected in (
+            ("the first request", "alice", b"100", (201, "/1", b"payment 1", False, 1)),
+            ("a retry", "alice", b"100", (201, "/1", b"payment 1", True, 1)),
+            ("a changed body", "alice", b"200", (422, None, b"", False, 1)),
+            ("another caller", "bob", b"100", (201, "/2", b"payment 2", False, 2))):
+        with Connection(port) as client:
+            response = client.request("POST", "/pay", [*keyed("k"), ("Authorization", f"Bearer {caller}")], body)
+        actual = (response.status, response.get("Location"), response.body, response.replayed, upstream.hits())
+        if actual != expected:
+            raise SystemExit(f"{NAME}, {name}: (status, location, body, replayed, executions) is {actual}, "
+                             f"but must be {expected}")
