@@ -25,10 +25,10 @@ INLINE_BYTES = 256 << 10  # A larger response is streamed, so its headers cannot
 class Client:
     """A client that sends one request at a time and has a persistent connection to each proxy."""
 
-    def __init__(self, number, history, proxies, acknowledged, timeout=TIMEOUT_SECONDS):
+    def __init__(self, number, history, proxies, acknowledged, timeout, credentials):
         self._number, self._history, self._proxies = number, history, proxies
         self._connections = {}
-        self._timeout = timeout
+        self._timeout, self._credentials = timeout, credentials
         self.acknowledged = acknowledged
 
     def send(self, job, proxy):
@@ -36,6 +36,8 @@ class Client:
         start = self._history.now()
         # The request ID tells the upstream when the request was sent. Other headers would count as credentials.
         fields = keyed(job.key, [("X-Tenant", job.tenant), ("X-Request-Id", str(start))])
+        if self._credentials:
+            fields = [*fields, ("Authorization", f"Bearer token-{job.tenant}"), ("Cookie", f"session={job.tenant}")]
         try:
             if proxy not in self._connections:
                 self._connections[proxy] = Connection(self._proxies[proxy].port, self._timeout,
@@ -101,12 +103,16 @@ class Clients:
             thread.start()
         return threads
 
+    def _client(self, number, timeout=TIMEOUT_SECONDS):
+        return Client(number, self._history, self._proxies, self.acknowledged, timeout,
+                      MODES[self._plan.mode].credentials)
+
     def _join(self):
         for thread in self._threads:
             thread.join(6 * DEFAULT_TIMEOUT)
 
     def _work(self, number):
-        client = Client(number, self._history, self._proxies, self.acknowledged)
+        client = self._client(number)
         rng = self._plan.rng("client", number)
         for job in self._plan.jobs(number):
             self._seen[job] = True
@@ -119,7 +125,7 @@ class Clients:
 
     def _send_expiring_keys(self, number):
         """Sends requests at their planned times, whatever the responses. finish() does not repeat them."""
-        client = Client(number, self._history, self._proxies, self.acknowledged)
+        client = self._client(number)
         rng = self._plan.rng("client", number)
         while True:
             with self._expiring_lock:
@@ -149,7 +155,7 @@ class Clients:
                 return next(jobs, None)
 
         def retry_until_final(number):
-            client = Client(number, self._history, self._proxies, self.acknowledged, FINAL_TIMEOUT_SECONDS)
+            client = self._client(number, FINAL_TIMEOUT_SECONDS)
             proxies = itertools.cycle(range(len(self._proxies)))
             while (job := next_job(retry_jobs)) is not None:
                 deadline = base_deadline
@@ -162,7 +168,7 @@ class Clients:
             client.close()
 
         def send_to_every_proxy(number):
-            client = Client(number, self._history, self._proxies, self.acknowledged, FINAL_TIMEOUT_SECONDS)
+            client = self._client(number, FINAL_TIMEOUT_SECONDS)
             while (job := next_job(compare_jobs)) is not None:
                 for proxy in range(len(self._proxies)):
                     client.send(job, proxy)

@@ -26,7 +26,7 @@ HOUR = 3600
 
 
 class Cluster:
-    def __init__(self, plan, history, environment=None):
+    def __init__(self, plan, history, environment=None, program=None):
         self._cleanup = contextlib.ExitStack()
         self._directory = tempfile.mkdtemp(prefix="oncegate-chaos-")
         self._cleanup.callback(shutil.rmtree, self._directory, ignore_errors=True)
@@ -43,7 +43,7 @@ class Cluster:
             self._databases = self._make_databases(plan)
             self._clocks, self._upstream_links, self._store_links, self.proxies = [], [], [], []
             for number in range(plan.instances):
-                self._add_proxy(number, plan.mode, environment or {})
+                self._add_proxy(number, plan.mode, environment or {}, program)
             for proxy in self.proxies:
                 proxy.protocol = plan.client_protocol
                 proxy.wait_for_start("ready")
@@ -86,16 +86,16 @@ class Cluster:
                 self.skipped_faults.append(f"fault 'disk full': cannot mount a temporary file system ({error})")
         return Postgres(NO_FSYNC)
 
-    def _add_proxy(self, number, mode, environment):
+    def _add_proxy(self, number, mode, environment, program):
         clock = OffsetClock(self._directory, f"proxy{number}")
-        upstream = Relay(self.upstream.port)
+        upstream = Relay(self.upstream.port, source=f"127.0.0.{number + 1}")  # The address identifies the proxy.
         stores = [Relay(database.port) for database in self._databases]
         if self._external_schema:
             host, port = external_address()
             stores = [Relay(port, host)]
         threads = 2 + number % 2  # Three workers share a batcher, and two have one each.
         proxy = Oncegate(self._directory, self._config(mode, upstream, stores, threads), f"proxy{number}",
-                         {**environment, **clock.environment})
+                         {**environment, **clock.environment}, program=program)
         proxy.port, proxy.admin_port = free_port(), free_port()  # The ports must not change across restarts.
         self._cleanup.callback(self._kill_if_running, proxy)
         self._clocks.append(clock)
@@ -128,13 +128,18 @@ class Cluster:
                  "completer": {"after": "1s", "attempts": 1000, "backoff": "100ms..1s"}}
         probe = {"get": "/probe/{key}", "not_done": 404, "not_done_after": f"{round(plans.NOT_DONE_SECONDS * 1000)}ms"}
         overrides = {"inbox": inbox, "ask": {"unknown_outcome": "ask", "ask": probe},
+                     "inbox-hold": {**inbox, "unknown_outcome": "hold"}, "receipts": {"receipts": True},
                      "expiring": {"unknown_outcome": "hold", "ttl": f"{round(plans.TTL_SECONDS * 1000)}ms"}}
         outcomes = {*plans.MODES[mode].routes, *(["expiring"] if plans.MODES[mode].shared else [])}
+        if "inbox" in outcomes:
+            outcomes.update(plans.EVENT_ROUTES)
+        if plans.MODES[mode].credentials:
+            policy["scope"] = ["route", "caller"]
         routes = [{"name": f"{outcome}-{variant}", "match": {"methods": ["POST"], "path": f"/{outcome}/{variant}"},
                    "upstream": "app",
-                   "idempotency": {**policy, **({} if outcome == "inbox" else {"in_flight": in_flight_rules[variant]}),
+                   "idempotency": {**policy, **({} if outcome in plans.EVENT_ROUTES else {"in_flight": rule}),
                                    **overrides.get(outcome, {"unknown_outcome": outcome})}}
-                  for outcome in sorted(outcomes) for variant in in_flight_rules]
+                  for outcome in sorted(outcomes) for variant, rule in in_flight_rules.items()]
         if "ask" in outcomes:
             routes.append({"name": "probe", "match": {"methods": ["GET"], "path": "/probe/**"}, "upstream": "app"})
         return {"server": {"threads": threads, "timeouts": {"drain": "2s"}},

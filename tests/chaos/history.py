@@ -15,7 +15,8 @@ request    A client request: from, to, client, proxy, route, tenant, key. If no 
              resolved         whether an operator supplied the response
 execution  A request that reached the upstream: from, to, number, route, tenant, key, attempt, body_digest, done, sent.
            `done` is false if the upstream rejected the request without executing it. `sent` is when the
-           client began to send it.
+           client began to send it. `proxy` is the sender, or null if it is unknown, as with HTTP/2. `operation` is the
+           operation ID, if any.
 operator   An operator's change: from, to, route, tenant, key, action, status. If the call failed, `to` is when its
            lease ends.
 fault      An injected fault: from, to, kind, target.
@@ -23,6 +24,9 @@ lock       Row locks that another database session held: from, to, and keys, a l
 snapshot   A snapshot that another database session held: from, to.
 removed    The number of expired records that the proxies have deleted so far: at, records.
 sample     The resource usage of a proxy: at, proxy, memory, descriptors.
+phase      A phase of upgrade.py: from, to, versions ("old" or "new" for each proxy), and backlog, the number of
+           undelivered messages at its start.
+dead       The dead letters at the end of the run: keys, a list of [tenant, key].
 crash      An unexpected exit, a failed shutdown, a sanitizer report or an HTTP/2 protocol error: text.
 end        The end of the final retries and deliveries: at.
 """
@@ -54,14 +58,20 @@ class History:
             self._file.flush()
             return read(self._file.name)
 
+    def written(self):
+        """Returns the arguments with which read() gets the events written so far, also in another process."""
+        with self._lock:
+            self._file.flush()
+            return self._file.name, self._file.tell()
+
     def close(self):
         with self._lock:
             self._file.close()
 
 
-def read(path):
+def read(path, size=None):
     with open(path, encoding="ascii") as file:
-        return [json.loads(line) for line in file]
+        return [json.loads(line) for line in file.read(size).splitlines()]
 
 
 def digest(*parts):

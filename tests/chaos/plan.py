@@ -4,6 +4,7 @@ The plan is deterministic and does not depend on timing."""
 
 import itertools
 import random
+import uuid
 from typing import NamedTuple
 
 LEASE_SECONDS = 1.0
@@ -36,6 +37,7 @@ PARTITIONS = 6
 TRANSACTIONS = {"lock": ((0.5, 3.0), (0.2, 2.5)), "snapshot": ((0.5, 3.0), (2.0, 30.0))}
 
 IN_FLIGHT_POLICIES = ("rejecting", "rejecting", "waiting")
+EVENT_ROUTES = ("inbox", "inbox-hold")  # These have `delivery: async`, with `unknown_outcome: retry` and `hold`.
 
 
 class Mode(NamedTuple):
@@ -48,6 +50,7 @@ class Mode(NamedTuple):
     routes: tuple = ("hold", "hold", "retry", "retry", "fail")
     operator: bool = False  # Whether an operator resolves and releases unknown outcomes.
     shared: bool = False  # Whether the run has the route "expiring" and other database sessions.
+    credentials: bool = False  # Whether requests have a token and a cookie, and half of the keys are UUIDs.
 
 
 ALL_FAULTS = {**dict.fromkeys([*PROXY_FAULTS, *LINK_FAULTS, *POSTGRES_FAULTS, *SQLITE_FAULTS], 2), "kill": 5, "stop": 4}
@@ -66,6 +69,8 @@ MODES = {
     "deploy": Mode({"upstream restarts": 1}, {PROMPT: 1}, (0.1, 0.3), routes=("hold",)),
     "campaign": Mode({**ALL_FAULTS, "upstream restarts": 8}, {**MOSTLY_SUCCESSFUL, PROMPT: 1000}, (0.3, 2.0),
                      routes=("hold", "hold", "hold", "retry"), operator=True, shared=True),
+    "upgrade": Mode({**ALL_FAULTS, "disk full": 0}, {**MOSTLY_SUCCESSFUL, PROMPT: 200}, (0.3, 1.5),
+                    routes=("hold", "hold", "receipts", "receipts", "inbox"), credentials=True),
     "calm": Mode({}, {PROMPT: 1}),
 }
 
@@ -80,7 +85,7 @@ class Fault(NamedTuple):
 class Job(NamedTuple):
     """One client operation: a key and the request that is retried with it."""
 
-    route: str  # The route's unknown_outcome setting, "inbox" for asynchronous delivery, or "expiring".
+    route: str  # The route's unknown_outcome setting, one of EVENT_ROUTES, "receipts" or "expiring".
     on_conflict: str  # Selects in_flight.action: "waiting" for wait, "rejecting" for reject.
     tenant: str
     key: str
@@ -163,8 +168,11 @@ class Plan(NamedTuple):
         stream = client // 2
         for count in itertools.count():
             rng = self.rng("job", stream // 2, count)
+            key = f"{stream // 2}-{count}"
+            if MODES[self.mode].credentials and count % 2:  # The proxy rejects a UUID that another caller has used.
+                key = str(uuid.UUID(int=self.rng("uuid", stream, count).getrandbits(128), version=4))
             yield Job(rng.choice(MODES[self.mode].routes), rng.choice(IN_FLIGHT_POLICIES), f"tenant-{stream % 2}",
-                      f"{stream // 2}-{count}", rng.randrange(1, 10_000))
+                      key, rng.randrange(1, 10_000))
 
     def expiring_jobs(self):
         """Yields an endless sequence of (time, job) for the route "expiring", in chronological order.

@@ -9,6 +9,7 @@ import sys
 from typing import NamedTuple
 
 import history
+from plan import EVENT_ROUTES
 
 # The (status, problem type) pairs that the proxy may generate during a run.
 DOCUMENTED_ERRORS = {(409, "in-flight"), (409, "outcome-unknown"), (502, "upstream-unreachable"),
@@ -95,15 +96,27 @@ def key_id(event):
 
 def is_accepted(request):
     """Returns whether the request was acknowledged for asynchronous delivery."""
-    return request["route"] == "inbox" and request.get("status") == 202
+    return request["route"] in EVENT_ROUTES and request.get("status") == 202
 
 
 def executed_once(index):
     """With `unknown_outcome: hold`, `fail` or `ask`, a key is never forwarded again after it was executed."""
     for name, key in index.keys.items():
         done = [execution for execution in key.executions if execution["done"]]
-        if name[0] in ("hold", "fail", "ask") and done and key.executions[-1] is not done[0]:
+        if name[0] in ("hold", "inbox-hold", "fail", "ask") and done and key.executions[-1] is not done[0]:
             yield f"{name}: executed as upstream request {done[0]['number']}, resent as {key.executions[-1]['number']}"
+
+
+def same_operation(index):
+    """With receipts, all attempts with a key have one operation ID of their own, so the upstream commits it once."""
+    owners = {}
+    for name, key in index.keys.items():
+        operations = {execution["operation"] for execution in key.executions if name[0] == "receipts"}
+        if len(operations) > 1 or None in operations:
+            yield f"{name}: forwarded with the operation IDs {operations}"
+        for operation in operations - {None}:
+            if owners.setdefault(operation, name) != name:
+                yield f"{name}: has the operation ID of {owners[operation]}"
 
 
 def expires_on_time(index):
@@ -130,7 +143,7 @@ def attempts_counted(index):
     for name, key in index.keys.items():
         done = set()
         for execution in key.executions:
-            if name[0] in ("retry", "inbox") and execution["attempt"] in done:
+            if name[0] in ("retry", "inbox", "receipts") and execution["attempt"] in done:
                 yield f"{name}: attempt {execution['attempt']} was repeated in upstream request {execution['number']}"
             if execution["done"]:
                 done.add(execution["attempt"])
@@ -247,9 +260,10 @@ def eventually_resolved(index):
 
 
 def eventually_delivered(index):
-    """Every acknowledged message is executed by the upstream."""
+    """Every acknowledged message is executed by the upstream. With `hold`, it can become a dead letter instead."""
+    held = {("inbox-hold", *key) for event in index.events["dead"] for key in event["keys"]}
     for name, key in index.keys.items() if index.events["end"] else ():
-        if (any(is_accepted(request) for request in key.requests)
+        if (name not in held and any(is_accepted(request) for request in key.requests)
                 and not any(execution["done"] for execution in key.executions)):
             yield f"{name}: acknowledged at {key.successes()[0]['to']} but never delivered"
 
@@ -280,7 +294,7 @@ def never_crashed(index):
 RULES = {rule.__name__.replace("_", "-"): rule for rule in (
     executed_once, expires_on_time, attempts_counted, attempts_in_order, same_response, correct_response,
     released_in_time, unsent_not_blocked, locks_isolated, eventually_resolved, eventually_delivered, documented_errors,
-    bounded, never_crashed)}
+    same_operation, bounded, never_crashed)}
 
 
 def find_violations(events):

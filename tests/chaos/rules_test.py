@@ -215,6 +215,21 @@ class Rules(unittest.TestCase):
         self.assert_violates("bounded", {**good, "memory": 1001})
         self.assert_violates("bounded", {**good, "descriptors": 11})
 
+    def test_same_operation(self):
+        first = execution(1, route="receipts", operation="a")
+        second = {**first, "number": 2, "attempt": 2}
+        self.assert_violates(None, first, second)
+        self.assert_violates("same-operation", first, {**second, "operation": "b"})
+        self.assert_violates("same-operation", first, {**second, "tenant": "b"})
+        self.assert_violates("same-operation", {**first, "operation": None})
+
+    def test_event_with_hold_is_executed_once_or_is_a_dead_letter(self):
+        accepted, dead = rejected(1.0, None, 202, route="inbox-hold"), {"event": "dead", "keys": [["a", "k"]]}
+        self.assert_violates(None, accepted, dead, END)
+        self.assert_violates("eventually-delivered", accepted, END)
+        self.assert_violates("eventually-delivered", {**accepted, "route": "inbox"}, dead, END)
+        self.assert_violates("executed-once", *(execution(n, route="inbox-hold", attempt=n) for n in (1, 2)))
+
     def test_never_crashed(self):
         self.assert_violates("never-crashed", {"event": "crash", "text": "proxy1 exited unexpectedly with code -11"})
 

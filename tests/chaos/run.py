@@ -109,6 +109,20 @@ def has_untested_conditions(cluster, history):
     return bool(rules.untested_conditions(history.events()))
 
 
+def record_parameters(plan, history, grace):
+    history.record("run", **plan._asdict(), lease=plans.LEASE_SECONDS, grace=grace, ttl=plans.TTL_SECONDS,
+                   expires=plans.MODES[plan.mode].shared, other_sessions=plan.has_other_sessions(),
+                   memory_max=MEMORY_MAX * (5 if is_sanitized_build() else 1),
+                   descriptors_max=DESCRIPTORS_MAX + DESCRIPTORS_PER_CLIENT * plan.clients)
+
+
+def record_end(cluster, history):
+    sample(cluster, history)
+    for text in cluster.crashes():
+        history.record("crash", text=text)
+    history.record("end", at=history.now())
+
+
 def run_plan(plan, path, environment=None, until=None, store_faults=()):
     """Runs the plan and writes its history to `path`. Returns the proxies' logs and the faults that were unavailable.
 
@@ -122,10 +136,7 @@ def run_plan(plan, path, environment=None, until=None, store_faults=()):
     # A server stops when the thread that started it ends, so this thread must last for the whole run.
     executor = concurrent.futures.ThreadPoolExecutor(1)
     try:
-        history.record("run", **plan._asdict(), lease=plans.LEASE_SECONDS, grace=grace, ttl=plans.TTL_SECONDS,
-                       expires=plans.MODES[plan.mode].shared, other_sessions=plan.has_other_sessions(),
-                       memory_max=MEMORY_MAX * (5 if is_sanitized_build() else 1),
-                       descriptors_max=DESCRIPTORS_MAX + DESCRIPTORS_PER_CLIENT * plan.clients)
+        record_parameters(plan, history, grace)
         clients = Clients(plan, history, cluster.proxies)
         operator = Operator(plan, history, cluster) if plans.MODES[plan.mode].operator else None
         seeds = itertools.count(plan.seed + 1)
@@ -148,10 +159,7 @@ def run_plan(plan, path, environment=None, until=None, store_faults=()):
         clients.finish(plans.LEASE_SECONDS + grace + 1 + (plans.NOT_DONE_SECONDS
                                                           if "ask" in plans.MODES[plan.mode].routes else 0))
         wait_for_deliveries(clients, cluster)
-        sample(cluster, history)
-        for text in cluster.crashes():
-            history.record("crash", text=text)
-        history.record("end", at=history.now())
+        record_end(cluster, history)
         return cluster.logs(), cluster.skipped_faults
     finally:
         executor.shutdown()

@@ -3,6 +3,7 @@
 An outcome probe gets the response of the executed request, or 404 if the request has not finished executing."""
 
 import collections
+import contextlib
 import itertools
 import json
 
@@ -21,20 +22,31 @@ class PlannedUpstream(RecordingUpstream):
         self._request_counts = collections.Counter()
         self.done = set()  # (tenant, key) of each executed request
         self.ledger = {}  # (tenant, key) -> (number, response body) of its last execution
+        self.refuses_events = False  # While this is true, asynchronous deliveries get 503 and form a backlog.
         self._probe_responses = {}  # Indexed by (tenant, key).
+        self._proxies = {}  # connection -> index of the proxy
         super().__init__(protocol=plan.upstream_protocol)
+
+    def _serve(self, connection):
+        with contextlib.suppress(OSError):  # A fault can have reset the connection.
+            self._proxies[connection] = int(connection.getpeername()[0].rpartition(".")[2]) - 1
+        super()._serve(connection)
+        self._proxies.pop(connection, None)
 
     def _perform(self, connection, request, steps):
         route, tenant, key = request.target.split("/")[1], request.get("X-Tenant"), request.key
         if route == "probe":
             return super()._perform(connection, request,
                                     [self._probe_responses.get((tenant, key), response_bytes(404, b""))])
+        proxy = self._proxies.get(connection)
         number, start = next(self._numbers), self._history.now()
         with self._changed:
             self.requests.clear()  # Saves memory; the history records the requests.
             self._request_counts[(tenant, key)] += 1
             count = self._request_counts[(tenant, key)]
         kind, seconds = self._plan.upstream_behavior(tenant, key, count)
+        if self.refuses_events and route in plans.EVENT_ROUTES:
+            kind = plans.FREE
         body = json.dumps({"execution": number, "tenant": tenant, "key": key}).encode()
         if kind == plans.LARGE:
             body += b" " * LARGE_BYTES
@@ -49,7 +61,8 @@ class PlannedUpstream(RecordingUpstream):
             self._history.record("execution", **{"from": start}, to=self._history.now(), number=number, route=route,
                                  tenant=tenant, key=key, attempt=int(request.get("Idempotency-Attempt") or 1),
                                  done=kind != plans.FREE, body_digest=digest(body),
-                                 sent=float(request.get("X-Request-Id")))
+                                 sent=float(request.get("X-Request-Id")), proxy=proxy,
+                                 operation=request.get("Idempotency-Operation"))
 
     @staticmethod
     def _make_response(route, kind, number, body):
@@ -60,6 +73,8 @@ class PlannedUpstream(RecordingUpstream):
         status = {plans.FREE: 503, plans.GATEWAY: 504}.get(kind, 200 if route == "ask" else 201)
         if kind == plans.FREE:
             fields.append(("Retry-After", "0"))
+        if route == "receipts" and status == 201:
+            fields.append(("Idempotency-Receipt", "committed"))
         return response_bytes(status, body, fields, "Made")
 
     def _steps(self, kind, seconds, response, body_bytes):

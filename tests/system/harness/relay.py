@@ -12,9 +12,11 @@ from .ports import free_port
 class Relay:
     """Forwards connections from `port` to the port `target` of `host`, using one thread for all connections.
 
-    `bytes_per_second` limits each direction of each connection. `connections` counts the forwarded connections."""
+    `bytes_per_second` limits each direction of each connection. `connections` counts the forwarded connections.
+    `source` is the IP address from which the relay connects to the target."""
 
-    def __init__(self, target, host="127.0.0.1", bytes_per_second=None):
+    def __init__(self, target, host="127.0.0.1", bytes_per_second=None, source=None):
+        self._source = source and (source, 0)
         self.port, self._target = free_port(), (host, target)
         self.connections = 0
         self._peers = {}
@@ -114,7 +116,7 @@ class Relay:
         if self._cut:
             return reset(client)
         try:
-            server = socket.create_connection(self._target)
+            server = socket.create_connection(self._target, source_address=self._source)
         except OSError:
             return reset(client)
         self.connections += 1

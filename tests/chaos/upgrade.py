@@ -1,0 +1,252 @@
+#!/usr/bin/env python3
+"""Upgrades two proxies one at a time and rolls them back, during a chaos run on one PostgreSQL database.
+
+    python3 -B tests/chaos/upgrade.py OLD_PROGRAM build/release/src/oncegate
+
+The run fails if its history violates a rule in rules.py, or if a phase did not test what required_counts() lists."""
+
+import argparse
+import collections
+import contextlib
+import itertools
+import multiprocessing
+import os
+import random
+import sys
+import tempfile
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
+
+import history as histories
+import plan as plans
+import rules
+from clients import Clients, is_final
+from cluster import Cluster
+from harness.waiting import let_time_pass, wait_until
+from run import DELIVERY_SECONDS, EXTENSION_SECONDS, inject_faults, record_end, record_parameters
+
+PHASES = (("old", "old"), ("new", "old"), ("new", "new"), ("old", "new"), ("old", "old"))
+BACKLOG = 40  # The minimum number of undelivered events when a proxy is replaced.
+PAUSE_SECONDS = 0.05  # The pause between two requests of each additional client.
+GRACE_SECONDS = 5.0  # See run_plan().
+MAX_EXTENSIONS = 18
+# A phase needs a fault of each group. A reload or a clock offset interrupts no request, so it does not count.
+FAULT_GROUPS = {"kills and pauses": ("kill", "stop"),
+                "store faults": (*plans.POSTGRES_FAULTS, "store link held", "store link cut")}
+
+
+class UpgradeClients(Clients):
+    """Adds a client that repeats the requests of all phases, and one that sends events."""
+
+    def __init__(self, plan, history, proxies):
+        super().__init__(plan, history, proxies)
+        self._threads += self._start(self._repeat_requests, [plan.clients])
+        self._threads += self._start(self._send_events, [plan.clients + 1])
+
+    def _repeat_requests(self, number):
+        rng = self._plan.rng("client", number)
+        with contextlib.closing(self._client(number)) as client:
+            while not self._stopping.wait(PAUSE_SECONDS):
+                if jobs := list(self._seen):
+                    client.send(rng.choice(jobs), rng.randrange(len(self._proxies)))
+
+    def _send_events(self, number):
+        """Never resends an acknowledged event, because the second copy would hide the loss of the first."""
+        rng = self._plan.rng("client", number)
+        jobs = (plans.Job(route, "rejecting", "tenant-0", f"event-{count}", count)
+                for count, route in enumerate(itertools.cycle(plans.EVENT_ROUTES)))
+        job = next(jobs)
+        with contextlib.closing(self._client(number)) as client:
+            while not self._stopping.wait(PAUSE_SECONDS):
+                if is_final(job, client.send(job, rng.randrange(len(self._proxies)))):
+                    job = next(jobs)
+        self._seen[job] = True  # finish() retries the last event, which is not acknowledged yet.
+
+
+def count_by_phase(events):
+    """Returns a Counter for each phase. A name such as "replays, old to new" counts the work that the first version
+    began and the second continued. Work whose version is uncertain is omitted."""
+    index = rules.HistoryIndex(events)
+    phases = index.events["phase"]
+    counts = [collections.Counter({"backlog at the start": phase["backlog"]}) for phase in phases]
+
+    def phases_of(event):
+        return [n for n, phase in enumerate(phases) if phase["from"] <= event["from"] and event["to"] < phase["to"]]
+
+    def count(name, event):
+        for number in phases_of(event):
+            counts[number][name] += 1
+
+    def count_crossing(name, event, first, second):
+        if {first, second} == {"old", "new"}:
+            count(f"{name}, {first} to {second}", event)
+
+    def version(event):
+        numbers = phases_of(event) if event["proxy"] is not None else ()
+        return next((phases[number]["versions"][event["proxy"]] for number in numbers), None)
+
+    sender = {execution["number"]: version(execution) for execution in index.events["execution"]}
+    for fault, (group, kinds) in itertools.product(index.events["fault"], FAULT_GROUPS.items()):
+        if fault["kind"] in kinds:
+            count(group, fault)
+    for (route, _, _), key in index.keys.items():
+        done = [execution for execution in key.executions if execution["done"]]
+        for request in key.requests:
+            count("requests", request)
+            if request.get("status") in (502, 504):
+                count("upstream failures", request)
+            if request.get("replayed") and request["execution"]:
+                count_crossing("replays", request, sender.get(request["execution"]), version(request))
+        if done:
+            count(f"executed keys, {route}", done[0])
+        for first, second in itertools.pairwise(done) if route == "receipts" else ():
+            count_crossing("receipt retries", second, version(first), version(second))
+        if done and len(key.requests) == 1 and rules.is_accepted(key.requests[0]):
+            count_crossing("deliveries", done[0], version(key.requests[0]), version(done[0]))
+    return counts
+
+
+def required_counts(number):
+    """Returns the names in count_by_phase() that must not be zero in the phase with this index."""
+    names = ["requests", *FAULT_GROUPS, "upstream failures",
+             *(f"executed keys, {route}" for route in ("hold", "receipts", *plans.EVENT_ROUTES))]
+    if number == 0:
+        return names
+    directions = [f"{first} to {second}" for first, second in itertools.permutations(("old", "new"))
+                  if second in PHASES[number]]
+    # A client retries immediately, so only concurrent versions are certain to share the attempts of an operation.
+    kinds = ["replays", "deliveries", *(["receipt retries"] if len(directions) == 2 else [])]
+    return [*names, "backlog at the start", *(f"{kind}, {direction}" for kind in kinds for direction in directions)]
+
+
+def untested_conditions(counts):
+    """Returns (phase index, name) for each required count that is zero."""
+    return [(number, name) for number, count in enumerate(counts) for name in required_counts(number)
+            if not count[name]]
+
+
+def replace_proxy(target, program, cluster, clients, history):
+    """Builds a backlog of events, and restarts a proxy with `program`. Returns a time at which the proxy was stopped,
+    and the size of the backlog at that time."""
+    cluster.upstream.refuses_events = True
+    earlier = set(clients.acknowledged)
+
+    def backlog():
+        return len(clients.acknowledged - earlier - cluster.upstream.done)
+
+    wait_until(lambda: backlog() >= BACKLOG, "a backlog of events", DELIVERY_SECONDS, 0.1)
+    restart = plans.Fault(history.now(), "restart", target, 0.0)
+    cluster.begin(restart)
+    stopped = history.now(), backlog()
+    cluster.proxies[target].program = program
+    cluster.end(restart)
+    cluster.proxies[target].wait_for_start("ready")
+    history.record("fault", **{"from": restart.at}, to=history.now(), kind=restart.kind, target=target)
+    # The restarted proxy also queues events, so that the versions deliver each other's events in both directions.
+    size = backlog() + BACKLOG
+    wait_until(lambda: backlog() >= size, "further events", DELIVERY_SECONDS, 0.1)
+    cluster.upstream.refuses_events = False
+    return stopped
+
+
+def can_end(number, phase, path, size):
+    """Returns whether the current phase has tested every condition, or a repeated execution has failed the run."""
+    events = [*histories.read(path, size), {"event": "phase", **phase}]
+    count = count_by_phase(events)[number]
+    return all(count[name] for name in required_counts(number)) or any(rules.executed_once(rules.HistoryIndex(events)))
+
+
+def run_phase(plan, number, phase, cluster, history):
+    """Injects faults for plan.seconds, and then extends the phase until can_end() is true."""
+    seeds = plan.rng("phase", number)
+    # In this process, the analysis would stall the relays and the upstream, which would be an unrecorded fault.
+    with multiprocessing.get_context("spawn").Pool(1) as pool:
+        for seconds in (plan.seconds, *[EXTENSION_SECONDS] * MAX_EXTENSIONS):
+            inject_faults(plan._replace(seed=seeds.getrandbits(32), seconds=seconds), cluster, history)
+            if pool.apply(can_end, (number, {**phase, "to": history.now()}, *history.written())):
+                return
+
+
+def dead_letters(proxy):
+    """Returns (tenant, key) for each dead letter of the route with `hold`."""
+    keys, cursor = set(), ""
+    while cursor is not None:
+        page = proxy.admin_request("GET", f"/v1/records?state=undelivered&limit=1000{cursor}").json()
+        keys.update((record["labels"]["tenant"], record["labels"]["key"]) for record in page["records"]
+                    if record["route"].startswith("inbox-hold"))
+        cursor = page["next"] and f"&cursor={page['next']}"
+    return keys
+
+
+def run_upgrade(plan, programs, path):
+    """Runs all phases with the paths in programs["old"] and programs["new"]. Returns the proxies' logs."""
+    with (contextlib.closing(histories.History(path)) as history,
+          contextlib.closing(Cluster(plan, history, program=programs["old"])) as cluster):
+        record_parameters(plan, history, GRACE_SECONDS)
+        clients = UpgradeClients(plan, history, cluster.proxies)
+        start, backlog = 0, 0
+        for number, versions in enumerate(PHASES):
+            phase = {"from": start, "versions": versions, "backlog": backlog}
+            run_phase(plan, number, phase, cluster, history)
+            if number + 1 < len(PHASES):
+                target = number % 2
+                start, backlog = replace_proxy(target, programs[PHASES[number + 1][target]], cluster, clients, history)
+                history.record("phase", **phase, to=start)
+        clients.stop()
+        clients.finish(plans.LEASE_SECONDS + GRACE_SECONDS + 1)
+        deadline = history.now() + DELIVERY_SECONDS
+        while (clients.acknowledged - (dead := dead_letters(cluster.proxies[0])) - cluster.upstream.done
+               and history.now() < deadline):
+            let_time_pass(1, "messages are delivered")
+        history.record("dead", keys=sorted(dead))
+        history.record("phase", **phase, to=history.now())
+        record_end(cluster, history)
+        return cluster.logs()
+
+
+def summary(events, counts):
+    index = rules.HistoryIndex(events)
+    rows = [("", *map("/".join, PHASES)),
+            *((name, *(count[name] for count in counts)) for name in sorted(set().union(*counts)))]
+    faults = collections.Counter(fault["kind"] for fault in index.events["fault"])
+    accepted = [key for key in index.keys.values() if any(map(rules.is_accepted, key.requests))]
+    executed = sum(any(execution["done"] for execution in key.executions) for key in accepted)
+    return "\n".join([
+        *(f"{name:28}" + "".join(f"{cell:>9}" for cell in cells) for name, *cells in rows),
+        f"{len(index.events['request'])} requests with {len(index.keys)} keys, {faults.total()} faults",
+        f"faults: {', '.join(f'{kind} {total}' for kind, total in sorted(faults.items()))}",
+        f"events: {len(accepted)} acknowledged, {executed} executed, "
+        f"{len(index.events['dead'][0]['keys'])} dead letters on the route with hold"])
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("old", type=os.path.abspath, help="the program of the previous release")
+    parser.add_argument("new", type=os.path.abspath, help="the program to test")
+    parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
+    parser.add_argument("--seconds", type=float, default=20, help="the minimum length of each of the five phases")
+    parser.add_argument("--history", help="save the history to this file (by default, only failed runs are saved)")
+    options = parser.parse_args()
+
+    os.environ["ONCEGATE_BIN"] = options.new  # The memory limit depends on how this program was built.
+    path = options.history or os.path.join(tempfile.gettempdir(), f"oncegate-upgrade-{os.getpid()}.jsonl")
+    print(f"seed {options.seed}", flush=True)
+    plan = plans.Plan(options.seed, "upgrade", options.seconds, instances=2)
+    logs = run_upgrade(plan, {"old": options.old, "new": options.new}, path)
+    events = histories.read(path)
+    counts = count_by_phase(events)
+    print(summary(events, counts))
+    violations = rules.find_violations(events)
+    untested = [f"phase {number + 1} had no {name}" for number, name in untested_conditions(counts)]
+    if violations or untested:
+        print("\n".join([rules.report(violations), *untested, f"history: {path}", logs]))
+        return 1
+    print(f"all {len(rules.RULES)} rules hold")
+    if not options.history:
+        os.unlink(path)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
