@@ -46,6 +46,24 @@ std::optional<std::string> unknown_command(const CLI::App& command) {
     return selected.empty() ? std::nullopt : unknown_command(*selected.front());
 }
 
+/// Describes an error in the arguments of `oncegate verify`. CLI11's own message can quote a value, such as the
+/// password in `-u USER:PASSWORD`.
+std::string describe_without_values(const CLI::App& program, const CLI::ParseError& error) {
+    const auto option_name = [](std::string_view text) {
+        if (!text.starts_with("--")) return text.substr(0, 2);
+        return base::take_while(text, [](char c) { return c == '-' || base::is_alpha(c); });
+    };
+    if (const auto unknown = program.remaining(true); !unknown.empty()) {
+        if (!unknown.front().starts_with('-')) return "expected one URL; quote each value that contains a space";
+        return fmt::format("{}: the option is not supported", option_name(unknown.front()));
+    }
+    const std::string_view message = error.what();
+    if (error.get_name() == "RequiredError" || error.get_name() == "RequiresError") return std::string(message);
+    const auto option = message.find("--");
+    if (option == std::string_view::npos) return "an argument is invalid";
+    return fmt::format("{}: the value is missing, repeated or invalid", option_name(message.substr(option)));
+}
+
 void add_config_option(CLI::App& command, std::string& file) {
     command.add_option("-c,--config", file, "Configuration file")->required()->type_name("FILE");
 }
@@ -63,7 +81,7 @@ CLI::App* add_migrate(CLI::App& program, MigrateOptions& options) {
     auto* from =
         migrate->add_option_function<std::string>("--from", set_source, "Move the records of this stopped store");
     from->type_name("URL");
-    migrate->add_option("--from-schema", options.from_schema, "Schema of a PostgreSQL source (default: as the target)")
+    migrate->add_option("--from-schema", options.from_schema, "Schema of a PostgreSQL source (default: the target's)")
         ->type_name("NAME")
         ->needs(from);
     migrate->add_flag("--print", options.print_only, "Print the SQL without running it")->excludes(from);
@@ -119,6 +137,7 @@ int run(int argc, char** argv) {
     const auto* migrate = add_migrate(program, migrate_options);
     HealthOptions health_options;
     const auto* health = add_health(program, health_options);
+    add_verify_command(program, exit_code);
     add_report_command(program, exit_code);
     add_keys_command(program, exit_code);
     auto* demo = program.add_subcommand("demo-upstream", "Run a mock payments API for testing");
@@ -128,6 +147,8 @@ int run(int argc, char** argv) {
     try {
         program.parse(argc, argv);
     } catch (const CLI::ParseError& error) {
+        if (program.got_subcommand("verify") && error.get_exit_code() != 0)
+            return fail(exit_bad_input, describe_without_values(program, error) + "; see `oncegate verify --help`");
         if (const auto message = unknown_command(program)) return fail(exit_bad_input, *message);
         // Convert the exit codes of the CLI11 library to the codes that oncegate documents.
         return program.exit(error) == 0 ? exit_ok : exit_bad_input;
@@ -139,7 +160,7 @@ int run(int argc, char** argv) {
     if (*migrate) return run_migrate(migrate_options);
     if (*health) return run_health(health_options);
     if (*demo) return run_demo_upstream(bind);
-    return exit_code;  // The `keys` command has already run inside program.parse() and has set `exit_code`.
+    return exit_code;  // Any other command has already run inside program.parse() and has set `exit_code`.
 }
 
 }  // namespace oncegate::cli

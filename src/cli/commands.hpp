@@ -93,6 +93,11 @@ void add_keys_command(CLI::App& program, int& exit_code);
 /// Adds `oncegate report`, which has the same connection options and exit codes.
 void add_report_command(CLI::App& program, int& exit_code);
 
+// verify/command.cpp
+
+/// Adds `oncegate verify`. `exit_code` is set to 1 if an argument is invalid, or 2 if a check fails or is inconclusive.
+void add_verify_command(CLI::App& program, int& exit_code);
+
 // demo/upstream.cpp
 
 /// Serves on `bind` (ADDRESS:PORT) until SIGINT or SIGTERM.

@@ -1,0 +1,39 @@
+#pragma once
+// The requests of `oncegate verify`. command.cpp builds and validates all of them before run.cpp sends the first.
+
+#include <chrono>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "base/endpoint.hpp"
+#include "http/message.hpp"
+#include "net/tls/client_context.hpp"
+
+namespace oncegate::cli::verify {
+
+struct Request {
+    base::Endpoint server;
+    http::RequestHead head;
+    std::string body;
+};
+
+/// A check whose request is absent does not run.
+struct Plan {
+    Request first;
+    std::string key;  ///< The idempotency key of all requests except `to_service`.
+    int retries = 0;
+    std::optional<Request> changed_body;
+    std::optional<Request> refreshed_credential;
+    std::optional<Request> other_caller;
+    std::optional<Request> to_service;          ///< A second operation, with its own key and an operation ID.
+    std::optional<std::string> count_command;   ///< A shell command that prints an integer.
+    std::chrono::milliseconds timeout{};        ///< The limit for each request, including the connection attempt.
+    std::shared_ptr<const net::TlsClient> tls;  ///< Null if no request uses HTTPS.
+};
+
+/// Sends the requests over HTTP/1.1, each once and on a new connection, and prints the results to standard output.
+/// Returns false after the first check that fails or is inconclusive, without sending another request.
+bool run_checks(const Plan& plan);
+
+}  // namespace oncegate::cli::verify

@@ -1,0 +1,247 @@
+#include "cli/verify/verdict.hpp"
+
+#include <fmt/format.h>
+
+#include "base/json/document.hpp"
+#include "core/policy/policy.hpp"
+#include "core/policy/problem.hpp"
+#include "core/record/classify.hpp"
+#include "http/content_coding.hpp"
+
+namespace oncegate::cli::verify {
+
+namespace {
+
+using core::ProblemKind;
+
+Verdict pass(std::string_view subject, std::string_view predicate, std::string advice = {}) {
+    return {Verdict::Kind::passed, fmt::format("{} {}", subject, predicate), std::move(advice)};
+}
+
+Verdict failure(std::string_view subject, std::string_view predicate, std::string advice) {
+    return {Verdict::Kind::failed, fmt::format("{} {}.", subject, predicate), std::move(advice)};
+}
+
+constexpr auto executed_again = "was not a replay, so it probably executed again";
+
+bool is_success(const Response& response) { return response.head.status / 100 == 2; }
+
+bool is_replay(const Response& response) { return response.head.fields.find(core::replay_marker) == "true"; }
+
+/// Returns the problem type if the response is one of Oncegate's errors with its default body.
+std::optional<ProblemKind> problem_of(const Response& response) {
+    std::string buffer;
+    const auto content = http::readable_content(response.head.fields, response.body, buffer);
+    if (response.head.status < 400 || !content) return std::nullopt;
+    const auto type = base::json_text_at(*content, "/type").value;
+    for (const auto kind : core::all_problem_kinds())
+        if (type.ends_with(fmt::format("#{}", core::fragment(kind)))) return kind;
+    return std::nullopt;
+}
+
+/// An error with a custom body has no problem type, but it still has a reference.
+bool is_from_oncegate(const Response& response) {
+    return response.head.fields.contains("Idempotency-Reference") || problem_of(response);
+}
+
+/// Returns the status and any problem type, as in "409 in-flight".
+std::string describe(const Response& response) {
+    const auto problem = problem_of(response);
+    if (!problem) return std::to_string(response.head.status);
+    return fmt::format("{} {}", response.head.status, core::fragment(*problem));
+}
+
+Verdict inconclusive(std::string_view subject, const Response& response, std::string advice) {
+    return {Verdict::Kind::inconclusive,
+            fmt::format("{} received {}, so the result is inconclusive.", subject, describe(response)),
+            std::move(advice)};
+}
+
+/// Returns a verdict if the response shows neither that the deployment is protected nor that it is not.
+std::optional<Verdict> find_inconclusive(std::string_view subject, const Response& response) {
+    const auto because = [&](const char* advice) { return inconclusive(subject, response, advice); };
+    const int status = response.head.status;
+    if (status == 401 || status == 403) return because("The request needs a valid credential that permits it.");
+    if (status == 429) return because("A rate limit applies. Try again later, with fewer --retries.");
+    if (status == 503 && !is_from_oncegate(response))
+        return because("The request may have executed. If a gateway's rate limit is the cause, use fewer --retries.");
+    if (status >= 500) return because("The request may have executed. Read the logs of Oncegate and the service.");
+    if (status / 100 == 3) return because("Redirects are not followed. Use a request that receives a 2xx.");
+    if (response.head.fields.find("Idempotency-Recorded") == "false")
+        return because("Oncegate forwarded the request, but could not record the response. Check the store.");
+    return std::nullopt;
+}
+
+/// Compares no headers, because gateways add request IDs and dates to each response.
+Verdict compare_replay(std::string_view subject, const Response& replay, const Response& first) {
+    constexpr auto advice = "Check whether a gateway rewrites responses, or whether the key has two records.";
+    if (replay.head.status != first.head.status) {
+        const auto statuses = fmt::format("{} instead of {}", replay.head.status, first.head.status);
+        return failure(subject, "is marked as a replay, but has the status " + statuses, advice);
+    }
+    if (replay.body != first.body && replay.head.fields.find("Idempotency-Refreshed") != "true") {
+        std::string replay_buffer, first_buffer;
+        const auto content = http::readable_content(replay.head.fields, replay.body, replay_buffer);
+        const auto expected = http::readable_content(first.head.fields, first.body, first_buffer);
+        if (!content || !expected)
+            return inconclusive(subject, replay, "The body cannot be decoded. Omit the header Accept-Encoding.");
+        if (*content != *expected) return failure(subject, "is marked as a replay, but has a different body", advice);
+    }
+    return pass(subject, "receives the replay");
+}
+
+std::string causes_of_execution(int replayed) {
+    if (replayed > 0) {
+        return fmt::format(
+            "Retry {} was replayed. Check that all instances use the same store and schema.\n"
+            "Also check that no gateway sends some requests directly to the service.",
+            replayed);
+    }
+    return "\"Verify a deployment\" in the manual shows how to find the cause in the logs. Check that:\n"
+           "- each gateway forwards the key and Idempotent-Replayed;\n"
+           "- no gateway sends requests directly to the service;\n"
+           "- all instances use the same store and schema, and not separate SQLite files;\n"
+           "- the route reads the key from this header and records the response (see `oncegate explain`);\n"
+           "- the scope does not depend on a token that a gateway issues for each request.";
+}
+
+constexpr auto stable_scope =
+    "Give the route a stable scope, and list any token of a gateway in credentials.ignore\n"
+    "(see \"Choose a scope\" in the manual).";
+constexpr auto missing_scope = "The request lacks a value that the route's scope requires.";
+constexpr auto dropped_key = "Oncegate received no key. Check that each gateway forwards the key, or set --key-header.";
+
+std::string causes_of_refused_retry(const Response& response) {
+    const auto problem = problem_of(response);
+    if (!problem) return "Find the cause in Oncegate's access log. A gateway may issue a new token for each request.";
+    if (problem == ProblemKind::credentials_mismatch) {
+        return fmt::format(
+            "A gateway probably adds a new token for each request, or another header that changes.\n"
+            "The field `credential` in the access log names it.\n{}",
+            stable_scope);
+    }
+    if (problem == ProblemKind::key_reused)
+        return "Oncegate saw a different request. Check whether a gateway changes the URL or the body.";
+    if (problem == ProblemKind::key_missing) return dropped_key;
+    return "The error reference in the manual lists the causes of this problem type.";
+}
+
+}  // namespace
+
+Verdict check_first(std::string_view subject, const Response& response) {
+    if (is_replay(response)) {
+        return failure(subject, "received a replay, although its key is new",
+                       "Check that the route reads the key from this header, and that no gateway replaces the key,\n"
+                       "caches responses or has retried the request.");
+    }
+    if (auto verdict = find_inconclusive(subject, response)) return *verdict;
+    if (is_success(response)) return pass(subject, fmt::format("succeeds ({})", response.head.status));
+    const auto problem = problem_of(response);
+    std::string advice = "Send the request with curl to see the error.";
+    if (problem == ProblemKind::key_missing) advice = dropped_key;
+    if (problem == ProblemKind::key_invalid) advice = R"(Set --key-template, such as '"{uuid}"' for a quoted key.)";
+    if (problem == ProblemKind::principal_missing) advice = missing_scope;
+    return failure(subject, fmt::format("did not succeed ({})", describe(response)), advice);
+}
+
+Verdict check_retry(std::string_view subject, const Response& response, const Response& first, int replayed) {
+    if (is_replay(response)) return compare_replay(subject, response, first);
+    if (auto verdict = find_inconclusive(subject, response)) return *verdict;
+    if (response.head.status == 202 && replayed == 0) {
+        return inconclusive(subject, response,
+                            "The response is not marked as a replay. Asynchronous delivery is not supported.\n"
+                            "If the route does not have `delivery: async`, the retry probably executed again.");
+    }
+    if (is_success(response)) return failure(subject, executed_again, causes_of_execution(replayed));
+    const auto refusal = fmt::format("received {} instead of the replay", describe(response));
+    if (is_from_oncegate(response)) return failure(subject, refusal, causes_of_refused_retry(response));
+    return failure(subject, refusal + ", so it probably reached the service", causes_of_execution(replayed));
+}
+
+Verdict check_changed_body(std::string_view subject, const Response& response, const Response& first) {
+    if (is_replay(response)) return compare_replay(subject, response, first);
+    if (auto verdict = find_inconclusive(subject, response)) return *verdict;
+    const int status = response.head.status;
+    if (status == 400 || status == 409 || status == 422) {
+        return pass(
+            subject, fmt::format("is refused ({})", describe(response)),
+            is_from_oncegate(response) ? "" : "Notice: a gateway may have refused it. Check that its body is valid.");
+    }
+    const auto unexpected = fmt::format("received {} instead of 400, 409, 422 or the replay", describe(response));
+    return failure(subject, is_success(response) ? executed_again : unexpected,
+                   "Check that the route's key and scope do not depend on the body (see `oncegate explain`).");
+}
+
+Verdict check_refreshed_credential(std::string_view subject, const Response& response, const Response& first) {
+    if (is_replay(response)) return compare_replay(subject, response, first);
+    if (auto verdict = find_inconclusive(subject, response)) return *verdict;
+    // A 409 of the service would mean that the request was forwarded.
+    if (response.head.status == 409 && is_from_oncegate(response)) {
+        return pass(
+            subject, fmt::format("is refused ({})", describe(response)),
+            fmt::format("Notice: it did not execute again, but the client does not get the result.\n{}", stable_scope));
+    }
+    const auto unexpected = fmt::format("received {} instead of the replay or Oncegate's 409", describe(response));
+    return failure(subject, is_success(response) ? executed_again : unexpected,
+                   fmt::format("The new credential probably selects another record.\n{}", stable_scope));
+}
+
+Verdict check_other_caller(std::string_view subject, const Response& response) {
+    if (is_replay(response)) {
+        return failure(subject, "received the replay of the first caller's response",
+                       "Oncegate cannot distinguish the callers. If a gateway identifies them in a header, add that\n"
+                       "header to the route's scope (see \"Choose a scope\" in the manual).");
+    }
+    if (auto verdict = find_inconclusive(subject, response)) return *verdict;
+    if (problem_of(response) == ProblemKind::principal_missing) return inconclusive(subject, response, missing_scope);
+    if (problem_of(response) == ProblemKind::credentials_mismatch) {
+        return pass(
+            subject, fmt::format("receives no replay ({})", describe(response)),
+            "Notice: if the key is not a UUID, repeat this check with one, for which fewer headers are compared.");
+    }
+    const bool reached_oncegate = is_success(response) || is_from_oncegate(response);
+    return pass(subject, fmt::format("receives no replay ({})", describe(response)),
+                reached_oncegate ? "" : "Notice: a gateway may have refused it. Check that its credential is valid.");
+}
+
+Verdict check_receipt(std::string_view subject, const Response& response, bool is_repeat) {
+    constexpr auto before_once = "Check that the handler does not validate or write before `once`, but inside it.";
+    if (auto verdict = find_inconclusive(subject, response)) {
+        if (is_repeat) verdict->advice += fmt::format("\n{}", before_once);
+        return *verdict;
+    }
+    if (!is_success(response)) {
+        if (is_repeat)
+            return failure(subject, fmt::format("received {} instead of the receipt", describe(response)), before_once);
+        return inconclusive(subject, response,
+                            "The service must accept a second operation. Put {random} in each unique value of the\n"
+                            "body, and use --service-header for the headers that a gateway would add.");
+    }
+    if (core::read_receipt(response.head.fields) != core::Receipt::committed) {
+        return failure(subject, "succeeded without `Idempotency-Receipt: committed`",
+                       "A retry after a crash can execute again. Check that the handler always calls `once`, that\n"
+                       "the response hook is installed, and that --service-url does not lead through Oncegate.");
+    }
+    return pass(subject, fmt::format("succeeds with `committed` ({})", response.head.status));
+}
+
+Verdict check_count(std::string_view subject, Role role, std::int64_t before, std::int64_t after) {
+    constexpr auto changed = "changed the count, so it probably executed again";
+    if (role == Role::new_operation && after <= before) {
+        return failure(subject, "did not raise the count",
+                       "The command must count an effect that is visible when the response arrives.");
+    }
+    if (role == Role::repeat && after != before) {
+        return failure(
+            subject, changed,
+            "Check that no gateway copies requests to the service, and that the count excludes other traffic.");
+    }
+    if (role == Role::repeat_at_service && after != before) {
+        return failure(
+            subject, changed,
+            "Check that the handler does not write outside `once`, and that the count excludes other traffic.");
+    }
+    return {};
+}
+
+}  // namespace oncegate::cli::verify

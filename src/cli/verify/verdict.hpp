@@ -1,0 +1,50 @@
+#pragma once
+// Pure functions that evaluate the responses to `oncegate verify`.
+//
+// A verdict never quotes a response, because a header or a body can contain a credential. The argument `subject` names
+// the request at the start of a sentence, as in "Retry 2 of 10". `first` is the response to the first request.
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "codec/fetch.hpp"
+
+namespace oncegate::cli::verify {
+
+using Response = codec::BufferedResponse;
+
+struct Verdict {
+    enum class Kind : std::uint8_t { passed, failed, inconclusive };
+    Kind kind = Kind::passed;
+    std::string summary;  ///< One line.
+    std::string advice;   ///< Any number of lines, without a final line break.
+
+    bool passed() const { return kind == Kind::passed; }
+};
+
+/// Passes a 2xx that is not a replay.
+Verdict check_first(std::string_view subject, const Response& response);
+
+/// Passes a replay of `first`. `replayed` is the number of earlier retries, all of which have passed.
+Verdict check_retry(std::string_view subject, const Response& response, const Response& first, int replayed);
+
+/// Passes 400, 409, 422 or a replay of `first`.
+Verdict check_changed_body(std::string_view subject, const Response& response, const Response& first);
+
+/// Passes a replay of `first`, or a 409 from Oncegate, for which the verdict has advice.
+Verdict check_refreshed_credential(std::string_view subject, const Response& response, const Response& first);
+
+/// Passes a response that is not a replay, unless it shows that the other caller was not authenticated.
+Verdict check_other_caller(std::string_view subject, const Response& response);
+
+/// Passes a 2xx with `Idempotency-Receipt: committed`. `is_repeat` is true for the operation's second attempt.
+Verdict check_receipt(std::string_view subject, const Response& response, bool is_repeat);
+
+/// The role of a request, which determines the effect that it must have on the count.
+enum class Role : std::uint8_t { new_operation, repeat, repeat_at_service, other_caller };
+
+/// Passes if a new operation has raised the count, or a repeat has not changed it. Another caller always passes.
+Verdict check_count(std::string_view subject, Role role, std::int64_t before, std::int64_t after);
+
+}  // namespace oncegate::cli::verify

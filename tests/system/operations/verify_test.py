@@ -1,0 +1,354 @@
+"""Tests each check of `oncegate verify`, its requests and its output.
+
+A scripted server supplies the responses that a correct deployment does not send.
+"""
+
+import gzip
+import pathlib
+import re
+import shlex
+import subprocess
+import threading
+import uuid
+
+from harness.cases import SystemCase
+from harness.http import response_bytes
+from harness.processes import spawn
+from harness.proxy import binary, run_command
+from harness.tls_case import TlsCase
+from harness.upstream import CLOSE, RESET, Gate
+from harness.verify import RunsVerify, entries
+from harness.waiting import DEFAULT_TIMEOUT
+
+SECRET = "hunter2"
+REQUEST = "-H", f"Authorization: Bearer {SECRET}-alice", "--json", '{"amount":100}'
+CHANGED = "--changed-body", '{"amount":200}'
+REFRESHED = "--refreshed-credential", f"Authorization: Bearer {SECRET}-refreshed"
+OTHER_CALLER = "--other-caller", f"Authorization: Bearer {SECRET}-bob"
+
+BODY = f'{{"token":"{SECRET}"}}'.encode()
+MARKER = "Idempotent-Replayed", "true"
+GZIP = "Content-Encoding", "gzip"
+
+
+def response(status, *fields, body=BODY):
+    return response_bytes(status, body, [("Set-Cookie", f"session={SECRET}"), *fields], reason=SECRET)
+
+
+CREATED, REPLAY = response(201), response(201, MARKER)
+COMMITTED = response(201, ("Idempotency-Receipt", "committed"))
+# The responses of a protected deployment, in the order of the checks in all_checks().
+PROTECTED = CREATED, REPLAY, response(422), REPLAY, CREATED, COMMITTED, COMMITTED
+
+
+class VerifyCase(RunsVerify, SystemCase):
+    def setUp(self):
+        super().setUp()
+        self.server = self.upstream(COMMITTED)
+        self.url = f"http://127.0.0.1:{self.server.port}"
+
+    def verify(self, *arguments, **options):
+        """Also asserts that the output has no credential from a request or a response."""
+        result = super().verify(*arguments, **options)
+        self.assertNotIn(SECRET, result.stdout + result.stderr)
+        return result
+
+    def scripted(self, responses, *options, request=REQUEST, retries=1, target=f"/pay/{SECRET}?token={SECRET}"):
+        """Runs the command, and asserts that it sends one request for each response, which is a step or a tuple."""
+        self.server.requests.clear()
+        for steps in responses:
+            self.server.respond_once(*(steps if isinstance(steps, tuple) else [steps]))
+        result = self.verify(self.server, *request, "--retries", retries, *options, target=target)
+        self.assertEqual(self.server.hits(), len(responses), result)
+        return result
+
+    def all_checks(self):
+        return *CHANGED, *REFRESHED, *OTHER_CALLER, "--service-url", self.url
+
+    def file(self, name, content):
+        path = pathlib.Path(self.directory, name)
+        path.write_bytes(content)
+        return path
+
+
+class WithProxy(VerifyCase):
+    def start(self, **policy):
+        return self.proxy(self.config(self.server, {"scope": ["caller"], **policy}))
+
+    def test_protected_route_passes_with_a_notice_for_a_refused_token(self):
+        result = self.verify(self.start(), *REQUEST, *CHANGED, *REFRESHED, *OTHER_CALLER)
+        self.assert_passes(result, "The first request succeeds (201)", "10 of 10", "changed body is refused (422",
+                           "refreshed credential is refused (409", "Notice", "other caller receives no replay")
+        self.assertEqual(self.server.hits(), 1)
+
+    def test_refreshed_token_executes_again_with_a_key_from_a_template(self):
+        result = self.verify(self.start(), *REQUEST, *REFRESHED, *OTHER_CALLER, "--key-template", "order-{random}")
+        self.assert_fails(result, "refreshed credential", "executed again", "scope")
+        self.assertEqual(self.server.hits(), 2)
+
+    def test_refreshed_replay_may_have_another_body(self):
+        self.server.respond_once(response(201, ("Location", "/pay/1")))
+        self.server.respond_with(response(200, body=b"settled"))
+        self.assert_passes(self.verify(self.start(replay={"mode": "refresh"}), *REQUEST, "--retries", 1))
+        self.assertEqual([request.method for request in self.server.requests], ["POST", "GET"])
+
+    def test_asynchronous_delivery_is_reported_as_unsupported(self):
+        self.server.respond_with(Gate())
+        result = self.verify(self.start(delivery="async", scope=["route"]), "--json", "{}")
+        self.assert_inconclusive(result, "202", "Asynchronous delivery is not supported")
+
+
+class Checks(VerifyCase):
+    def test_first_request_must_succeed_and_not_be_a_replay(self):
+        for first, cause in ((REPLAY, "replay"), (response(400), "400"), (response(404), "404")):
+            self.assert_fails(self.scripted([first], *self.all_checks()), "The first request", cause)
+
+    def test_retry_needs_the_marker_and_the_same_status_and_body(self):
+        for retry, cause in ((CREATED, "not a replay"), (response(201, (MARKER[0], "false")), "not a replay"),
+                             (response(409), "409"), (response(200, MARKER), "status"),
+                             (response(201, MARKER, body=b"other"), "body"),
+                             (response(201, MARKER, GZIP, body=gzip.compress(b"other")), "body"),
+                             (response(201, MARKER, ("Idempotency-Refreshed", "false"), body=b"other"), "body")):
+            with self.subTest(retry):
+                result = self.scripted([CREATED, REPLAY, retry], *self.all_checks(), retries=3)
+                self.assert_fails(result, "Retry 2 of 3", cause)
+
+    def test_retry_may_have_another_encoding_and_other_headers(self):
+        self.assert_passes(self.scripted([
+            response(201, GZIP, ("ETag", '"1"'), ("Location", "/1"), body=gzip.compress(BODY, mtime=1)),
+            response(201, GZIP, MARKER, body=gzip.compress(BODY, mtime=2)),
+            response(201, ("idempotent-replayed", "true"), ("ETag", '"2"'), ("Content-Type", "text/plain"))],
+            retries=2))
+
+    def test_replay_of_202_or_204_passes(self):
+        for status in (202, 204):
+            self.assert_passes(self.scripted([response(status, body=b""), response(status, MARKER, body=b"")]))
+
+    def test_changed_body_must_be_refused_or_replayed(self):
+        for last in (response(400), response(409), response(422), REPLAY):
+            self.assert_passes(self.scripted([CREATED, REPLAY, last], *CHANGED), "changed body")
+        for last in (CREATED, response(404)):
+            self.assert_fails(self.scripted([CREATED, REPLAY, last], *self.all_checks()), "changed body")
+
+    def test_refreshed_credential_must_not_reach_the_service(self):
+        self.assert_passes(self.scripted([CREATED, REPLAY, REPLAY], *REFRESHED), "refreshed credential")
+        for last in (CREATED, response(422)):
+            self.assert_fails(self.scripted([*PROTECTED[:3], last], *self.all_checks()), "refreshed credential")
+
+    def test_other_caller_may_execute_but_must_not_receive_the_replay(self):
+        self.assert_passes(self.scripted([CREATED, REPLAY, CREATED], *OTHER_CALLER), "other caller")
+        self.assert_fails(self.scripted([*PROTECTED[:4], REPLAY], *self.all_checks()), "other caller", "replay")
+
+    def test_error_that_a_gateway_may_have_sent_to_the_other_caller_has_a_notice(self):
+        self.assert_passes(self.scripted([CREATED, REPLAY, response(400)], *OTHER_CALLER), "credential is valid")
+
+    def test_both_attempts_at_the_service_must_succeed_with_a_receipt(self):
+        for attempts in ([CREATED], [response(201, ("Idempotency-Receipt", "not-saved"))], [COMMITTED, CREATED],
+                         [COMMITTED, response(409, ("Idempotency-Receipt", "committed"))]):
+            with self.subTest(attempts):
+                self.assert_fails(self.scripted([CREATED, REPLAY, *attempts], "--service-url", self.url), "`once`")
+
+    def with_counts(self, *counts):
+        """Runs all checks on correct responses. The count is 7 at first, and each request sets the next value."""
+        def step(count, reply):
+            def respond(_):
+                self.file("count", b" %d\n" % count)
+                return reply
+
+            return respond
+
+        command = shlex.join(["cat", str(self.file("count", b"7"))])
+        return self.scripted(list(map(step, counts, PROTECTED)), *self.all_checks(), "--count-command", command)
+
+    def test_count_must_rise_with_the_first_request_and_with_no_repeat(self):
+        result = self.with_counts(8, 8, 8, 8, 9, 10, 10)
+        self.assert_passes(result, "raises the count", "was 7 before this request, and 8 after it")
+        self.assertEqual(entries(result, "skip"), [])
+        for counts, subject in (([7], "first request"), ([8, 9], "Retry 1"), ([8, 8, 9], "changed body"),
+                                ([8, 8, 8, 9], "refreshed credential"), ([8, 8, 8, 8, 8, 9, 10], "second attempt")):
+            self.assert_fails(self.with_counts(*counts), subject, "count")
+
+    def test_nothing_is_sent_if_the_count_command_fails(self):
+        for command in ("echo 1; false", "true", "echo 1 2", f"echo {SECRET}"):
+            self.assert_inconclusive(self.scripted([], "--count-command", command), "count command")
+
+    def test_authentication_rate_limit_and_server_errors_are_inconclusive_in_each_check(self):
+        for passed in range(len(PROTECTED)):
+            for status in (401, 403, 429, 500 + passed):
+                with self.subTest(passed=passed, status=status):
+                    result = self.scripted([*PROTECTED[:passed], response(status)], *self.all_checks())
+                    self.assert_inconclusive(result, str(status))
+
+
+class Requests(VerifyCase):
+    def sent(self, header):
+        return [request.get(header) for request in self.server.requests]
+
+    def test_each_run_has_a_new_uuid_and_a_new_operation_id(self):
+        values = set()
+        for _ in range(2):
+            self.assert_passes(self.scripted(PROTECTED, *self.all_checks()))
+            key, operation = self.sent("Idempotency-Key")[0], self.sent("Idempotency-Operation")[-1]
+            self.assertEqual(self.sent("Idempotency-Key")[:5], [str(uuid.UUID(key, version=4))] * 5)
+            self.assertEqual(self.sent("Idempotency-Operation"), [None] * 5 + [operation] * 2)
+            values |= {key, operation}
+        self.assertEqual(len(values), 4)
+
+    def test_key_from_a_template_in_a_named_header(self):
+        self.scripted([CREATED, REPLAY], "--key-header", "X-Key", "--key-template", "order-{random}",
+                      request=("-d", "order-{random}"), target="/order-{random}")
+        key = self.sent("X-Key")[0]
+        self.assertRegex(key, r"^order-\d+$")
+        self.assertEqual([(sent.key, sent.get("X-Key"), sent.target, sent.body) for sent in self.server.requests],
+                         [(None, key, f"/{key}", key.encode())] * 2)
+
+    def test_each_check_changes_only_its_part_of_the_request(self):
+        headers = self.file("headers", b"X-Tenant: a, b\r\nAccept:\n")
+        self.scripted(PROTECTED, *self.all_checks(), "-X", "PUT", "-H", f"@{headers}", "--service-header", "X-User: 1",
+                      target="/a%2Fb?c=d")
+        self.assertEqual({(sent.method, sent.target, sent.get("X-Tenant"), sent.get("Accept"))
+                          for sent in self.server.requests}, {("PUT", "/a%2Fb?c=d", "a, b", None)})
+        self.assertEqual([token.partition("-")[2] for token in self.sent("Authorization")],
+                         ["alice"] * 3 + ["refreshed", "bob", "alice", "alice"])
+        self.assertEqual([sent.body.decode() for sent in self.server.requests],
+                         [REQUEST[-1]] * 2 + [CHANGED[-1]] + [REQUEST[-1]] * 4)
+        self.assertEqual(self.sent("X-User"), [None] * 5 + ["1"] * 2)
+
+    def test_body_is_sent_as_curl_would_send_it(self):
+        text, data = self.file("text", b"a=1\r\n&b=2\n"), self.file("data", bytes(range(256)))
+        cases = [(("--json", body), body.encode()) for body in ("{}", "[]", "[1,2]", "[[11]]", '"a"', "-1", "")]
+        cases += [(("-d", "a=1", "-d", "b=2"), b"a=1&b=2"), (("-d", f"@{text}"), b"a=1&b=2"),
+                  (("--data-binary", f"@{data}"), bytes(range(256))), (("--data-raw", "@a"), b"@a")]
+        for request, body in cases:
+            with self.subTest(request):
+                self.scripted([CREATED, REPLAY, REPLAY], "--changed-body", "[3,4]", request=request)
+                self.assertEqual([sent.body for sent in self.server.requests], [body, body, b"[3,4]"])
+                subtype = "json" if request[0] == "--json" else "x-www-form-urlencoded"
+                self.assertEqual(self.sent("Content-Type"), [f"application/{subtype}"] * 3)
+
+    def test_each_retry_is_identical_and_has_a_new_connection(self):
+        threads = set()  # The server has one thread for each connection.
+
+        def note_thread(_):
+            threads.add(threading.current_thread())
+            return b""
+
+        self.assert_passes(self.scripted([(note_thread, reply) for reply in (CREATED, *[REPLAY] * 3)], retries=3))
+        self.assertEqual(len(threads), 4)
+        self.assertEqual(len({(sent.raw, sent.body) for sent in self.server.requests}), 1)
+
+    def test_request_is_not_resent_after_an_unclear_result(self):
+        for failure in (CLOSE, RESET, (REPLAY[:-1], CLOSE), f"{SECRET}\r\n\r\n".encode()):
+            for earlier in ([], [CREATED]):
+                with self.subTest(failure=failure, earlier=earlier):
+                    # An ordinary client may resend a PUT (RFC 9110, section 9.2.2).
+                    self.assert_inconclusive(self.scripted([*earlier, failure], "-X", "PUT"), "may have executed")
+
+    def test_timeout_is_inconclusive(self):
+        self.server.respond_with(Gate())
+        self.assert_inconclusive(self.verify(self.server, *REQUEST, "--max-time", 0.2), "The first request")
+        self.assertLessEqual(self.server.hits(), 1)
+
+    def test_redirect_is_not_followed(self):
+        for status in (301, 302, 303, 307, 308):
+            result = self.scripted([response(status, ("Location", f"{self.url}/?token={SECRET}"))])
+            self.assert_inconclusive(result, str(status), "not followed")
+
+
+class Output(VerifyCase):
+    def test_possible_executions_are_announced_before_the_first_request(self):
+        path, seen = self.file("output", b""), []
+
+        def read_output(_):
+            seen.append(path.read_text())
+            return response(400)
+
+        self.server.respond_with(read_output)
+        for options, executions in (((*CHANGED, *REFRESHED), 1), (OTHER_CALLER, 2), (self.all_checks(), 3)):
+            with path.open("w") as output:
+                command = [binary(), "verify", self.url, *REQUEST, *options]
+                spawn(command, stdin=subprocess.DEVNULL, stdout=output).wait(DEFAULT_TIMEOUT)
+            self.assertRegex(seen.pop(), rf"(?s)real requests.*at most {executions} of them.*execute {executions + 1}")
+
+    def assert_not_checked(self, result, *required):
+        optional = "a changed body", "a refreshed credential", "another caller", "receipts", "the count"
+        self.assertEqual(re.findall(r"Not checked: ([\w ]+) \(", result.stdout), [*required, *optional])
+
+    def test_checks_without_their_options_are_listed_as_not_checked(self):
+        self.assert_not_checked(self.scripted([CREATED, REPLAY]))
+
+    def test_checks_after_an_error_are_listed_as_not_checked(self):
+        self.assert_not_checked(self.scripted([CLOSE], *self.all_checks(), "--count-command", "echo 1"), "retries")
+
+    def assert_refused(self, *arguments, cause=""):
+        with self.subTest(arguments):
+            result = run_command(*arguments)
+            self.assertEqual((result.returncode, self.server.hits()), (1, 0), result)
+            self.assertRegex(result.stderr, cause or ".")
+            self.assertNotIn(SECRET, result.stdout + result.stderr)
+
+    def test_invalid_option_is_named_without_its_value(self):
+        for option, value in (("--header", f"Bearer {SECRET}"), ("--header", f"X-Key: {SECRET}\x01"),
+                              ("--header", f"@{self.file('token', SECRET.encode())}"),
+                              ("--header", f"@{self.directory}/missing"), ("--header", f"Idempotency-Key: {SECRET}"),
+                              ("--request", REQUEST[1]), ("--key-header", REQUEST[1]), ("--key-template", SECRET),
+                              ("--other-caller", REQUEST[1]), ("--refreshed-credential", f"X-Key: {SECRET}"),
+                              ("--changed-body", REQUEST[-1]), ("--data", SECRET), ("--retries", "0"),
+                              ("--max-time", "nan"), ("--header", "Transfer-Encoding: chunked"),
+                              ("--service-url", f"http://alice:{SECRET}@127.0.0.1")):
+            self.assert_refused("verify", self.url, *REQUEST, option, value, cause=option)
+        self.assert_refused("verify", self.url.replace("//", f"//alice:{SECRET}@"), cause="URL")
+
+    def test_grpc_is_refused(self):
+        self.assert_refused("verify", self.url, "-H", "Content-Type: application/grpc", cause="gRPC is not supported")
+
+    def test_unknown_arguments_are_not_printed(self):
+        for words in (("-u", f"alice:{SECRET}"), (f"-ualice:{SECRET}",), (f"-kualice:{SECRET}",),
+                      (f"--oauth2-bearer={SECRET}",), ("-sH", REQUEST[1]), ("-H", "Authorization:", "Bearer", SECRET)):
+            self.assert_refused("verify", self.url, *words)
+            self.assert_refused("verify", *words, self.url)
+
+    def test_arguments_after_two_hyphens_are_not_printed(self):
+        self.assert_refused("verify", self.url, "--", *REQUEST)
+
+    def test_arguments_before_the_command_are_not_printed(self):
+        self.assert_refused(*REQUEST, "verify", self.url)
+
+    def test_header_after_an_option_that_lacks_its_value_is_not_printed(self):
+        for option in ("--retries", "--max-time"):
+            self.assert_refused("verify", self.url, option, f"--header={REQUEST[1]}", cause=option)
+
+    def test_password_of_a_certificate_is_not_printed(self):
+        self.assert_refused("verify", self.url.replace("http", "https"), "--cert", f"a.pem:{SECRET}", cause="--cert")
+
+
+class Tls(RunsVerify, TlsCase):
+    def test_certificates_of_the_server_and_the_client(self):
+        upstream, _, port = self.tls_pair(client_auth="required", client_ca=self.authority.certificate)
+        certificate, key = map(pathlib.Path, self.authority.issue("alice"))
+        combined = pathlib.Path(self.directory, "alice.pem")
+        combined.write_bytes(certificate.read_bytes() + key.read_bytes())
+        trust, identity = ("--cacert", self.authority.certificate), ("--cert", certificate, "--key", key)
+
+        def verify(*options):
+            return run_command("verify", f"https://127.0.0.1:{port}/pay/1", "--retries", 1, *options)
+
+        self.assert_inconclusive(verify(*identity), "not sent", "certificate")
+        self.assert_inconclusive(verify(*trust))
+        self.assertEqual(upstream.hits(), 0)
+        self.assert_passes(verify(*trust, *identity))
+        self.assert_passes(verify("-k", "-E", combined))
+        self.assertEqual(upstream.hits(), 2)
+
+    def test_certificate_for_another_host_is_refused(self):
+        self.certificate, self.key = self.authority.issue("other", "DNS:other.example")
+        upstream, _, port = self.tls_pair()
+        result = run_command("verify", f"https://127.0.0.1:{port}/pay/1", "--cacert", self.authority.certificate)
+        self.assert_inconclusive(result, "not sent", "TLS", "mismatch")
+        self.assertEqual(upstream.hits(), 0)
+
+    def test_private_key_in_place_of_its_path_is_not_printed(self):
+        key = pathlib.Path(self.key).read_text()
+        result = run_command("verify", "https://127.0.0.1:1", "-k", "--cert", self.certificate, "--key", key)
+        self.assertEqual(result.returncode, 1, result)
+        self.assertNotIn(key.splitlines()[1], result.stdout + result.stderr)
