@@ -97,7 +97,8 @@ Success.
 Invalid configuration or arguments.
 .TP
 .B 2
-Runtime failure, such as a port that is in use or an unavailable store.
+Runtime failure, such as a port that is in use or an unavailable store, or a failed or inconclusive check of
+.BR "oncegate verify" .
 .SH FILES
 .TP
 .I /etc/oncegate/oncegate.yaml

@@ -56,6 +56,8 @@ class RunnableCommands(OnPostgres, SystemCase):
                 continue  # The proxy is already running.
             if command.startswith("oncegate migrate") and "--from" in command:
                 continue  # pages_test.py runs this command in the tutorial, which has a source.
+            if command.startswith("oncegate verify") and path.endswith(("/verify.md", "/production.md")):
+                continue  # pages_test.py runs these commands, with a gateway or a service that saves receipts.
             with self.subTest(path, command=command):
                 self.run_documented(command)
 

@@ -10,16 +10,17 @@ import unittest
 
 import pytest
 
-from documents import read_text, repo_path
-from snippets import read_blocks, parse_commands, parse_file_header
+from documents import read_text, repo_path, yaml
+from snippets import INLINE, read_blocks, read_commands, parse_commands, parse_file_header
 
 from harness.browser import Browser
 from harness.cases import OnPostgres, SystemCase
 from harness.client import Connection, keyed
+from harness.http import response_bytes
 from harness.ports import free_port
 from harness.postgres import shared_postgres
 from harness.processes import spawn
-from harness.programs import NodeServer
+from harness.programs import Nginx, NodeServer
 from harness.proxy import binary
 from harness.proxy_command import private_home
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
@@ -27,6 +28,7 @@ from harness.waiting import DEFAULT_TIMEOUT, wait_until
 # Headers to ignore when comparing output. Date depends on the time, and Content-Length depends on the number of digits
 # in a port number in the body.
 VARIABLE_HEADERS = re.compile(r"^(Date|Content-Length): .*\n", re.M)
+GENERATED_KEY = re.compile(r"(?<=with the key )[0-9a-f-]{36}$", re.M)
 
 
 class WalkthroughCase(SystemCase):
@@ -37,9 +39,12 @@ class WalkthroughCase(SystemCase):
         self.processes, self.last_command = {}, None
         self.definitions = ""  # the shell functions and variables that the page has defined so far
         self.addresses = {f"127.0.0.1:{port}": f"127.0.0.1:{free_port()}" for port in (3000, 8080, 9000, 9901)}
+        self.public_address = self.addresses["127.0.0.1:8080"]
         self.addCleanup(lambda: [self.stop(name) for name in list(self.processes)])
 
     def replace_addresses(self, text):
+        text = text.replace("https://api.example.com", "http://api.example.com")
+        text = text.replace("api.example.com", self.public_address)
         for documented, address in self.addresses.items():
             text = text.replace(documented, address)
         return text
@@ -120,7 +125,7 @@ class WalkthroughCase(SystemCase):
 
     def assert_output(self, expected, actual):
         """Compares output, ignoring line wrapping. An ellipsis matches omitted headers or trailing JSON members."""
-        expected, actual = (text.replace("\n ", "").strip() for text in (expected, actual))
+        expected, actual = (GENERATED_KEY.sub("KEY", text).replace("\n ", "").strip() for text in (expected, actual))
         pattern = re.escape(expected).replace(re.escape("...\n"), r"(?:.+\n)*").replace(re.escape(", ..."), ",.*")
         self.assertRegex(actual, rf"\A{pattern}\Z")
 
@@ -149,7 +154,8 @@ class Tutorial(WalkthroughCase):
                 self.run_transcript(text)
                 if "#outcome-unknown" in text:
                     self.resolve_in_console()
-        self.assertEqual(postgres.sql("oncegate", "SELECT count(*) FROM shop.records"), "4")
+        # There are four orders, and the request of `oncegate verify`.
+        self.assertEqual(postgres.sql("oncegate", "SELECT count(*) FROM shop.records"), "5")
 
     def run_step(self, command):
         if command.startswith(("export ", "pay()")):
@@ -196,8 +202,9 @@ class PageCase(WalkthroughCase):
 
     def command(self, part):
         """Returns the only documented command that contains `part`. container_test.py runs the Docker commands."""
-        command, = (command for text in self.blocks("", "sh") for command in parse_commands(text)
-                    if part in command and not command.startswith("docker "))
+        in_blocks = [command for text in self.blocks("", "sh") for command in parse_commands(text)
+                     if part in command and not command.startswith("docker ")]
+        command, = in_blocks or (command for command in INLINE.findall(read_text(self.PAGE)) if part in command)
         return command
 
     def start_demo(self):
@@ -226,6 +233,7 @@ class Readme(OnPostgres, PageCase):
         self.start_demo()
         self.start(self.command("oncegate serve"))
         self.run_transcripts()
+        self.run_shell(self.replace_addresses(self.command("oncegate verify")))
         self.assertEqual(self.request("POST", "/v1/payments").status, 400)
         self.assertEqual(self.request("POST", "/other").status, 404)  # This status comes from the demo API.
         for method, path, replayed in (("POST", "/other", True), ("GET", "/count", False)):
@@ -255,6 +263,53 @@ class ReceiptsGuide(WalkthroughCase):
         self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 app"))
         transcript, = (text for language, text in read_blocks("deploy/docs/how-to/receipts.md") if language == "console")
         self.run_transcript(transcript)
+
+
+@pytest.mark.ci
+class VerifyGuide(PageCase):
+    PAGE = "deploy/docs/how-to/verify.md"
+
+    def setUp(self):
+        super().setUp()
+        self.run_shell('for user in alice bob; do echo "Authorization: Bearer $user" >$user.txt; done')
+
+    def start_behind_gateway(self):
+        """Starts the manual's policy for a gateway, behind an nginx that issues a new token for each request."""
+        recipe, = (text for _, text in read_blocks("deploy/docs/how-to/policies.md") if "X-Member-Id" in text)
+        route = {"name": "api", "match": {"methods": ["POST"], "path": "/**"}, "upstream": "app"}
+        proxy = self.proxy({**self.config(self.upstream(response_bytes(201))),
+                            "routes": [{**route, **yaml.safe_load(recipe)}]})
+        gateway = Nginx(self.directory, f"""
+            map $http_authorization $member {{ "Bearer alice" 1; "Bearer bob" 2; }}
+            server {{ listen 127.0.0.1:{{port}}; location / {{
+                proxy_pass http://127.0.0.1:{proxy.port};
+                proxy_set_header X-Member-Id $member;
+                proxy_set_header Authorization "Bearer $request_id"; }} }}""")
+        self.addCleanup(gateway.stop)
+        self.public_address = f"127.0.0.1:{gateway.port}"
+
+    @pytest.mark.needs("nginx")
+    def test_example_matches_the_documented_output(self):
+        self.start_behind_gateway()
+        transcript, = self.blocks("console")
+        self.run_transcript(transcript)
+
+    @pytest.mark.needs("nginx")
+    def test_checklist_command_passes_with_both_forms_of_key(self):
+        self.start_behind_gateway()
+        command, = (each for each in read_commands("deploy/docs/how-to/production.md") if "oncegate verify" in each)
+        for option in ("", " --key-template 'order-{random}'"):
+            self.run_shell(self.replace_addresses(command + option))
+
+    def test_receipts_example_makes_two_payments(self):
+        shutil.copytree(repo_path("deploy/examples/receipts/django"), self.directory, dirs_exist_ok=True)
+        self.definitions = "export API_TOKEN=alice DATABASE_URL=sqlite:payments.db\n"
+        self.run_shell("python3 app.py init")
+        self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 app"))
+        self.start(self.replace_addresses("oncegate proxy --to http://127.0.0.1:3000 --receipts /payments "
+                                          "--listen 127.0.0.1:8080 --admin 127.0.0.1:9901"))
+        self.run_shell(self.replace_addresses(self.command("oncegate verify")))
+        self.assertEqual(self.run_shell("sqlite3 payments.db 'SELECT count(DISTINCT reference) FROM payments'"), "2\n")
 
 
 @pytest.mark.needs("node")

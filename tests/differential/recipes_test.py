@@ -16,13 +16,14 @@ from services import Apache, ClientError, NodeService, run
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("nginx")]
 
-PAGE = (ROOT / "deploy/docs/concepts/compatibility.md").read_text()
+PAGES = "".join((ROOT / "deploy/docs" / page).read_text()
+                for page in ("concepts/compatibility.md", "how-to/policies.md"))
 KEY = str(uuid.uuid4())
 
 
 def example(title, language):
     """Returns the first code block in `language` after the heading `title`."""
-    return re.search(rf"^#+ {title}\n.*?^```{language}\n(.*?)^```", PAGE, re.M | re.S).group(1)
+    return re.search(rf"^#+ {title}\n.*?^```{language}\n(.*?)^```", PAGES, re.M | re.S).group(1)
 
 
 def url(server):
@@ -79,9 +80,9 @@ class Recipes(ProxyCommandCase):
 
         proxy = self.with_defaults(self.managed(Apache(tempfile.mkdtemp(dir=self.directory))))
         self.assertEqual([put(proxy), put(proxy)], ["201", "409"])
-        proxy = self.with_recipe(self.upstream(response_bytes(201)), "Authenticate in front of Oncegate")
+        proxy = self.with_recipe(self.upstream(response_bytes(201)), "Authenticate at a gateway")
         gateway = self.managed(Apache(tempfile.mkdtemp(dir=self.directory),
-                                      f"ProxyPass / {url(proxy)}/\nRequestHeader set X-User expr=%{{REMOTE_USER}}"))
+                                      f"ProxyPass / {url(proxy)}/\nRequestHeader set X-Member-Id expr=%{{REMOTE_USER}}"))
         self.assertEqual([put(gateway), put(gateway), put(gateway, "wrong")], ["201", "201 true", "401"])
 
     def test_sigv4_retry_is_replayed_to_the_same_access_key(self):
