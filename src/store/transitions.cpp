@@ -162,11 +162,14 @@ Transition transition_for(const Delete& operation, const StoredRecord* row, std:
     return is_running(*row, now_ms) ? Transition::stale : Transition::write;
 }
 
-Transition transition_for(const Reschedule& operation, const StoredRecord* row) {
+Transition transition_for(const Reschedule& operation, const StoredRecord* row, std::int64_t now_ms) {
     if (row == nullptr) return Transition::stale;
     if (!operation.attempt) return Transition::write;
     // The attempt number would not suffice: an attempt whose lease has expired can renew it and send the request.
     const auto& [owner, lease_until_ms] = *operation.attempt;
+    // The mark before sending needs a valid lease. It does not change the record, so a redelivery that has seen the
+    // expired lease would still apply and remove it.
+    if (!lease_until_ms && !operation.schedule.after && !is_running(*row, now_ms)) return Transition::stale;
     const bool is_unchanged = lease_until_ms ? row->lease_until_ms == *lease_until_ms : row->state == State::in_flight;
     return row->owner == owner && is_unchanged ? Transition::write : Transition::stale;
 }

@@ -75,7 +75,7 @@ Transition transition_for(const Release& operation, const StoredRecord* row);
 Transition transition_for(const MarkUnknown& operation, const StoredRecord* row);
 Transition transition_for(const Renew& operation, const StoredRecord* row);
 Transition transition_for(const PutChunk& operation, const StoredRecord* row);
-Transition transition_for(const Reschedule& operation, const StoredRecord* row);
+Transition transition_for(const Reschedule& operation, const StoredRecord* row, std::int64_t now_ms);
 Transition transition_for(const DropRequest& operation, const StoredRecord* row);
 /// Returns `row` with `operation` applied.
 StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std::int64_t now_ms);

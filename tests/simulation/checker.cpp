@@ -306,10 +306,6 @@ void Checker::on_write(const core::RecordId& id, Instance& instance, std::string
                "invariant 4: a finished record was removed");
     }
     if (owner != nullptr && snapshot.is_finished() && !owner->record->finished) on_finished(key, *owner);
-    // The TTL of a dead letter starts at its last attempt, so it can have passed when a delayed write creates it.
-    if (call.starts_with("reschedule") && owner == nullptr && !key.attempts.empty() &&
-        now() >= key.attempts.back().sent.value_or(key.attempts.back().claimed) + world().scenario.ttl)
-        key.has_expired_dead_letter = true;
     if (previous.request == Snapshot::Request::dead_letter &&
         now() >= key.records.front().created + world().scenario.ttl &&
         (owner == nullptr || owner->record->created == now()))

@@ -279,9 +279,9 @@ WRAP("_ZN8oncegate5store14transition_forERKNS0_5RenewEPKNS0_12StoredRecordE", Tr
     return active_fault == "lease-not-renewed" ? Transition::repeat : real_renew(operation, row);
 }
 
-WRAP("_ZN8oncegate5store14transition_forERKNS0_10RescheduleEPKNS0_12StoredRecordE", Transition, reschedule,
-     const Reschedule& operation, const StoredRecord* row) {
-    return active_fault == "stale-reschedule-applied" ? Transition::write : real_reschedule(operation, row);
+WRAP("_ZN8oncegate5store14transition_forERKNS0_10RescheduleEPKNS0_12StoredRecordEl", Transition, reschedule,
+     const Reschedule& operation, const StoredRecord* row, std::int64_t now_ms) {
+    return active_fault == "stale-reschedule-applied" ? Transition::write : real_reschedule(operation, row, now_ms);
 }
 
 WRAP("_ZN8oncegate5store14transition_forERKNS0_11DropRequestEPKNS0_12StoredRecordE", Transition, drop,

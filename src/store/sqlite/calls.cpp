@@ -196,7 +196,7 @@ class SqliteCall {
     CallResult run(const Reschedule& call) {
         const auto found = find(call.id);
         if (!found) return found.error();
-        if (transition_for(call, stored_or_null(*found)) == Transition::stale) return WriteResult::stale;
+        if (transition_for(call, stored_or_null(*found), now_ms_) == Transition::stale) return WriteResult::stale;
         const auto changes = reschedule(call.id, call.schedule);
         return changes && *changes == 0 ? WriteResult::stale : applied(changes);
     }

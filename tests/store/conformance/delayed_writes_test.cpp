@@ -86,6 +86,16 @@ TEST_CASE("a delayed redelivery does not revive a request that its paused owner 
     CHECK(message.status().dead_lettered);
 }
 
+TEST_CASE("an attempt whose lease has expired cannot mark its request as being sent") {
+    Message message(GENERATE(values(every_store)));
+    auto mark = message.change(dead_letter);
+    mark.schedule.maybe_executed = true;
+    message.sut->advance(2min);
+    const auto redelivery = message.change(retry);
+    CHECK(message.client.execute(mark) == WriteResult::stale);
+    message.apply(redelivery);  // This write would have removed the mark.
+}
+
 TEST_CASE("a delayed write does not replace the schedule with which its attempt has ended") {
     Message message(GENERATE(values(every_store)));
     const auto delayed = message.change(GENERATE(false, true) ? retry : dead_letter);
