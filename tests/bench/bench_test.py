@@ -26,6 +26,7 @@ def test_partly_failing_upstream():
 
 
 @pytest.mark.needs("node", "npm")
+@pytest.mark.timeout(1800)
 def test_backlog():
     run_script("bench/backlog.py", binary(), "--smoke")
 

@@ -34,27 +34,32 @@ def test_upstream_restarts():
 
 
 @pytest.mark.full
+@pytest.mark.timeout(1800)
 def test_upstream_restarts_with_http2():
     run_chaos("--seconds 4 --seed 1 --mode deploy --protocols http2-http2")
 
 
 @pytest.mark.full
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize("store", ["postgres", "sqlite", "failover"])
 def test_long_run(store):
     run_chaos(f"--seconds 180 --seed 2 --store {store}")
 
 
 @pytest.mark.full
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize("pair", ["http1-http2", "http2-http1", "http2-http2"])
 def test_long_run_with_http2(pair):
     run_chaos(f"--seconds 90 --seed 2 --protocols {pair}")
 
 
 @pytest.mark.full
+@pytest.mark.timeout(1800)
 def test_operator_actions():
     run_chaos("--seconds 60 --seed 2 --mode campaign --clients 32")
 
 
 @pytest.mark.full
+@pytest.mark.timeout(1800)
 def test_shared_database():
     run_chaos("--seconds 45 --seed 2 --mode shared")

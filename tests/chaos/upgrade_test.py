@@ -7,7 +7,7 @@ import pytest
 from harness.proxy import binary
 from harness.scripts import run_script
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]
 
 # The arguments are `serve -c FILE`.
 WITH_OTHER_SCHEMA = """#!/bin/sh

@@ -15,12 +15,12 @@ enum class BareWords : bool { excluded, included };
 /// A pattern may start and end with `*`, and must have at least two other characters. Matching is case-sensitive.
 ///
 /// "host" and "*-date" are indexed by their last two characters, and "sec-ch-*" and "*tenant*" by their first two.
-template <std::size_t Size>
+template <std::size_t count>
 class NameList {
  public:
-    constexpr explicit NameList(const std::array<std::string_view, Size>& patterns,
+    constexpr explicit NameList(const std::array<std::string_view, count>& patterns,
                                 BareWords bare_words = BareWords::excluded) {
-        for (Link link = 1; link <= Size; ++link) {
+        for (std::size_t link = 1; link <= count; ++link) {
             auto text = patterns[link - 1U];
             const bool any_start = base::consume(text, '*');
             const bool any_end = text.ends_with('*');
@@ -28,7 +28,7 @@ class NameList {
             const bool has_bare_word = bare_words == BareWords::included && any_start && text.starts_with('-');
             auto& first = any_end ? by_start_[bucket(text, 0)] : by_end_[bucket(text, text.size() - 2)];
             patterns_[link] = {text, any_start, has_bare_word, first};
-            first = link;
+            first = static_cast<Link>(link);
             has_inner_pattern_ = has_inner_pattern_ || (any_start && any_end);
         }
     }
@@ -72,7 +72,7 @@ class NameList {
         return false;
     }
 
-    std::array<Pattern, Size + 1> patterns_{};
+    std::array<Pattern, count + 1> patterns_{};
     std::array<Link, bucket_count> by_start_{};
     std::array<Link, bucket_count> by_end_{};
     bool has_inner_pattern_ = false;

@@ -4,10 +4,10 @@ import fcntl
 import os
 import random
 import socket
-import tempfile
 
-# The path is fixed at import, because the user ID changes when a test enters a user namespace.
-RESERVATIONS_PATH = os.path.join(tempfile.gettempdir(), f"oncegate-test-ports-{os.getuid()}")
+# The path is fixed at import, because the user ID changes when a test enters a user namespace. It does not
+# depend on TMPDIR, because each run of tests/run.sh has its own, and several can run at the same time.
+RESERVATIONS_PATH = f"/tmp/oncegate-test-ports-{os.getuid()}"
 
 _allocated = set()
 _reservations = None
