@@ -8,6 +8,7 @@
 #include "config/load/sections.hpp"
 #include "config/units.hpp"
 #include "core/record/retry_schedule.hpp"
+#include "http/target.hpp"
 #include "routing/record_identity.hpp"
 #include "routing/router.hpp"
 #include "routing/shared_scope.hpp"
