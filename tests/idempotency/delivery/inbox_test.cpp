@@ -187,7 +187,14 @@ TEST_CASE("a store failure at any step of a resend does not lose the message") {
     CHECK(status_code(proxy.send(pay("k")).head) == 503);
     CHECK(status_code(proxy.send(pay("k")).head) == 202);
     proxy.store().advance(seconds(60));
-    proxy.wait_for_metric(delivered(1));
+    // This can expire the lease of an attempt that is not yet sent. The message then needs time to become due again.
+    const auto deadline = std::chrono::steady_clock::now() + seconds(20);
+    for (int requeued = 0; proxy.metrics().find(delivered(1)) == std::string::npos; std::this_thread::yield()) {
+        if (std::chrono::steady_clock::now() > deadline) FAIL("the message was never delivered");
+        if (proxy.metrics().find(rescheduled(requeued + 1)) == std::string::npos) continue;
+        ++requeued;
+        proxy.store().advance(seconds(60));
+    }
     CHECK(upstream.received().size() == 2);
 }
 
