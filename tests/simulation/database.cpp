@@ -46,17 +46,18 @@ bool is_undo(const store::Call& call) {
     return advance != nullptr && advance->undoes_version != 0;
 }
 
+bool is_reschedule(const store::Call& call) { return std::holds_alternative<store::Reschedule>(call); }
+
 /// Returns the delay that the current example has set for a call in `batch`, and removes it.
 std::optional<Time> take_write_delay(const store::Batch& batch) {
     auto& state = example::state();
     if (std::ranges::any_of(batch, is_undo)) return std::exchange(state.undo_delay, std::nullopt);
-    const auto is_reschedule = [](const store::Call& call) { return std::holds_alternative<store::Reschedule>(call); };
     return std::ranges::any_of(batch, is_reschedule) ? std::exchange(state.reschedule_delay, std::nullopt)
                                                      : std::nullopt;
 }
 
-Results commit(Instance& instance, const store::Batch& batch, bool is_uncertain) {
-    auto results = test::apply_batch(session(), batch, store_time_ms());
+Results commit(Instance& instance, const store::Batch& batch, bool is_uncertain, std::int64_t now_ms) {
+    auto results = test::apply_batch(session(), batch, now_ms);
     for (std::size_t index = 0; index < batch.size(); ++index) {
         const auto& call = batch[index];
         if (const auto* error = std::get_if<store::StoreError>(&results[index]))
@@ -79,6 +80,7 @@ struct Transfer {
     std::optional<Time> commit_after;  ///< nullopt if the batch does not reach the database
     Time reply_after{};
     std::optional<store::StoreError> error;
+    std::optional<std::int64_t> statement_time_ms;  ///< nullopt if the batch sees the time of its commit
 };
 
 bool has_takeover(const store::Batch& batch) {
@@ -139,6 +141,11 @@ Transfer plan_transfer(Instance& instance, const store::Batch& batch) {
     } else if (const auto write_delay = take_write_delay(batch)) {
         transfer.commit_after = write_delay;
         transfer.error = store::maybe_applied(unreachable, "connection lost");
+    } else if (example::state().reschedule_duration && std::ranges::any_of(batch, is_reschedule)) {
+        const auto delay = *std::exchange(example::state().reschedule_duration, std::nullopt);
+        transfer.statement_time_ms = store_time_ms();
+        *transfer.commit_after += delay;
+        transfer.reply_after += delay;
     } else if (world().injects(scenario.store_error_rate) ||
                (has_rare_call(instance, batch) && world().injects(scenario.rare_call_error_rate)) ||
                (has_chunk(batch) && world().injects(scenario.chunk_error_rate))) {
@@ -198,7 +205,8 @@ class SimulatedBackend final : public store::Backend {
         if (transfer.error) results->assign(batch.size(), *transfer.error);
         if (transfer.commit_after && !batch.empty()) {
             after(*transfer.commit_after, [&instance = instance_, calls = std::move(batch), results, transfer] {
-                auto committed = commit(instance, calls, transfer.error.has_value());
+                const auto now_ms = transfer.statement_time_ms.value_or(store_time_ms());
+                auto committed = commit(instance, calls, transfer.error.has_value(), now_ms);
                 if (!transfer.error) *results = std::move(committed);
             });
         }

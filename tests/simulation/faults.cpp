@@ -281,6 +281,7 @@ WRAP("_ZN8oncegate5store14transition_forERKNS0_5RenewEPKNS0_12StoredRecordE", Tr
 
 WRAP("_ZN8oncegate5store14transition_forERKNS0_10RescheduleEPKNS0_12StoredRecordEl", Transition, reschedule,
      const Reschedule& operation, const StoredRecord* row, std::int64_t now_ms) {
+    if (active_fault == "mark-ignores-lease") now_ms = 0;  // No lease has expired at this time.
     return active_fault == "stale-reschedule-applied" ? Transition::write : real_reschedule(operation, row, now_ms);
 }
 

@@ -72,6 +72,7 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"sequence-ignored", Kind::ordered, "was executed after"},
     {"undo-ignores-version", Kind::examples, "received 1 requests, not 0"},
     {"stale-reschedule-applied", Kind::examples, "received 3 requests, not 2"},
+    {"mark-ignores-lease", Kind::examples, "received 0 requests, not 1"},
     {"probe-precedes-late-response", Kind::ask, "was awaited", has_failures},
     {"probe-follows-status", Kind::ask, "could still be running", has_failures},
     {"probe-skips-route-checks", Kind::ask, "another caller", has_lookup<Lookup::label>},

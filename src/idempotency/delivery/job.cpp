@@ -247,7 +247,9 @@ Task<bool> DeliveryJob::mark_sending() {
     }
     if (!core::sends_once(policy_, message_.attempt.fingerprint())) co_return true;
     // This route must never execute a request twice. Mark the request as a dead letter before sending it, so that no
-    // instance resends it if this process crashes during the attempt.
+    // instance resends it if this process crashes during the attempt. If the lease expires before the mark commits, a
+    // concurrent redelivery can remove the mark, so a renewal must not allow this attempt to continue.
+    message_.attempt.require_continuous_lease();
     store::Reschedule command{
         token_.id, store::ExpectedAttempt{token_.owner}, {std::nullopt, {core::Cause::Kind::sending}}};
     command.schedule.maybe_executed = true;

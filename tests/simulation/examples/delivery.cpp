@@ -78,6 +78,40 @@ void delayed_writes() {
     check_received(1);
 }
 
+/// The lease expires at 1 s, and the operator redelivers the unmarked event at 1.2 s. The mark commits at 1.5 s, and
+/// the redelivery removes it at 1.6 s. The owner must not send the event after it renews its lease at 1.8 s, because
+/// another instance would send it again after a crash.
+void redelivery_during_mark() {
+    begin({async_policy + "hold\nlease: 1s"});
+    auto* owner = state().instance = &world().any_instance();
+    for (auto* instance : world().running_instances()) {
+        if (instance != owner) instance->pause(2s);  // It would otherwise take over the expired lease.
+    }
+    new_key({{.delay = 3s}});
+    state().reschedule_duration = 1500ms;
+    send({}, "202");
+    wait(1200ms);
+    state().reschedule_delay = 400ms;
+    check(admin("POST " + first_record_path() + "/redeliver", R"({"reason":"test"})").status() == 503);
+    owner->pause(600ms);
+    wait(1s);
+    owner->crash();
+    wait(10s);
+    check_received(1);
+}
+
+/// A mark that arrives after the TTL must be rejected, because it would create a dead letter that has already expired.
+void mark_after_ttl() {
+    begin({async_policy + "hold\nlease: 1s\nttl: 2m"});
+    state().reschedule_delay = 130s;
+    const auto* call = start();
+    for (const auto end = now() + 1s; state().reschedule_delay && now() < end;) wait(50us);
+    for (auto* instance : world().running_instances()) instance->pause(140s);
+    wait(160s);
+    finish(call, "202");
+    check_received(1);
+}
+
 /// More events arrive than an instance keeps in memory. Each must still have all its attempts and its backoff.
 void backlog() {
     constexpr std::size_t events = 520;
@@ -217,6 +251,8 @@ void run_delivery_examples() {
     schedules();
     slow_receivers();
     delayed_writes();
+    redelivery_during_mark();
+    mark_after_ttl();
     backlog();
     lowered_concurrency();
     changed_delivery();

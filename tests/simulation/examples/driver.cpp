@@ -42,6 +42,8 @@ Message ask_admin(Instance& instance, std::string_view request, std::string_view
     return response_of(open_call(*instance.connect(Instance::Port::admin), admin_request_text(request, body), 10s));
 }
 
+std::string list_records() { return admin("GET /v1/records?route=" + route_name()).body; }
+
 void send_chunks(Link& link, const Answer& how, Time remaining) {
     if (link.is_disconnected()) return;
     if (!how.body.empty()) link.send(fmt::format("{:x}\r\n{}\r\n", how.body.size(), how.body));
@@ -126,7 +128,12 @@ void check_received(std::size_t count, Where where) {
 
 bool has_logged(std::string_view text) { return base::contains(state().log, text); }
 
-bool lists(std::string_view text) { return base::contains(admin("GET /v1/records?route=" + route_name()).body, text); }
+bool lists(std::string_view text) { return base::contains(list_records(), text); }
+
+std::string first_record_path() {
+    const auto id = json_member(list_records(), "id");
+    return "/v1/records/" + id.substr(1, id.size() - 2);
+}
 
 int metric(std::string_view name, std::string_view label) {
     const auto route = fmt::format("route=\"{}\"", route_name());

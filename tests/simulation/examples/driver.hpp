@@ -74,6 +74,8 @@ struct State {
     /// If set, the next undo of a sequence value loses its connection, and commits after this time.
     std::optional<Time> undo_delay;
     std::optional<Time> reschedule_delay;  ///< The same for the next store::Reschedule.
+    /// If set, the next store::Reschedule reads the clock at once but commits this much later, as PostgreSQL can.
+    std::optional<Time> reschedule_duration;
     std::string log;
 };
 State& state();
@@ -97,6 +99,8 @@ void check_received(std::size_t count, Where where = Where::current());
 bool has_logged(std::string_view text);
 /// Returns true if the admin API's list of the route's records contains `text`.
 bool lists(std::string_view text);
+/// Returns the admin API's path of the first record in that list, which must not be empty.
+std::string first_record_path();
 /// Returns the sum over all instances of the route's samples whose lines contain both arguments.
 int metric(std::string_view name, std::string_view label = {});
 
