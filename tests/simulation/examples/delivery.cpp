@@ -107,7 +107,9 @@ void mark_after_ttl() {
     const auto* call = start();
     for (const auto end = now() + 1s; state().reschedule_delay && now() < end;) wait(50us);
     for (auto* instance : world().running_instances()) instance->pause(140s);
-    wait(160s);
+    wait(135s);
+    for (auto* instance : world().running_instances()) instance->crash();
+    wait(20s);
     finish(call, "202");
     check_received(1);
 }
