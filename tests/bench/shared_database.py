@@ -52,6 +52,8 @@ LOCK_RECORDS = "SELECT count(*) FROM (SELECT FROM oncegate.records WHERE route =
 class Servers(contextlib.ExitStack):
     """A PostgreSQL server and an upstream. They stop with the `with` block, as does everything passed to keep()."""
 
+    store_settings = {}
+
     def __enter__(self):
         self.directory = self.enter_context(tempfile.TemporaryDirectory(prefix="oncegate-bench-"))
         self.upstream = self.keep(Nginx(self.directory, "upstream"))
@@ -66,8 +68,8 @@ class Servers(contextlib.ExitStack):
 
     def proxy(self, binary, url, handoff="auto", **settings):
         os.environ["ONCEGATE_BIN"] = os.path.abspath(binary)
-        return self.keep(Proxy(self.directory, self.upstream, f"proxy-{next(self._numbers)}", {"url": url},
-                               handoff=handoff, **settings))
+        return self.keep(Proxy(self.directory, self.upstream, f"proxy-{next(self._numbers)}",
+                               {"url": url, **self.store_settings}, handoff=handoff, **settings))
 
     def variants(self, binary):
         """Returns the proxies that are compared with the peers, by name. The peers always reuse connections."""
@@ -466,6 +468,7 @@ def main():
     if options.smoke:
         options.minutes, options.seconds, options.rounds = 1 / 60, 1, 1
         Load.repeats_empty_rounds = True
+        Servers.store_settings = {"timeout": "10s"}  # Beside other load tests, a commit can exceed the default.
     has_peers = redis_peer.is_installed() and shutil.which("node") and shutil.which("npm")
     if {"latency", "throughput", "saturation"} & set(options.only) and not has_peers:
         parser.error(f"the comparison with the peers requires the packages nodejs, npm, {redis_peer.PACKAGES}")
