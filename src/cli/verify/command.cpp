@@ -41,7 +41,7 @@ constexpr std::array body_options{"--data", "--data-binary", "--data-raw", "--js
 }
 
 /// Returns the values as they were given. CLI11's conversions would treat `{}` and `[1,2]` as lists.
-const std::vector<std::string>& values_of(const CLI::App& command, const std::string& option) {
+std::vector<std::string> values_of(const CLI::App& command, const std::string& option) {
     return command.get_option(option)->results();
 }
 
@@ -131,7 +131,7 @@ class Placeholders {
 };
 
 std::string make_key(const CLI::App& command, const Placeholders& placeholders) {
-    const auto& templates = values_of(command, "--key-template");
+    const auto templates = values_of(command, "--key-template");
     // The default is not {uuid}, because a key that also occurs in the body does not count as random.
     if (templates.empty()) return random_uuid();
     auto key = placeholders.expand(templates.front());
