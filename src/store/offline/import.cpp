@@ -101,7 +101,8 @@ class Import {
         const auto contents =
             fmt::format("{} {}", source_->count_rows("records"),
                         std::ranges::max(source_->in_each_partition("SELECT max(lease_until_ms) FROM records")));
-        if (target_.number(fmt::format("INSERT INTO imports VALUES ('{}', '{}', 0) ON CONFLICT DO NOTHING RETURNING 1",
+        if (target_.number(fmt::format("INSERT INTO imports (source, contents, conflicts) VALUES ('{}', '{}', 0) "
+                                       "ON CONFLICT DO NOTHING RETURNING 1",
                                        id, contents)) == 0)
             return report_earlier_import(id, contents);
         target_secret_ = target_.text("SELECT secret FROM log_secret");
@@ -143,12 +144,13 @@ class Import {
 
     /// Makes instances refuse the source, and makes this command refuse any other target for it.
     void commit_marker() {
-        source_->text(fmt::format("INSERT INTO schema_migrations VALUES ({}, '{}', {}) ON CONFLICT DO NOTHING",
-                                  moved_schema_version, marker_,
-                                  is_sqlite_ ? std::to_string(source_->now_ms()) : "now()"));
+        source_->text(
+            fmt::format("INSERT INTO schema_migrations (version, name, applied_at) VALUES ({}, '{}', {}) "
+                        "ON CONFLICT DO NOTHING",
+                        moved_schema_version, marker_, is_sqlite_ ? std::to_string(source_->now_ms()) : "now()"));
         if (!is_sqlite_ && source_->number("SELECT cardinality(partition_schemas())") > 0) {
-            source_->in_each_partition(
-                fmt::format("INSERT INTO schema_migrations VALUES ({}) ON CONFLICT DO NOTHING", moved_schema_version));
+            source_->in_each_partition(fmt::format(
+                "INSERT INTO schema_migrations (version) VALUES ({}) ON CONFLICT DO NOTHING", moved_schema_version));
         }
         source_->text("COMMIT");
     }

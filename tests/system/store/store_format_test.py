@@ -161,6 +161,54 @@ class Sqlite(Formats, SystemCase):
         return {path: pathlib.Path(path).read_bytes() for path in glob.glob(glob.escape(self.file()) + "*")
                 if not path.endswith(("-lock", "-shm"))}
 
+    def query(self, sql):
+        with contextlib.closing(sqlite3.connect(self.file())) as database:
+            return database.execute(sql).fetchall()
+
+    def apply_next_schema(self):
+        """Imitates a migration that adds a column in the middle of each table and each view."""
+        objects = self.query("SELECT type, name, sql FROM sqlite_schema WHERE sql NOT NULL ORDER BY type <> 'table'")
+        script = []
+        for kind, name, sql in objects:
+            if kind == "table":
+                columns = ", ".join(column[1] for column in self.query(f"PRAGMA table_info({name})"))
+                script += [f"CREATE TEMP TABLE saved AS SELECT * FROM {name}", f"DROP TABLE {name}",
+                           sql.replace(",", ", added INTEGER NOT NULL DEFAULT 7,", 1),
+                           f"INSERT INTO {name} ({columns}) SELECT * FROM saved", "DROP TABLE saved"]
+            elif kind == "view":
+                self.assertIn("r.expires_ms,", sql)
+                script += [f"DROP VIEW {name}", sql.replace("r.expires_ms,", "r.added AS added_ms, r.expires_ms,")]
+            else:  # The indexes and triggers were dropped with their tables.
+                script.append(sql)
+        script.append("INSERT INTO schema_migrations (version, name, applied_at) "
+                      "SELECT max(version) + 1, 'next', 0 FROM schema_migrations")
+        self.change(f"BEGIN; {';'.join(script)}; COMMIT")
+
+    def test_the_schema_of_the_next_release_is_usable_after_a_rollback(self):
+        proxy = self.proxy(self.config(self.app))
+        completed = proxy.post('"completed"', BODY)
+        self.app.respond_with(response_bytes(504))
+        proxy.post('"unknown"', BODY)
+        self.app.respond_with(response_bytes(201))
+        listings = {path: proxy.admin_request("GET", path).json()
+                    for path in ("/v1/records", "/v1/records?state=unknown")}
+        self.assertEqual([len(listing["records"]) for listing in listings.values()], [2, 1])
+        proxy.post('"expired"', BODY)
+        self.assertIsNone(proxy.stop())
+        self.change("UPDATE records SET expires_ms = 1 WHERE number = 3")
+        self.apply_next_schema()
+
+        proxy.restart()
+        retry = proxy.post('"completed"', BODY)
+        self.assertEqual(self.app.hits('"completed"'), 1)
+        self.assert_replay_of(completed, retry)
+        self.assert_problem(proxy.post('"unknown"', BODY), "outcome-unknown")
+        wait_until(lambda: self.query("SELECT count(*) FROM records") == [(2,)], "the expired record is deleted")
+        self.assertEqual({path: proxy.admin_request("GET", path).json() for path in listings}, listings)
+        for record in listings["/v1/records"]["records"]:
+            self.assertEqual(proxy.admin_request("GET", f"/v1/records/{record['key_hash']}").json()["id"], record["id"])
+        self.assert_replay_of(proxy.post('"new"', BODY), proxy.post('"new"', BODY))
+
     def test_a_private_file_keeps_its_journal_mode(self):
         self.create(OTHER_TABLES)
         os.chmod(self.file(), 0o600)
