@@ -12,6 +12,7 @@
 #include "core/key/syntax.hpp"
 #include "core/record/scope.hpp"
 #include "core/signature/rule.hpp"
+#include "routing/identity_settings.hpp"
 
 namespace oncegate::routing {
 namespace {
@@ -96,6 +97,12 @@ std::string value_in_words(IdentitySetting setting, std::string value) {
     return value.empty() ? "none" : value;
 }
 
+/// Returns the value of a setting, or the value that its absence implies. Returns nullopt if the setting is unused.
+KeyDerivation::Value effective_value(const KeyDerivation& keys, const IdentitySettingRow& row) {
+    const auto& value = keys.*row.member;
+    return value ? value : KeyDerivation::Value(row.absence.value);
+}
+
 bool takes_requests_of(const http::RouteMatch& earlier, const RouteIdentity& route) {
     return std::ranges::any_of(common_requests(route.match, earlier), [&](const ExampleRequest& request) {
         return std::ranges::any_of(route.methods, [&](const auto& method) { return request.matches(earlier, method); });
@@ -130,45 +137,22 @@ std::string hash_setting(std::string_view name, std::string_view value) {
     return base::to_hex(hash.finish());
 }
 
-std::string_view display_name(IdentitySetting setting) {
-    switch (setting) {
-        case IdentitySetting::stored_format: return "settings format";
-        case IdentitySetting::match: return "match";
-        case IdentitySetting::route_id: return "id";
-        case IdentitySetting::jwt_header: return "jwt.header";
-        case IdentitySetting::ignore_uuid_case: return "key.ignore_uuid_case";
-        case IdentitySetting::key_syntax: return "key.syntax";
-        case IdentitySetting::scope: return "scope";
-        case IdentitySetting::proxy_protocol: return "server.listeners[].proxy_protocol";
-        case IdentitySetting::trusted_proxies: return "server.trusted_proxies";
-        case IdentitySetting::signed_payload: return "signature";
-        case IdentitySetting::random_key_scope: return "scope for random keys";
-        case IdentitySetting::key_sources: return "key.from";
-    }
-    return {};
-}
+std::string_view display_name(IdentitySetting setting) { return identity_setting_row(setting).display_name; }
 
 SettingChanges changed_settings(const RouteIdentity& previous, const RouteIdentity& next) {
     SettingChanges changes;
     const auto add = [&](IdentitySetting setting, const std::string& from, const std::string& to) {
         changes.push_back({setting, value_in_words(setting, from), value_in_words(setting, to)});
     };
-    // A setting that only one route uses results from a change of `scope` or `key.from`, which are compared too.
-    const auto compare = [&](IdentitySetting setting, const KeyDerivation::Value& from,
-                             const KeyDerivation::Value& to) {
-        if (from && to && *from != *to) add(setting, *from, *to);
-    };
     const auto& before = previous.keys;
     const auto& after = next.keys;
-    compare(IdentitySetting::route_id, before.route_id, next.id);
-    compare(IdentitySetting::jwt_header, before.jwt_header, after.jwt_header);
-    compare(IdentitySetting::ignore_uuid_case, before.ignore_uuid_case, after.ignore_uuid_case);
-    compare(IdentitySetting::key_syntax, before.key_syntax, after.key_syntax);
-    compare(IdentitySetting::scope, before.scope, after.scope);
-    compare(IdentitySetting::proxy_protocol, before.proxy_protocol, after.proxy_protocol);
-    compare(IdentitySetting::trusted_proxies, before.trusted_proxies, after.trusted_proxies);
-    compare(IdentitySetting::signed_payload, before.signed_payload, after.signed_payload);
-    compare(IdentitySetting::random_key_scope, before.random_key_scope, after.random_key_scope);
+    for (const auto& row : identity_settings) {
+        if (row.member == nullptr) continue;
+        const auto from = effective_value(before, row);
+        // The records of `previous` can depend on the route ID even if those of `next` do not.
+        const auto to = row.setting == IdentitySetting::route_id ? next.id : effective_value(after, row);
+        if (from && to && *from != *to) add(row.setting, *from, *to);
+    }
     // An alternative at the end of the list applies only to requests that had no key before.
     if (std::ranges::mismatch(before.sources, after.sources).in1 != before.sources.end()) {
         add(IdentitySetting::key_sources, fmt::format("{}", fmt::join(before.sources, " or ")),

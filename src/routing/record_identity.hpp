@@ -1,7 +1,6 @@
 #pragma once
 // Describes how a route derives record IDs, and compares two routes in that respect.
 
-#include <cstdint>
 #include <map>
 #include <optional>
 #include <set>
@@ -10,25 +9,9 @@
 #include <vector>
 
 #include "config/config.hpp"
+#include "routing/identity_settings.hpp"
 
 namespace oncegate::routing {
-
-/// The settings on which the record IDs of a route depend. Each value is a canonical text, which is stored and must
-/// never be reworded. A value is absent if the route does not depend on the setting.
-struct KeyDerivation {
-    using Value = std::optional<std::string>;
-
-    std::vector<std::string> sources;  ///< The alternatives of `key.from`.
-    Value scope;                       ///< For example, "[route, caller]".
-    Value ignore_uuid_case;
-    Value route_id;          ///< Present if the scope has `route`, or the route stores requests.
-    Value key_syntax;        ///< Present if a key source is a CloudEvents header.
-    Value random_key_scope;  ///< Present if the scope has `caller`.
-    Value jwt_header;        ///< Present if the route verifies tokens.
-    Value trusted_proxies;   ///< Present if the scope has `client_ip`.
-    Value proxy_protocol;    ///< Present if the scope has `client_ip`.
-    Value signed_payload;    ///< The hash of the payload template. Present if the signed content is a key source.
-};
 
 /// The settings that decide which record a request on one route finds. They contain no secret, and the values in
 /// `match.headers` are hashed.
@@ -60,22 +43,6 @@ std::vector<RouteIdentity> route_identities(const config::Config& config);
 
 /// Returns a hash of `value` in hexadecimal, which can be stored in place of the value.
 std::string hash_setting(std::string_view name, std::string_view value);
-
-/// A property in which a route can differ from the route that wrote a record.
-enum class IdentitySetting : std::uint8_t {
-    stored_format,
-    match,
-    route_id,
-    jwt_header,
-    ignore_uuid_case,
-    key_syntax,
-    scope,
-    proxy_protocol,
-    trusted_proxies,
-    signed_payload,
-    random_key_scope,
-    key_sources,
-};
 
 /// Returns the name of a setting for messages. It completes the phrase "a different ...", and is never stored.
 std::string_view display_name(IdentitySetting setting);

@@ -12,43 +12,12 @@
 #include <utility>
 
 #include "config/format.hpp"
+#include "routing/identity_settings.hpp"
 
 namespace oncegate::routing {
 namespace {
 
 using StoredSettings = std::map<std::string, std::string>;
-
-/// Returns the name of a setting in rows and acknowledgment codes. Never change a name: the setting would become
-/// unknown in existing rows, and would no longer be compared.
-std::string stored_name(IdentitySetting setting) {
-    switch (setting) {
-        case IdentitySetting::stored_format: return "settings format";
-        case IdentitySetting::match: return "match";
-        case IdentitySetting::route_id: return "id";
-        case IdentitySetting::jwt_header: return "jwt.header";
-        case IdentitySetting::ignore_uuid_case: return "key.ignore_uuid_case";
-        case IdentitySetting::key_syntax: return "key.syntax";
-        case IdentitySetting::scope: return "scope";
-        case IdentitySetting::proxy_protocol: return "server.listeners[].proxy_protocol";
-        case IdentitySetting::trusted_proxies: return "server.trusted_proxies";
-        case IdentitySetting::signed_payload: return "signature";
-        case IdentitySetting::random_key_scope: return "the scope of random keys";
-        case IdentitySetting::key_sources: return "key.from";
-    }
-    return {};
-}
-
-constexpr std::pair<IdentitySetting, KeyDerivation::Value KeyDerivation::*> stored_values[] = {
-    {IdentitySetting::route_id, &KeyDerivation::route_id},
-    {IdentitySetting::jwt_header, &KeyDerivation::jwt_header},
-    {IdentitySetting::ignore_uuid_case, &KeyDerivation::ignore_uuid_case},
-    {IdentitySetting::key_syntax, &KeyDerivation::key_syntax},
-    {IdentitySetting::scope, &KeyDerivation::scope},
-    {IdentitySetting::proxy_protocol, &KeyDerivation::proxy_protocol},
-    {IdentitySetting::trusted_proxies, &KeyDerivation::trusted_proxies},
-    {IdentitySetting::signed_payload, &KeyDerivation::signed_payload},
-    {IdentitySetting::random_key_scope, &KeyDerivation::random_key_scope},
-};
 
 /// A flag is stored among the settings, and only if it is set.
 constexpr std::pair<const char*, bool RouteIdentity::*> stored_flags[] = {
@@ -59,8 +28,9 @@ constexpr std::pair<const char*, bool RouteIdentity::*> stored_flags[] = {
 
 StoredSettings encode_settings(const RouteIdentity& route) {
     auto settings = route.unknown_settings;
-    for (const auto& [setting, member] : stored_values) {
-        if (const auto& value = route.keys.*member) settings.emplace(stored_name(setting), *value);
+    for (const auto& row : identity_settings) {
+        if (row.member == nullptr) continue;
+        if (const auto& value = route.keys.*row.member) settings.emplace(row.stored_name, *value);
     }
     for (const auto& [name, member] : stored_flags) {
         if (route.*member) settings.emplace(name, "true");
@@ -70,8 +40,10 @@ StoredSettings encode_settings(const RouteIdentity& route) {
 
 void decode_settings(StoredSettings settings, RouteIdentity& route) {
     route.is_unreadable = settings.empty();
-    for (const auto& [setting, member] : stored_values) {
-        if (auto entry = settings.extract(stored_name(setting))) route.keys.*member = std::move(entry.mapped());
+    for (const auto& row : identity_settings) {
+        if (row.member == nullptr) continue;
+        if (auto entry = settings.extract(std::string(row.stored_name)))
+            route.keys.*row.member = std::move(entry.mapped());
     }
     for (const auto& [name, member] : stored_flags) route.*member = settings.erase(name) > 0;
     route.unknown_settings = std::move(settings);
@@ -110,7 +82,7 @@ std::string encode_changes(const SettingChanges& changes) {
     return config::comma_separated(changes, [&](const SettingChange& change) {
         if (change.setting == IdentitySetting::route_id && changes.size() == 1)
             return fmt::format("id ({0}, not {1}; set id: {1} to keep the keys)", change.after, change.before);
-        return fmt::format("{} ({}{}, not {})", stored_name(change.setting),
+        return fmt::format("{} ({}{}, not {})", identity_setting_row(change.setting).stored_name,
                            change.setting == IdentitySetting::scope ? "based on " : "", change.after, change.before);
     });
 }

@@ -1,6 +1,6 @@
 #pragma once
 // Encodes the rows of the table `routes` and the codes of `store.abandon_keys`. Both are stable formats, which
-// tests/routing/stored_routes_test.cpp pins. No other module knows the stored names.
+// tests/routing/stored_routes_test.cpp pins. The names of the settings are in routing/identity_settings.
 
 #include <map>
 #include <string>

@@ -88,6 +88,16 @@ TEST_CASE("an unknown stored setting is not compared, and is retained during a c
     CHECK(refused.rows.at("pay") == row);
 }
 
+TEST_CASE("an option that an earlier release did not store is compared as its implied value") {
+    const std::string option = R"("key.ignore_uuid_case":"false",)";
+    auto row = plain_row;
+    row.erase(row.find(option), option.size());
+    CHECK(verdict_with_records(pay_row(row), {keyed()}).refusal.empty());
+    const auto enabled = keyed("scope: [route], key: { ignore_uuid_case: true }");
+    const auto refusal = verdict_with_records(pay_row(row), {enabled}).refusal;
+    CHECK(refusal.find("key.ignore_uuid_case (true, not false)") != std::string::npos);
+}
+
 TEST_CASE("a stored route without settings is unreadable") {
     auto row = plain_row;
     const auto first = row.find(R"("id":)");
