@@ -35,3 +35,8 @@ jobs:
       # The workspace belongs to the runner's user, but the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: reports on Debian ${{ matrix.debian }}
+          path: build/reports

@@ -143,7 +143,7 @@ class Cluster:
         if "ask" in outcomes:
             routes.append({"name": "probe", "match": {"methods": ["GET"], "path": "/probe/**"}, "upstream": "app"})
         return {"server": {"threads": threads, "timeouts": {"drain": "2s"}},
-                "store": {**self._store_location(stores), "timeout": "1s"},
+                "store": {**self._store_location(stores), "timeout": f"{plans.STORE_TIMEOUT_SECONDS}s"},
                 "upstreams": {"app": {"servers": [f"http://127.0.0.1:{upstream.port}"], "timeouts": timeouts,
                                       "protocol": self.upstream.protocol, "pool": {"max_connections": 4}}},
                 "routes": routes}

@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import os
-import tempfile
 import unittest
 from unittest import mock
 
@@ -39,9 +38,14 @@ def violated_rules(events):
 
 
 def run_and_check(fault, mode, seconds, until=None):
-    with tempfile.NamedTemporaryFile(suffix=".jsonl") as file:
-        run.run_plan(Plan(1, mode, seconds, clients=64), file.name, {"ONCEGATE_FAULT": fault} if fault else {}, until)
-        return violated_rules(run.histories.read(file.name))
+    """Returns the violated_rules() of a run, and keeps its history if they are not as expected."""
+    path = run.histories.new_path(fault or "no-bug")
+    run.run_plan(Plan(1, mode, seconds, clients=64), path, {"ONCEGATE_FAULT": fault} if fault else {}, until)
+    violated = violated_rules(run.histories.read(path))
+    is_expected = FAULTS[fault][0] in violated if fault else not violated
+    if is_expected:
+        path.unlink()
+    return violated
 
 
 def is_detected(fault):

@@ -33,8 +33,12 @@ end        The end of the final retries and deliveries: at.
 
 import hashlib
 import json
+import os
+import pathlib
 import threading
 import time
+
+FOLDER = pathlib.Path(__file__).resolve().parents[2] / "build/reports/chaos-histories"
 
 
 class History:
@@ -67,6 +71,14 @@ class History:
     def close(self):
         with self._lock:
             self._file.close()
+
+
+def new_path(name):
+    """Returns the path for a new history. The caller deletes the file if the run passes.
+
+    A run writes directly to the reports folder, so that its history also remains after an exception or a timeout."""
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    return FOLDER / f"{name}-{time.strftime('%Y%m%d-%H%M%S')}-{os.getpid()}.jsonl"
 
 
 def read(path, size=None):

@@ -10,6 +10,7 @@ from typing import NamedTuple
 LEASE_SECONDS = 1.0
 UPSTREAM_TIMEOUT_SECONDS = 1.0
 NOT_DONE_SECONDS = 6.0  # The not_done_after setting. It exceeds the longest time that a request can be delayed.
+STORE_TIMEOUT_SECONDS = 1
 TTL_SECONDS = 2.0  # The ttl of the route "expiring". The records of the other routes outlast the run.
 REMOVAL_SECONDS = TTL_SECONDS + 10  # An expired record is deleted after a grace period.
 EXPIRING_KEY_SECONDS = 0.4  # The interval between two new keys on that route.

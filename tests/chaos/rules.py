@@ -9,7 +9,7 @@ import sys
 from typing import NamedTuple
 
 import history
-from plan import EVENT_ROUTES
+from plan import EVENT_ROUTES, STORE_TIMEOUT_SECONDS
 
 # The (status, problem type) pairs that the proxy may generate during a run.
 DOCUMENTED_ERRORS = {(409, "in-flight"), (409, "outcome-unknown"), (502, "upstream-unreachable"),
@@ -69,9 +69,27 @@ class HistoryIndex:
         """Returns the time before which the record of this execution on the route "expiring" cannot have expired."""
         return execution["sent"] + self.run["ttl"] - CLOCK_SECONDS
 
+    def can_share_read(self, replay, before):
+        """Returns whether `replay` can be the result of a store read that another retry began by the time `before`.
+
+        That retry has the same key and proxy, and was still waiting for the same response when `replay` was sent."""
+        return replay["replayed"] and any(
+            other["proxy"] == replay["proxy"] and other["from"] <= before
+            and (replay["from"] <= self._end_of_abandoned_read(other) if "lost" in other else
+                 replay["from"] <= other["to"] and other["replayed"] and other["execution"] == replay["execution"])
+            for other in self.keys[key_id(replay)].requests)
+
+    def _end_of_abandoned_read(self, request):
+        """A read outlasts its client by at most the store timeout, plus the time for which the proxy is paused."""
+        end = request["to"] + STORE_TIMEOUT_SECONDS
+        for fault in self.events["fault"]:
+            if (fault["kind"], fault["target"]) == ("stop", request["proxy"]) and fault["from"] <= end:
+                end += max(0, fault["to"] - max(fault["from"], request["to"]))
+        return end
+
     def records(self):
         """Yields (name, KeyHistory) for each record. A key that expires has one for each time that it was executed,
-        with the requests that got its response, got none, or certainly ran before it expired."""
+        with the requests that got its response, got none, or certainly read the store while it was valid."""
         for name, key in self.keys.items():
             if name[0] != "expiring":
                 yield name, key
@@ -82,7 +100,8 @@ class HistoryIndex:
                 record.requests = [
                     request for request in key.requests
                     if "lost" in request or request["execution"] == execution["number"]
-                    or execution["from"] < request["from"] and request["to"] < self.earliest_expiry(execution)]
+                    or execution["from"] < request["from"] and request["to"] < self.earliest_expiry(execution)
+                    and not self.can_share_read(request, execution["from"])]
                 yield name, record
 
 
@@ -119,11 +138,10 @@ def same_operation(index):
                 yield f"{name}: has the operation ID of {owners[operation]}"
 
 
-def expires_on_time(index):
-    """An executed key is forwarded again only if its record can have expired, and an expired response is not replayed.
+def kept_until_expiry(index):
+    """An executed key is forwarded again only if its record can have expired. No fault is an exception.
 
-    A record is created after the client sends the request and before the upstream receives it. Its TTL starts no
-    later than when its response is recorded."""
+    A record is created after the client sends the request and before the upstream receives it."""
     for name, key in index.keys.items():
         for first, second in itertools.combinations(key.executions, 2) if name[0] == "expiring" else ():
             # A stalled link can deliver a request after the one that replaced its expired record.
@@ -131,10 +149,18 @@ def expires_on_time(index):
                                 or index.earliest_expiry(second) <= first["from"])
             if first["done"] and not can_have_expired:
                 yield f"{name}: first sent at {first['sent']}, and forwarded again at {second['from']}"
+
+
+def expired_not_replayed(index):
+    """An expired response is replayed only to a retry that shares a store read that began before the expiry.
+
+    The policy reference permits this exception under `ttl`. The TTL starts no later than the recording of the
+    response."""
     for name, record in index.records():
         recorded = [request for request in record.successes() if request["recorded"]]
         for request in recorded if name[0] == "expiring" else ():
-            if request["replayed"] and request["from"] > recorded[0]["to"] + index.run["ttl"] + CLOCK_SECONDS:
+            expiry = recorded[0]["to"] + index.run["ttl"] + CLOCK_SECONDS
+            if request["replayed"] and request["from"] > expiry and not index.can_share_read(request, expiry):
                 yield f"{name}: recorded by {recorded[0]['to']}, and still replayed at {request['from']}"
 
 
@@ -292,9 +318,9 @@ def never_crashed(index):
 
 
 RULES = {rule.__name__.replace("_", "-"): rule for rule in (
-    executed_once, expires_on_time, attempts_counted, attempts_in_order, same_response, correct_response,
-    released_in_time, unsent_not_blocked, locks_isolated, eventually_resolved, eventually_delivered, documented_errors,
-    same_operation, bounded, never_crashed)}
+    executed_once, kept_until_expiry, expired_not_replayed, attempts_counted, attempts_in_order, same_response,
+    correct_response, released_in_time, unsent_not_blocked, locks_isolated, eventually_resolved, eventually_delivered,
+    documented_errors, same_operation, bounded, never_crashed)}
 
 
 def find_violations(events):

@@ -65,23 +65,52 @@ class Rules(unittest.TestCase):
         self.assert_violates(None, execution(1), execution(2, tenant="b"), lost(1.0))
 
     def test_key_is_executed_again_only_if_its_record_can_have_expired(self):
-        self.assert_violates("expires-on-time", *expiring(execution(1), execution(2, 2.9)))
-        self.assert_violates("expires-on-time", *expiring(execution(1), execution(2, 2.9, done=False)))
+        self.assert_violates("kept-until-expiry", *expiring(execution(1), execution(2, 2.9)))
+        self.assert_violates("kept-until-expiry", *expiring(execution(1), execution(2, 2.9, done=False)))
         self.assert_violates(None, *expiring(execution(1), execution(2, 3.0)), END)
         self.assert_violates(None, *expiring(execution(1, done=False), execution(2, 1.5)))
         # The second record has its own TTL, and no fault excuses a violation.
-        self.assert_violates("expires-on-time", *expiring(execution(1), execution(2, 3.0), execution(3, 4.9)),
+        self.assert_violates("kept-until-expiry", *expiring(execution(1), execution(2, 3.0), execution(3, 4.9)),
                              fault(0.0, 9.0), lock(0.0, 9.0))
         self.assert_violates("executed-once", execution(1), execution(2, 50.0))  # Other routes do not expire.
 
     def test_request_may_be_delayed_until_its_record_has_expired(self):
         self.assert_violates(None, *expiring(execution(1, 2.9, sent=1.0), execution(2, 3.0)))
         self.assert_violates(None, *expiring(execution(1, 3.0), execution(2, 3.1, sent=1.0)))
-        self.assert_violates("expires-on-time", *expiring(execution(1, 3.0), execution(2, 3.1, sent=1.1)))
+        self.assert_violates("kept-until-expiry", *expiring(execution(1, 3.0), execution(2, 3.1, sent=1.1)))
 
     def test_expired_response_is_not_replayed(self):
         self.assert_violates(None, *expiring(execution(1), request(), request(3.2, replayed=True)))
-        self.assert_violates("expires-on-time", *expiring(execution(1), request(), request(3.3, replayed=True)))
+        self.assert_violates("expired-not-replayed", *expiring(execution(1), request(), request(3.3, replayed=True)))
+
+    def test_late_replay_needs_a_concurrent_read_that_began_before_the_expiry(self):
+        late = expiring(execution(1), request(), request(3.3, replayed=True))
+        reader = request(2.9, to=3.4, replayed=True, route="expiring")
+        self.assert_violates(None, *late, reader)
+        for change in ({"proxy": 1}, {"to": 3.29}, {"from": 3.21}, {"replayed": False}, {"key": "b", "execution": 2},
+                       {"status": 503, "problem": "store-unavailable", "execution": None, "replayed": False}):
+            with self.subTest(change):
+                self.assert_violates("expired-not-replayed", *late, {**reader, **change},
+                                     *expiring(execution(2, key="b")))
+        self.assert_violates("expired-not-replayed", *late, {**fault(0.0, 9.0), "kind": "stop"}, lock(0.0, 9.0))
+        # A permitted late replay does not permit another one.
+        self.assert_violates("expired-not-replayed", *late, reader, *expiring(request(3.45, replayed=True)))
+
+    def test_shared_read_outlasts_its_client_by_the_store_timeout_and_any_pause(self):
+        abandoned = expiring(execution(1), request(), lost(2.8))
+        self.assert_violates(None, *abandoned, *expiring(request(3.9, replayed=True)))
+        late, pause = request(4.5, replayed=True, route="expiring"), {**fault(2.9, 4.6), "kind": "stop"}
+        self.assert_violates("expired-not-replayed", *abandoned, late)
+        self.assert_violates(None, *abandoned, late, pause)
+        for change in ({"target": 1}, {"kind": "reload"}, {"from": 4.1, "to": 9.0}, {"from": 1.5, "to": 3.1}):
+            with self.subTest(change):
+                self.assert_violates("expired-not-replayed", *abandoned, late, {**pause, **change})
+
+    def test_shared_read_may_overlap_the_next_execution_only_after_the_expiry(self):
+        shared = [execution(1), request(), request(2.8, to=3.5, replayed=True), request(3.3, replayed=True)]
+        second = request(3.0, proxy=1, execution=2, response_digest="second")
+        self.assert_violates(None, *expiring(*shared, execution(2, 3.0), second))
+        self.assert_violates("kept-until-expiry", *expiring(*shared, execution(2, 2.9)))
 
     def test_each_record_of_an_expiring_key_has_one_response(self):
         first = [execution(1), request()]

@@ -17,7 +17,6 @@ import os
 import random
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 
@@ -214,7 +213,7 @@ def main():
     instances = 1 if store == "sqlite" else options.instances
     plan = plans.Plan(options.seed, options.mode, options.seconds, store, instances, options.clients,
                       *options.protocols.split("-"))
-    path = options.history or os.path.join(tempfile.gettempdir(), f"oncegate-chaos-{os.getpid()}.jsonl")
+    path = options.history or histories.new_path(f"{plan.mode}-{store}")
     sent, status = 0, 0
     while sent < options.requests:
         print(f"seed {plan.seed}", flush=True)

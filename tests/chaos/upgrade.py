@@ -13,7 +13,6 @@ import multiprocessing
 import os
 import random
 import sys
-import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
@@ -230,7 +229,7 @@ def main():
     options = parser.parse_args()
 
     os.environ["ONCEGATE_BIN"] = options.new  # The memory limit depends on how this program was built.
-    path = options.history or os.path.join(tempfile.gettempdir(), f"oncegate-upgrade-{os.getpid()}.jsonl")
+    path = options.history or histories.new_path("upgrade")
     print(f"seed {options.seed}", flush=True)
     plan = plans.Plan(options.seed, "upgrade", options.seconds, instances=2)
     logs = run_upgrade(plan, {"old": options.old, "new": options.new}, path)

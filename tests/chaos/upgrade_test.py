@@ -6,6 +6,7 @@ import pytest
 
 from harness.proxy import binary
 from harness.scripts import run_script
+from history import new_path
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]
 
@@ -16,21 +17,23 @@ exec %s serve -c "$3.other"
 """
 
 
-def run_upgrade(new, directory):
-    run_script("chaos/upgrade.py", binary(), new, "--seed", "1", "--seconds", "3", "--history", directory / "history")
+def run_upgrade(new, *options):
+    run_script("chaos/upgrade.py", binary(), new, "--seed", "1", "--seconds", "3", *options)
 
 
-def test_program_can_replace_itself(tmp_path):
-    run_upgrade(binary(), tmp_path)
+def test_program_can_replace_itself():
+    run_upgrade(binary())
 
 
 def test_program_with_another_schema_is_reported(tmp_path, capsys):
     program = tmp_path / "oncegate"
     program.write_text(WITH_OTHER_SCHEMA % shlex.quote(binary()))
     program.chmod(0o755)
+    history = new_path("upgrade-other-schema")
     with pytest.raises(pytest.fail.Exception, match="exited with status 1"):
-        run_upgrade(program, tmp_path)
+        run_upgrade(program, "--history", history)
     output = capsys.readouterr().out
     for report in ("executed-once: ", "same-response: ", "eventually-delivered: ",
                    "phase 3 had no replays, old to new", "phase 5 had no deliveries, new to old"):
         assert report in output, output
+    history.unlink()
