@@ -166,6 +166,10 @@ Disposition Attempt::classify(const proxy::RouteContext& request, const Upstream
     return core::classify(*request.route.policy, outcome_of(result), facts());
 }
 
+bool Attempt::restores_sequence(const proxy::RouteContext& request, const UpstreamResult& result) const {
+    return core::restores_sequence(*request.route.policy, outcome_of(result), facts());
+}
+
 /// Classifies `outcome`, and reports it to the log.
 Finished Attempt::classify_and_report(const proxy::RouteContext& request, const core::UpstreamOutcome& outcome) {
     const auto& policy = *request.route.policy;

@@ -71,6 +71,7 @@ Task<ClaimResult> claim_key(store::Store& store, ClaimCleanup* cleanup, store::T
     }
     if (auto* record = std::get_if<core::Record>(&*outcome))
         co_return std::make_shared<const core::Record>(std::move(*record));
+    if (std::holds_alternative<store::NoRecord>(*outcome)) co_return RecordPtr();
     const auto& claimed = std::get<store::Claimed>(*outcome);
     base::require(claimed.attempt == 1 || may_take_over, "the store replaced an attempt without being asked");
     claim.token_.attempt = claimed.attempt;
@@ -84,13 +85,8 @@ Task<ClaimResult> take_over(store::Store& store, ClaimCleanup* cleanup, store::T
     operation.id = previous.id;
     operation.route = previous.route;
     operation.trace = previous.trace;
-    auto record = std::make_shared<const core::Record>(previous);
-    auto result = co_await claim_key(store, cleanup, std::move(operation), std::move(record));
-    const auto* claim = result ? std::get_if<Claim>(&*result) : nullptr;
-    if (claim == nullptr || claim->took_over()) co_return std::move(result);
-    const Ending release = Release();
-    co_await claim->end(release);
-    co_return RecordPtr();
+    operation.takeover_only = true;
+    return claim_key(store, cleanup, std::move(operation), std::make_shared<const core::Record>(previous));
 }
 
 }  // namespace oncegate::idempotency

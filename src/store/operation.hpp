@@ -152,8 +152,11 @@ struct Claimed {
     std::int64_t created_ms = 0;  ///< The record's creation time, which a takeover does not change.
 };
 
-/// A successful claim, or the existing record with its effective state at the time of the claim.
-using ClaimOutcome = std::variant<Claimed, Record>;
+/// The result of a claim with `takeover_only` if the key is free.
+struct NoRecord {};
+
+/// A successful claim, the existing record with its effective state at the time of the claim, or neither.
+using ClaimOutcome = std::variant<Claimed, Record, NoRecord>;
 
 /// Atomically claims a key or returns its existing record. The claim succeeds if there is no record, or if the record
 /// has expired and `reject_tombstone` does not apply. With `take_over_unknown`, it also succeeds for an `unknown`
@@ -174,13 +177,17 @@ struct TryClaim {
     /// If set, `take_over_unknown` applies only if this is still the record's latest attempt. A caller that decides
     /// from a record that it read earlier must set it.
     std::optional<EndedAttempt> previous;
+    /// If true, the claim never creates a record. A caller without a request of its own must set it, because a crash
+    /// would otherwise leave a record that blocks the key.
+    bool takeover_only = false;
     /// The trace context of the forwarded request. Only the trace ID is stored. It lets an operator find the request if
     /// the process crashes before logging it.
     http::SpanContext trace;
     /// The output of core::encode_summary(), or empty. A takeover keeps the summary of the first attempt.
     std::string summary;
     /// An optional copy of the request for background delivery. It is stored if this claim starts the record's first
-    /// attempt. A takeover stores it only if it is `acknowledged`, and keeps the delivery status of any earlier copy.
+    /// attempt. A takeover stores it only if it is `acknowledged`, and then queues it even if the earlier copy was a
+    /// dead letter.
     std::shared_ptr<const StoredRequest> request;
     bool saw_record = false;  ///< Set by the backend while the call runs; see StoreError::saw_record.
     /// If set, the call takes turns with those of other clients while the queue is long. Later calls may overtake it.
@@ -295,13 +302,20 @@ inline ExpectedAttempt expected_attempt(const Record& record) {
     return {record.owner, record.lease_until_ms};
 }
 
-/// Changes the schedule of a stored request without ending an attempt. Returns WriteResult::stale if there is no such
-/// request, or if a condition of the call or the schedule does not hold at the time of the write.
+/// Changes the schedule of a stored request. Returns WriteResult::stale if there is no such request, or if a condition
+/// of the call or the schedule does not hold at the time of the write.
+///
+/// Unless the call only postpones a queued request, it also changes the end of the record's lease and restarts its TTL.
+/// Writes that were based on the earlier state of the request then fail their conditions.
 struct Reschedule {
     RecordId id{};
     /// Every caller in the program sets this, because the write can be delayed until after a later delivery.
     std::optional<ExpectedAttempt> attempt;
     Schedule schedule;
+    /// If set, this token replaces the owner of an attempt that has stored no result, and the record becomes `unknown`.
+    /// An attempt that has ended keeps the record, so that its late response can still prevent another execution. A
+    /// caller that does not own the attempt must set it when it creates or redelivers a dead letter.
+    std::optional<OwnerToken> new_owner{};
     using Output = WriteResult;
     static constexpr std::string_view name = "reschedule";
 };

@@ -60,12 +60,13 @@ std::optional<State> effective_state(const StoredRecord& row, std::int64_t now_m
 
 ClaimDecision decide_claim(const StoredRecord* row, const TryClaim& claim, std::string_view fingerprint,
                            std::int64_t now_ms) {
-    if (row == nullptr) return ClaimDecision::fresh;
+    if (row == nullptr) return claim.takeover_only ? ClaimDecision::no_record : ClaimDecision::fresh;
+    const auto if_expired = claim.takeover_only ? ClaimDecision::no_record : ClaimDecision::after_expiry;
     const auto state = effective_state(*row, now_ms);
-    if (!state) return ClaimDecision::after_expiry;
+    if (!state) return if_expired;
     switch (*state) {
         case State::in_flight: return row->owner == claim.owner ? ClaimDecision::repeat : ClaimDecision::existing;
-        case State::tombstone: return claim.reject_tombstone ? ClaimDecision::existing : ClaimDecision::after_expiry;
+        case State::tombstone: return claim.reject_tombstone ? ClaimDecision::existing : if_expired;
         case State::unknown:
             if (claim.previous && *claim.previous != EndedAttempt{row->owner, row->attempt, row->lease_until_ms})
                 return ClaimDecision::existing;
@@ -106,6 +107,11 @@ StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision,
     return row;
 }
 
+std::optional<Schedule> resend_schedule(const TryClaim& claim) {
+    if (!claim.request || !claim.request->acknowledged) return std::nullopt;
+    return Schedule{claim.request->after, {core::Cause::Kind::resent}, 0};
+}
+
 Claimed make_claimed(ClaimDecision decision, const StoredRecord& row) {
     Claimed claimed;
     claimed.attempt = row.attempt;
@@ -135,7 +141,8 @@ Transition transition_for(const MarkUnknown& operation, const StoredRecord* row)
 
 StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std::int64_t now_ms) {
     row.state = State::unknown;
-    row.lease_until_ms = now_ms;
+    // A schedule can create or remove a dead letter, so the end of the lease must change.
+    row.lease_until_ms = operation.schedule && row.lease_until_ms == now_ms ? now_ms + 1 : now_ms;
     row.cause = operation.cause;
     if (operation.restore_attempt) {
         row.owner = operation.restore_attempt->owner;
@@ -162,16 +169,27 @@ Transition transition_for(const Delete& operation, const StoredRecord* row, std:
     return is_running(*row, now_ms) ? Transition::stale : Transition::write;
 }
 
-Transition transition_for(const Reschedule& operation, const StoredRecord* row, std::int64_t now_ms) {
-    if (row == nullptr) return Transition::stale;
+Transition transition_for(const Reschedule& operation, const StoredRecord* row) {
+    if (row == nullptr || !is_open(row->state)) return Transition::stale;
     if (!operation.attempt) return Transition::write;
     // The attempt number would not suffice: an attempt whose lease has expired can renew it and send the request.
     const auto& [owner, lease_until_ms] = *operation.attempt;
-    // The mark before sending needs a valid lease. It does not change the record, so a redelivery that has seen the
-    // expired lease would still apply and remove it.
-    if (!lease_until_ms && !operation.schedule.after && !is_running(*row, now_ms)) return Transition::stale;
     const bool is_unchanged = lease_until_ms ? row->lease_until_ms == *lease_until_ms : row->state == State::in_flight;
     return row->owner == owner && is_unchanged ? Transition::write : Transition::stale;
+}
+
+bool changes_record(const Reschedule& operation) {
+    return !operation.schedule.after || !operation.schedule.unless_dead_lettered;
+}
+
+StoredRecord rescheduled(StoredRecord row, const Reschedule& operation, std::int64_t now_ms) {
+    row.lease_until_ms = std::max(row.lease_until_ms + 1, now_ms);
+    row.expires_ms = expiry(row);
+    if (!operation.new_owner || row.state == State::unknown) return row;
+    row.cause = {core::Cause::Kind::lease_expired};
+    row.state = State::unknown;
+    row.owner = *operation.new_owner;
+    return row;
 }
 
 Transition transition_for(const DropRequest&, const StoredRecord* row) {

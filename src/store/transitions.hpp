@@ -50,6 +50,7 @@ enum class ClaimDecision : std::uint8_t {
     take_over,     ///< The same request has an unknown outcome, so its next attempt starts.
     repeat,        ///< This claim was already applied.
     existing,      ///< The existing record prevents the claim.
+    no_record,     ///< The key is free, but the claim may only take over a record.
 };
 
 /// Decides the effect of `claim`. `row` is null if there is no record. `fingerprint` is the claim's encoded
@@ -60,6 +61,9 @@ ClaimDecision decide_claim(const StoredRecord* row, const TryClaim& claim, std::
 /// Returns the row to write for a successful claim. `previous` is null for ClaimDecision::fresh.
 StoredRecord begin_attempt(const StoredRecord* previous, ClaimDecision decision, const TryClaim& claim,
                            std::string fingerprint, std::int64_t now_ms);
+
+/// Returns the schedule with which a takeover by `claim` queues the stored request again, or nullopt if it does not.
+std::optional<Schedule> resend_schedule(const TryClaim& claim);
 
 Claimed make_claimed(ClaimDecision decision, const StoredRecord& row);
 
@@ -75,10 +79,14 @@ Transition transition_for(const Release& operation, const StoredRecord* row);
 Transition transition_for(const MarkUnknown& operation, const StoredRecord* row);
 Transition transition_for(const Renew& operation, const StoredRecord* row);
 Transition transition_for(const PutChunk& operation, const StoredRecord* row);
-Transition transition_for(const Reschedule& operation, const StoredRecord* row, std::int64_t now_ms);
+Transition transition_for(const Reschedule& operation, const StoredRecord* row);
 Transition transition_for(const DropRequest& operation, const StoredRecord* row);
 /// Returns `row` with `operation` applied.
 StoredRecord marked_unknown(StoredRecord row, const MarkUnknown& operation, std::int64_t now_ms);
+/// Returns true if `operation` can change whether the request is a dead letter, so that it must change the record too.
+bool changes_record(const Reschedule& operation);
+/// Returns `row` with `operation` applied. changes_record() must be true.
+StoredRecord rescheduled(StoredRecord row, const Reschedule& operation, std::int64_t now_ms);
 /// Returns the effect of deleting `row`.
 Transition transition_for(const Delete& operation, const StoredRecord* row, std::int64_t now_ms);
 

@@ -5,6 +5,7 @@
 
 #include "core/record/classify.hpp"
 #include "core/record/redirect.hpp"
+#include "simulation/messages.hpp"
 #include "simulation/protocol.hpp"
 #include "simulation/world.hpp"
 
@@ -14,8 +15,6 @@ namespace {
 
 using core::State;
 
-/// The store rounds its times to milliseconds.
-constexpr Time rounding = 2ms;
 /// The time in which an instance without faults records a response that it has received.
 constexpr Time recording_time = 200ms;
 
@@ -32,7 +31,8 @@ bool operator_acted_since(const Key& key, Time time, const auto& matches) {
 }
 
 bool operator_released_since(const Key& key, Time time) {
-    return operator_acted_since(key, time, [](const OperatorCall& call) { return call.action == "release"; });
+    return operator_acted_since(
+        key, time, [](const OperatorCall& call) { return call.action == "release" || call.action == erasure_call; });
 }
 
 /// Returns the earliest time at which the manual allows a new record to replace `record`.
@@ -69,6 +69,7 @@ void check_no_overlap(const Key& key, const Attempt& attempt) {
     for (const auto& earlier : key.attempts) {
         if (earlier.record != attempt.record || !earlier.is_open || earlier.link->is_disconnected()) continue;
         const bool is_forced =
+            !world().scenario.allows_duplicates() &&
             operator_acted_since(key, earlier.claimed, [](const auto& call) { return call.allows_duplicate; });
         expect(is_forced || !earlier.instance->is_undisturbed_since(earlier.claimed), key.index,
                "an attempt started while the response to {} was still being read", earlier.request_id);
@@ -79,10 +80,20 @@ void check_no_overlap(const Key& key, const Attempt& attempt) {
 void check_dead_letter(const Key& key) {
     reach(Reached::dead_letter);
     if (world().final_change || !key.snapshot.record) return;
-    const auto is_permanent = [](const Attempt& attempt) { return attempt.status == 400; };
     expect(std::cmp_greater_equal(key.snapshot.record->attempt, world().scenario.max_deliveries) ||
-               std::ranges::any_of(key.attempts, is_permanent),
+               std::ranges::any_of(key.attempts, &Attempt::has_permanent_failure),
            key.index, "the request became a dead letter before its attempts had run out");
+}
+
+/// Called after a write of an erasure, which counts as a release only for the records that it has deleted.
+void on_erasure(Key& key, const Snapshot& previous) {
+    reach(Reached::skipped_erasure, key.snapshot.request == Snapshot::Request::queued);
+    if (key.snapshot.record) return;
+    expect(!previous.has_state(State::in_flight) || previous.record->lease_until_ms <= store_time_ms(), key.index,
+           "an erasure deleted a running request");
+    reach(Reached::erasure);
+    reach(Reached::erased_dead_letter, previous.request == Snapshot::Request::dead_letter);
+    key.operator_calls.push_back({.action = std::string(erasure_call), .started = now(), .ended = now()});
 }
 
 /// Invariant 5.
@@ -196,7 +207,7 @@ void Checker::create_keys() {
 }
 
 bool Checker::pin_record() {
-    if (world().scenario.ttl != 1h) return false;
+    if (world().scenario.ttl != 1h || world().scenario.erasure_rate > 0) return false;
     const auto found = std::ranges::find_if(keys, [](const Key& key) {
         return key.route == main_route && key.snapshot.is_finished() && key.operator_calls.empty();
     });
@@ -275,7 +286,7 @@ Key* Checker::find_key(const core::RecordId& id) {
     return &key;
 }
 
-void Checker::on_write(const core::RecordId& id, Instance& instance, std::string_view call) {
+void Checker::on_write(const core::RecordId& id, Instance& instance, std::string_view call, bool is_uncertain) {
     if (world().scenario.kind == Kind::contention) return world().contention.on_write(id);
     if (world().scenario.kind == Kind::examples) return;
     auto* found = find_key(id);
@@ -283,15 +294,19 @@ void Checker::on_write(const core::RecordId& id, Instance& instance, std::string
     auto& key = *found;
     const auto previous = std::exchange(key.snapshot, read_store(id));
     const auto& snapshot = key.snapshot;
-    note(key.index, "{} -> store: {}; now {}", instance.name, call, snapshot.text());
+    note(key.index, "{} -> store: {}{}; now {}", instance.name, call, is_uncertain ? "?" : "", snapshot.text());
+    if (call == erasure_call) on_erasure(key, previous);
+    check_message_write(key, previous, call);
 
     Attempt* owner = nullptr;
     if (snapshot.record && !snapshot.has_state(State::tombstone)) {
+        // After a redelivery, the record can have an owner token that belongs to no attempt.
         owner = find_attempt(key, snapshot.record->owner);
-        if (owner == nullptr) owner = &add_attempt(key, *snapshot.record, instance);
-        if (snapshot.has_state(State::unknown) || snapshot.record->attempt > 1) owner->record->was_unknown = true;
+        if (owner == nullptr && !snapshot.has_state(State::unknown))
+            owner = &add_attempt(key, *snapshot.record, instance);
+        if (snapshot.has_state(State::unknown) || snapshot.record->attempt > 1) key.records.back().was_unknown = true;
+        for (auto& attempt : key.attempts) attempt.is_superseded = attempt.is_superseded || owner != &attempt;
     }
-    for (auto& attempt : key.attempts) attempt.is_superseded = attempt.is_superseded || (owner && owner != &attempt);
     for (auto& record : key.records) {
         if (!record.finished || record.removed) continue;
         if (owner != nullptr && owner->record == &record) {
@@ -306,10 +321,6 @@ void Checker::on_write(const core::RecordId& id, Instance& instance, std::string
                "invariant 4: a finished record was removed");
     }
     if (owner != nullptr && snapshot.is_finished() && !owner->record->finished) on_finished(key, *owner);
-    if (previous.request == Snapshot::Request::dead_letter &&
-        now() >= key.records.front().created + world().scenario.ttl &&
-        (owner == nullptr || owner->record->created == now()))
-        key.has_expired_dead_letter = true;
     if (previous.request != Snapshot::Request::dead_letter && snapshot.request == Snapshot::Request::dead_letter &&
         world().scenario.allows_duplicates())  // Other routes mark every request as a dead letter while it is sent.
         check_dead_letter(key);
@@ -351,7 +362,9 @@ void Checker::check_discard(const Key& key) const {
         if (other.sequence < key.sequence) continue;
         for (const auto& attempt : other.attempts) {
             if (&other == &key && attempt.record == &key.records.back()) continue;
-            if (attempt.sent && !attempt.is_refused) return;
+            const bool is_undone = attempt.is_refused || (attempt.restores_sequence() && attempt.has_timely_response);
+            if (attempt.sent && !is_undone)
+                return reach(Reached::discard_after_gateway_timeout, attempt.is_freed && !attempt.restores_sequence());
             if (!attempt.instance->is_undisturbed_since(attempt.claimed)) return;
         }
     }
@@ -372,6 +385,7 @@ Attempt& Checker::on_request_head(Instance& instance, const Message& request) {
            "invariant 2: the request was sent without a valid lease; the store has {}", snapshot.text());
     expect(!attempt->sent, key.index, "invariant 3: the request was sent twice under one claim");
     if (!world().scenario.has_receipts) check_no_overlap(key, *attempt);
+    if (world().scenario.kind == Kind::ordered) check_entity_is_idle(key);
     check_operation_id(*attempt, requests_.at(id.text()), request.field("idempotency-operation"));
     check_delivery_schedule(key, *attempt);
     attempt->sent = now();
@@ -443,8 +457,8 @@ void Checker::on_execution(Attempt& attempt) {
                 ? may_be_replaced(key, *first.record, second.record->created)
                 : world().scenario.allows_duplicates() ||
                       operator_acted_since(key, first.claimed, [](const auto& call) { return call.allows_duplicate; });
-        expect(is_allowed, key.index, "invariant 3: the request was executed twice, as {} and {}", first.request_id,
-               second.request_id);
+        expect(is_allowed || first.is_freed, key.index, "invariant 3: the request was executed twice, as {} and {}",
+               first.request_id, second.request_id);
     }
     if (world().scenario.kind == Kind::ordered) check_order(attempt);
     if (key.previous != nullptr)
@@ -478,10 +492,7 @@ void Checker::check_order(const Attempt& attempt) const {
     for (const auto& other : keys) {
         if (&other == &key || other.entity != key.entity) continue;
         for (const auto& earlier : other.attempts) {
-            if (!earlier.is_executed || *earlier.sent > *attempt.sent) continue;
-            const bool is_awaited = earlier.is_open && *attempt.sent < *earlier.sent + scenario.response_timeout - 5ms;
-            expect(!is_awaited || !earlier.instance->is_undisturbed_since(earlier.claimed), all_keys,
-                   "{} was sent while {} of the same entity was being delivered", key.name, other.name);
+            if (!earlier.is_executed || earlier.restores_sequence() || *earlier.sent > *attempt.sent) continue;
             // The order of equal values is defined only if one message was acknowledged before the other arrived.
             // A dead letter loses its position when it expires, even if a delayed write then restores it.
             const bool arrived_first = key.acknowledged && attempt.record->created < *key.acknowledged &&
@@ -529,7 +540,10 @@ void Checker::on_client_response(const ClientRequest& request, const Message& me
         return;
     }
     if (is_replay) count_replay(key, request, message);
-    if (message.status() == 202) check_acknowledgement(request, message);
+    if (message.status() == 202) {
+        check_acknowledgement(request, message);
+        check_message_is_stored(key, request);
+    }
     // These responses are not the recorded result of the key, or have only its status and Location.
     if (message.field("idempotency-refreshed") == "true") return;
     if (response == nullptr && message.status() == 307) return;
@@ -633,13 +647,7 @@ std::optional<Checker::Unfinished> Checker::find_unfinished() const {
             if (attempt.instance->is_reliable() && awaits_recording(attempt, snapshot))
                 return Unfinished{key.index, "a complete response was not recorded"};
         }
-        if (!key.acknowledged || key.is_discarded || std::ranges::any_of(key.attempts, &Attempt::is_executed)) continue;
-        const bool is_handled =
-            operator_acted_since(key, 0s, [](const auto& call) { return call.action != "redeliver"; });
-        const bool was_dead_letter =
-            key.has_expired_dead_letter ||
-            (key.snapshot.request == Snapshot::Request::dead_letter && !snapshot.is_finished());
-        expect(is_handled || was_dead_letter, key.index, "an acknowledged message was lost");
+        check_message_remains(key, snapshot);
     }
     return std::nullopt;
 }

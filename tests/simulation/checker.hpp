@@ -20,6 +20,11 @@ namespace oncegate::simulation {
 struct Attempt;
 struct ClientRequest;
 
+/// The store rounds its times to milliseconds.
+inline constexpr Time rounding = 2ms;
+/// The name that Checker::on_write() receives for a store::Delete that belongs to an erasure.
+inline constexpr std::string_view erasure_call = "erase";
+
 /// A record from its creation to its removal. A key has a new record after a release or an expiry.
 struct RecordLife {
     Time created{};
@@ -58,6 +63,11 @@ struct Attempt {
     bool is_open = false;                ///< The upstream has the request and has not ended its response.
     bool has_complete_response = false;  ///< The upstream has sent a whole response that must be recorded.
     bool has_timely_response = false;    ///< The upstream has sent a whole response of any kind before the timeout.
+    bool is_freed = false;  ///< The preset counts the status as not processed, even if the request was executed.
+
+    bool has_permanent_failure() const { return status == 400 && !is_freed; }
+    /// Returns true if `order` counts the attempt as not processed.
+    bool restores_sequence() const { return is_refused || (is_freed && status != 504 && status != 524); }
 };
 
 /// A response of the upstream or the operator. Its X-Response field has its index.
@@ -100,6 +110,11 @@ struct OperatorCall {
     Time started{};
     Time ended = never;  ///< The last time at which the call can have had an effect.
     bool is_rejected = false;
+
+    // The precondition of the call, which is the record that the operator has read.
+    bool saw_dead_letter = false;
+    std::uint32_t attempt = 0;
+    std::int64_t created_ms = 0;
 };
 
 /// One operation of one caller on one route. Several of them can have the same idempotency key.
@@ -134,6 +149,8 @@ struct Key {
     int forwarded_writes = 0;
     std::set<std::string> results;  ///< The different recorded responses that clients have received.
     std::optional<Time> acknowledged;
+    Time dead_letter_since{};          ///< When the stored request last became a dead letter.
+    Time pending_until = Time::min();  ///< The time of the latest write that found the request queued or held.
     bool has_unstorable_response = false;
     bool is_discarded = false;
     bool has_expired_dead_letter = false;
@@ -153,7 +170,7 @@ class Checker {
     /// Called before a client sends a request. Returns a copy that remains valid.
     const ClientRequest& on_client_request(ClientRequest request);
     /// Called after `instance` has run the store call `call` on a record.
-    void on_write(const core::RecordId& id, Instance& instance, std::string_view call);
+    void on_write(const core::RecordId& id, Instance& instance, std::string_view call, bool is_uncertain);
     /// Called at the write that gives the upstream the head of a keyed request. Returns the request's attempt.
     Attempt& on_request_head(Instance& instance, const Message& request);
     /// Called when the upstream receives an outcome probe.

@@ -2,6 +2,7 @@
 
 #include <fmt/ranges.h>
 
+#include "admin/records/json.hpp"
 #include "simulation/protocol.hpp"
 #include "simulation/world.hpp"
 
@@ -30,11 +31,15 @@ void change_record(Key& key, const std::string& record) {
     if (key.is_pinned) return;
     auto& call = key.operator_calls.emplace_back();
     call.started = now();
+    call.saw_dead_letter = is_dead_letter;
+    call.attempt = static_cast<std::uint32_t>(std::stoul(json_member(record, "attempt")));
+    const auto created_at = json_member(record, "created_at");
+    call.created_ms = admin::parse_time(created_at.substr(1, created_at.size() - 2)).value();
     call.action = state == R"("unknown")" ? one_of({"release", "resolve"}) : "release";
     if (is_dead_letter) call.action = one_of({"redeliver", "redeliver", "redeliver", "resolve", "release"});
 
     auto body = fmt::format(R"({{"reason":"test","if":{{"state":{},"attempt":{},"created_at":{}}})", state,
-                            json_member(record, "attempt"), json_member(record, "created_at"));
+                            call.attempt, created_at);
     if (call.action == "release") body += R"(,"state":)" + state;
     if (call.action == "redeliver") call.allows_duplicate = chance(30) || !world().injects(100);
     if (call.allows_duplicate) body += R"(,"maybe_executed":true)";
@@ -43,6 +48,7 @@ void change_record(Key& key, const std::string& record) {
         body += fmt::format(R"(,"status":200,"headers":{{"X-Response":"{}"}},"body_text":"{}")", response.index,
                             response.body());
     }
+    if (is_dead_letter && world().injects(30)) world().add_client(key, random_between(0ms, 15ms));
     note(key.index, "operator: {} of the {} record{}", call.action, state, call.allows_duplicate ? ", forced" : "");
     call_admin_api(fmt::format("POST {}/{}", record_path(key), call.action), body + "}", [&](const Message* response) {
         const auto status = response != nullptr ? response->status() : 0;
@@ -55,6 +61,17 @@ void change_record(Key& key, const std::string& record) {
         if (call.action == "release") reach(Reached::release);
         if (call.action == "resolve") reach(Reached::resolve);
         if (call.action == "redeliver") reach(Reached::redeliver);
+    });
+}
+
+void erase_route(std::string_view route) {
+    note(all_keys, "operator: erasure of the route {}", route);
+    const auto body = fmt::format(R"({{"route":"{}","all":true,"reason":"test"}})", route);
+    call_admin_api("POST /v1/records/erase", body, [](const Message* response) {
+        const auto status = response != nullptr ? response->status() : 503;
+        const bool may_lack_route = world().scenario.omits_scope;
+        expect(status == 200 || status == 503 || (status == 404 && may_lack_route), all_keys, "the erasure returned {}",
+               status);
     });
 }
 
@@ -119,7 +136,7 @@ Client::Client(int number, const Key& key, Time start)
     // With receipts, such a client gets no final response until the original request has one.
     if (scenario.omits_scope && !scenario.has_receipts && !key.needs_slash && !key.is_forwarded_always() && chance(10))
         id_.payload |= other_endpoint;
-    if (chance(12)) id_.caller = mutate_caller(id_.caller);
+    if (!scenario.has_event_preset() && chance(12)) id_.caller = mutate_caller(id_.caller);
     if (scenario.allows_refresh() && chance(10)) version_ = 1;
     after(start, [this] { send(); });
 }
@@ -186,7 +203,7 @@ void request_record(const Key& key) {
     const auto snapshot = read_store(key.id);
     if (!snapshot.is_finished() || key.records.back().request == nullptr) return;
     const auto& original = *key.records.back().request;
-    constexpr int strangers = 3;
+    const int strangers = world().scenario.has_event_preset() ? 0 : 3;
     // A request on another endpoint meets the first record of the key, and not that of a redirect's target.
     const bool tries_other_endpoint = world().scenario.omits_scope && key.previous == nullptr;
     for (int count = 0; count <= strangers + (tries_other_endpoint ? 1 : 0); ++count) {
@@ -226,7 +243,7 @@ void send_stray_request() {
                                       {"POST /pay/first", "Idempotency-Key: \"stray", 400},
                                       {"POST /pay/first", "Accept: */*", 400}});
     const auto& scenario = world().scenario;
-    if (stray.status == 400 && scenario.scope == KeyScope::verified) return;
+    if (stray.status == 400 && (scenario.scope == KeyScope::verified || scenario.preset != "default")) return;
     if (stray.status == 404 && scenario.omits_scope) return;  // A route can match all paths.
     auto* link = world().any_instance().connect(Instance::Port::proxy);
     if (link == nullptr) return;
@@ -248,6 +265,7 @@ void run_operator() {
                    "the admin API cannot list the records");
         });
     }
+    if (world().injects(world().scenario.erasure_rate)) erase_route(one_of({main_route, main_route, refund_route}));
     if (world().injects(100)) {
         auto& key = keys[static_cast<std::size_t>(random_between(0, static_cast<int>(keys.size()) - 1))];
         if (chance(world().scenario.operator_rate)) inspect_record(key);

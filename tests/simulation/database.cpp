@@ -52,24 +52,33 @@ bool is_reschedule(const store::Call& call) { return std::holds_alternative<stor
 std::optional<Time> take_write_delay(const store::Batch& batch) {
     auto& state = example::state();
     if (std::ranges::any_of(batch, is_undo)) return std::exchange(state.undo_delay, std::nullopt);
-    return std::ranges::any_of(batch, is_reschedule) ? std::exchange(state.reschedule_delay, std::nullopt)
-                                                     : std::nullopt;
+    for (const auto& call : batch) {
+        if (const auto entry = state.write_delays.extract(store::call_name(call))) return entry.mapped();
+    }
+    return std::nullopt;
 }
 
+/// Returns the name of `call` for the checker, which must distinguish an erasure from the deletion of one record.
+std::string_view write_name(const store::Call& call) {
+    const auto* deletion = std::get_if<store::Delete>(&call);
+    return deletion != nullptr && deletion->created_ms == 0 ? erasure_call : store::call_name(call);
+}
+
+/// Applies the calls separately, so that the checker sees the effect of each. No instance runs between them.
 Results commit(Instance& instance, const store::Batch& batch, bool is_uncertain, std::int64_t now_ms) {
-    auto results = test::apply_batch(session(), batch, now_ms);
-    for (std::size_t index = 0; index < batch.size(); ++index) {
-        const auto& call = batch[index];
-        if (const auto* error = std::get_if<store::StoreError>(&results[index]))
+    Results results;
+    for (const auto& call : batch) {
+        const auto& result = results.emplace_back(std::move(test::apply_batch(session(), {call}, now_ms).front()));
+        if (const auto* error = std::get_if<store::StoreError>(&result))
             fail_run(all_keys, fmt::format("SQLite failed in {}: {}", store::call_name(call), error->detail));
-        if (const auto* reaped = std::get_if<store::Reaped>(&results[index]); reaped && reaped->records > 0) {
+        if (const auto* reaped = std::get_if<store::Reaped>(&result); reaped && reaped->records > 0) {
             note(all_keys, "{} -> store: removes {} expired records", instance.name, reaped->records);
             reach(Reached::removal);
         }
         const auto* id = std::visit([](const auto& alternative) { return changed_record(alternative); }, call);
         if (id == nullptr) continue;
         if (is_uncertain) reach(Reached::uncertain_commit);
-        world().checker.on_write(*id, instance, fmt::format("{}{}", store::call_name(call), is_uncertain ? "?" : ""));
+        world().checker.on_write(*id, instance, write_name(call), is_uncertain);
         instance.maybe_interrupt();
     }
     return results;
@@ -255,8 +264,10 @@ Snapshot read_store(const core::RecordId& id) {
     Snapshot snapshot;
     snapshot.record = execute(store::Lookup{id});
     if (!snapshot.record || !world().scenario.stores_requests()) return snapshot;
-    if (const auto status = execute(store::FindRequest{id}))
+    if (const auto status = execute(store::FindRequest{id})) {
         snapshot.request = status->dead_lettered ? Snapshot::Request::dead_letter : Snapshot::Request::queued;
+        snapshot.maybe_executed = status->dead_lettered && status->maybe_executed;
+    }
     return snapshot;
 }
 

@@ -20,6 +20,7 @@ struct Snapshot {
 
     std::optional<core::Record> record;
     Request request = Request::none;
+    bool maybe_executed = false;  ///< The last attempt of the dead letter may have been executed.
 
     bool has_state(core::State state) const { return record && record->state == state; }
     bool is_finished() const { return has_state(core::State::completed) || has_state(core::State::not_replayable); }

@@ -3,6 +3,8 @@
 
 #include "simulation/faults.hpp"
 
+#include <set>
+
 #include "core/credentials/binding.hpp"
 #include "core/policy/presets.hpp"
 #include "core/policy/problem.hpp"
@@ -99,7 +101,25 @@ WRAP("_ZN8oncegate4core16add_operation_idERKSt5arrayIhLm32EERNS0_11FingerprintE"
 }
 
 WRAP("_ZN8oncegate4core15stays_in_flightERKNS0_6PolicyE", bool, stays_in_flight, const Policy& policy) {
+    if (active_fault == "hold-overlaps-entity" && policy.unknown_outcome == UnknownOutcomeRule::hold) return false;
     return !active_fault.starts_with("timeout-ends-") && real_stays_in_flight(policy);
+}
+
+// clang-format off
+WRAP("_ZN8oncegate4core17restores_sequenceERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16UpstreamResponseEEENS0_12AttemptFactsE",
+     bool, restores_sequence, const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) {
+    // clang-format on
+    if (active_fault == "504-restores-sequence" && classify(policy, outcome, attempt) == Disposition::retryable)
+        return true;
+    if (active_fault == "502-keeps-sequence" && cause_of(outcome).status == 502) return false;
+    return real_restores_sequence(policy, outcome, attempt);
+}
+
+WRAP("_ZN8oncegate4core13decide_resendERKNS0_6PolicyERKNS0_6RecordENS0_10StoredCopyE", ResendAction, decide_resend,
+     const Policy& policy, const Record& record, StoredCopy copy) {
+    if (active_fault == "resend-ignores-release" && record.state == State::in_flight && copy != StoredCopy::none)
+        return ResendAction::acknowledge;
+    return real_decide_resend(policy, record, copy);
 }
 
 WRAP("_ZN8oncegate4core20differing_credentialB5cxx11ERKNS0_16CredentialSourceERKNS0_6RecordEl",
@@ -255,6 +275,7 @@ WRAP(
     std::int64_t now_ms) {
     auto changed = claim;
     if (active_fault == "takeover-ignores-previous") changed.previous.reset();
+    if (active_fault == "takeover-inserts") changed.takeover_only = false;
     if (active_fault == "tombstone-ignored") changed.reject_tombstone = false;
     return real_decide_claim(row, changed, fingerprint, now_ms);
 }
@@ -279,10 +300,31 @@ WRAP("_ZN8oncegate5store14transition_forERKNS0_5RenewEPKNS0_12StoredRecordE", Tr
     return active_fault == "lease-not-renewed" ? Transition::repeat : real_renew(operation, row);
 }
 
-WRAP("_ZN8oncegate5store14transition_forERKNS0_10RescheduleEPKNS0_12StoredRecordEl", Transition, reschedule,
-     const Reschedule& operation, const StoredRecord* row, std::int64_t now_ms) {
-    if (active_fault == "mark-ignores-lease") now_ms = 0;  // No lease has expired at this time.
-    return active_fault == "stale-reschedule-applied" ? Transition::write : real_reschedule(operation, row, now_ms);
+WRAP("_ZN8oncegate5store14transition_forERKNS0_10RescheduleEPKNS0_12StoredRecordE", Transition, reschedule,
+     const Reschedule& operation, const StoredRecord* row) {
+    if (active_fault == "stale-reschedule-applied" && row != nullptr) return Transition::write;
+    return real_reschedule(operation, row);
+}
+
+WRAP("_ZN8oncegate5store14changes_recordERKNS0_10RescheduleE", bool, changes_record, const Reschedule& operation) {
+    if (active_fault == "mark-keeps-record" && !operation.new_owner) return false;
+    if (active_fault == "redelivery-keeps-record" && operation.schedule.after) return false;
+    if (active_fault == "missing-route-keeps-record" && operation.new_owner && !operation.schedule.after) return false;
+    return real_changes_record(operation);
+}
+
+WRAP("_ZN8oncegate5store11rescheduledENS0_12StoredRecordERKNS0_10RescheduleEl", StoredRecord, rescheduled,
+     StoredRecord row, const Reschedule& operation, std::int64_t now_ms) {
+    auto changed = operation;
+    if (active_fault == "redelivery-rejects-late-success" && operation.new_owner) row.owner = *operation.new_owner;
+    if (active_fault == "redelivery-keeps-owner") changed.new_owner.reset();
+    return real_rescheduled(std::move(row), changed, active_fault == "reschedule-keeps-ttl" ? 0 : now_ms);
+}
+
+WRAP("_ZN8oncegate5store14transition_forERKNS0_6DeleteEPKNS0_12StoredRecordEl", Transition, erase,
+     const Delete& operation, const StoredRecord* row, std::int64_t now_ms) {
+    if (active_fault == "erasure-ignores-lease" && row != nullptr) return Transition::write;
+    return real_erase(operation, row, now_ms);
 }
 
 WRAP("_ZN8oncegate5store14transition_forERKNS0_11DropRequestEPKNS0_12StoredRecordE", Transition, drop,
@@ -316,6 +358,10 @@ class LeaseRenewer;
 
 WRAP("_ZNK8oncegate11idempotency12LeaseRenewer8is_validEm", bool, is_valid, const LeaseRenewer* renewer,
      std::uint64_t lease) {
+    // The first check of an ordered message precedes its writes, and the second precedes its sending.
+    static std::set<std::pair<const LeaseRenewer*, std::uint64_t>> checked;
+    if (simulation::active_fault == "expired-lease-advances-sequence" && checked.emplace(renewer, lease).second)
+        return true;
     return simulation::active_fault == "lease-not-checked" || real_is_valid(renewer, lease);
 }
 

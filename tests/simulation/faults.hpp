@@ -34,6 +34,11 @@ inline bool has_cache_and_operator(const Scenario& scenario) {
 inline bool has_receipts(const Scenario& scenario) { return has_failures(scenario) && scenario.has_receipts; }
 inline bool mixes_receipts(const Scenario& scenario) { return has_failures(scenario) && scenario.mixes_receipts; }
 inline bool omits_scope(const Scenario& scenario) { return scenario.omits_scope; }
+inline bool has_freed_errors(const Scenario& scenario) { return has_failures(scenario) && scenario.frees_errors(); }
+inline bool has_erasures(const Scenario& scenario) { return scenario.erasure_rate > 0; }
+inline bool has_busy_operator(const Scenario& scenario) {
+    return has_failures(scenario) && scenario.operator_rate > 20;
+}
 template <Lookup lookup>
 bool has_lookup(const Scenario& scenario) {
     return has_failures(scenario) && scenario.lookup == lookup;
@@ -72,7 +77,13 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"sequence-ignored", Kind::ordered, "was executed after"},
     {"undo-ignores-version", Kind::examples, "received 1 requests, not 0"},
     {"stale-reschedule-applied", Kind::examples, "received 3 requests, not 2"},
-    {"mark-ignores-lease", Kind::examples, "received 0 requests, not 1"},
+    {"502-keeps-sequence", Kind::examples, "received 0 requests, not 1"},
+    {"expired-lease-advances-sequence", Kind::examples, "received 0 requests, not 1"},
+    {"erasure-ignores-lease", Kind::async, "deleted a running request", has_erasures},
+    {"redelivery-keeps-owner", Kind::examples, "received 1 requests, not 2"},
+    {"redelivery-rejects-late-success", Kind::examples, "received 2 requests, not 1"},
+    {"reschedule-keeps-ttl", Kind::async, "without restarting the ttl", has_failures},
+    {"missing-route-keeps-record", Kind::async, "created a dead letter without changing"},
     {"probe-precedes-late-response", Kind::ask, "was awaited", has_failures},
     {"probe-follows-status", Kind::ask, "could still be running", has_failures},
     {"probe-skips-route-checks", Kind::ask, "another caller", has_lookup<Lookup::label>},
@@ -95,6 +106,19 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"record-without-operation-resent", Kind::retry, "two effects", mixes_receipts},
     {"second-attempt-hides-receipt", Kind::retry, "hides a receipt", has_receipts},
     {"not-saved-ignored", Kind::retry, "invariant", has_receipts},
+    // These bugs restore the delivery of 1.1.0. Both the checker and an example must find each of them.
+    {"504-restores-sequence", Kind::ordered, "was executed after", has_freed_errors},
+    {"504-restores-sequence", Kind::examples, "received 1 requests, not 0"},
+    {"hold-overlaps-entity", Kind::ordered, "was being delivered", has_only_upstream_faults},
+    {"hold-overlaps-entity", Kind::examples, "received 1 requests, not 0"},
+    {"mark-keeps-record", Kind::async, "created a dead letter without changing"},
+    {"mark-keeps-record", Kind::examples, "the condition is false"},
+    {"redelivery-keeps-record", Kind::async, "queued a dead letter without changing", has_failures},
+    {"redelivery-keeps-record", Kind::examples, "received 1 requests, not 2"},
+    {"resend-ignores-release", Kind::async, "its message was not queued", has_busy_operator},
+    {"resend-ignores-release", Kind::examples, "received 202 instead of in-flight"},
+    {"takeover-inserts", Kind::async, "an open record without a message", has_busy_operator},
+    {"takeover-inserts", Kind::examples, "received in-flight instead of 202"},
     // These bugs revert isolation fixes of 0.4.0.
     {"tombstone-matches-any-caller", Kind::contention, "another caller"},
     {"fingerprint-off-for-old-record", Kind::contention, "different request"},

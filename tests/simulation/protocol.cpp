@@ -34,6 +34,14 @@ bool is_unknown_with_other_query(const Key& key, const ClientRequest& request) {
     });
 }
 
+/// Returns true if an operator may have changed the message, or if it became a dead letter, during `request`.
+bool may_meet_claimed_dead_letter(const Key& key, const ClientRequest& request) {
+    return key.dead_letter_since >= request.started ||
+           std::ranges::any_of(key.operator_calls, [&](const OperatorCall& call) {
+               return call.action != "redeliver" && !call.is_rejected && call.ended >= request.started;
+           });
+}
+
 bool has_cause(std::string_view code, const ClientRequest& request, const Message& message) {
     const auto& scenario = world().scenario;
     const auto& key = world().checker.key_at(request.id.key);
@@ -46,7 +54,8 @@ bool has_cause(std::string_view code, const ClientRequest& request, const Messag
     if (code == "overloaded") return scenario.has_small_budgets;
     if (code == "upstream-unreachable")
         return world().upstream.may_refuse_since(request.started) || may_have_lost_record(key);
-    if (code == "in-flight") return !scenario.is_async() && now() - request.started >= scenario.shortest_wait - 5ms;
+    if (code == "in-flight" && scenario.is_async()) return may_meet_claimed_dead_letter(key, request);
+    if (code == "in-flight") return now() - request.started >= scenario.shortest_wait - 5ms;
     if (code == "key-expired")
         return scenario.rejects_expired_keys && !key.records.empty() &&
                now() >= key.records.front().created + scenario.ttl - 2ms;
@@ -104,7 +113,7 @@ void check_delivery_schedule(const Key& key, const Attempt& attempt) {
            "the message was sent more often than completer.attempts allows");
     if (key.last_request + 1s > previous->claimed && key.requests > 1) return;
     expect(now() >= *previous->sent + 50ms, key.index, "the message was sent again without a backoff");
-    expect(previous->status != 400, key.index, "the message was sent again after a permanent failure");
+    expect(!previous->has_permanent_failure(), key.index, "the message was sent again after a permanent failure");
 }
 
 void check_response_fields(const Response& response, const Message& message) {

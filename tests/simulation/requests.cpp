@@ -28,6 +28,22 @@ std::string deflated(std::string_view text) {
     return bytes;
 }
 
+/// Returns the header lines that contain the key, in a spelling that the route's preset accepts.
+std::string key_fields(const Key& key, const RequestId& id) {
+    const auto& scenario = world().scenario;
+    const auto preset = key.route == observed_route ? "default" : scenario.preset;
+    if (preset == "cloudevents") return fmt::format("ce-source: shop\r\nce-id: {}\r\n", key.name);
+    auto name = key.name;
+    if (scenario.key_format == KeyFormat::uuid && id.client % 3 == 0)
+        std::ranges::transform(name, name.begin(), [](unsigned char c) { return static_cast<char>(std::toupper(c)); });
+    if (preset == "webhook") return fmt::format("webhook-id: {}\r\n", name);
+    // The upstream's lookups expect a quoted key.
+    const bool needs_quotes = scenario.may_ask() || preset == "ietf";
+    const bool is_bare = preset == "toss" || preset == "stripe-v2";
+    return fmt::format("Idempotency-Key: {0}{1}{0}\r\n", needs_quotes || (!is_bare && id.client % 4 < 2) ? "\"" : "",
+                       name);
+}
+
 int trace_part(const core::Record& record, std::size_t offset) {
     return std::stoi(std::string(record.trace.trace().substr(offset, 16)), nullptr, 16) - 1;
 }
@@ -86,15 +102,10 @@ std::string request_text(const Key& key, const RequestId& id, int version, int i
     if (has_reordered_members(key, id)) first.swap(second);
     auto body = fmt::format("{{{}{},{}{}}}", member, first, second, padding);
     auto fields = credential_fields(id.caller, version);
-    auto name = key.name;
-    if (scenario.key_format == KeyFormat::uuid && id.client % 3 == 0)
-        std::ranges::transform(name, name.begin(), [](unsigned char c) { return static_cast<char>(std::toupper(c)); });
     // These values change between retries and identify nobody.
     if (id.client % 2 == 1) fields += fmt::format("X-Debug-Tenant-Trace: {}\r\n", id.number);
     if ((id.payload & other_operation) != 0) fields += "X-Amz-Target: Refund\r\n";
-    // The upstream's lookups expect a quoted key.
-    const auto* quote = scenario.may_ask() || id.client % 4 < 2 ? "\"" : "";
-    if (!is_in_body) fields += fmt::format("Idempotency-Key: {0}{1}{0}\r\n", quote, name);
+    if (!is_in_body) fields += key_fields(key, id);
     if ((id.payload & opaque_body) != 0) {
         fields += "Content-Encoding: br\r\n";
     } else if (key.is_compressed) {

@@ -26,6 +26,15 @@ std::string_view choose_unknown_outcome(Kind kind) {
     return one_of({"hold", "retry"});
 }
 
+/// Returns a preset whose key syntax and statuses suit the rest of `scenario`.
+std::string_view choose_preset(const Scenario& scenario) {
+    if (scenario.kind >= Kind::contention || scenario.omits_scope || scenario.mixes_receipts) return "default";
+    if (!chance(scenario.is_async() ? 45 : 20)) return "default";
+    if (scenario.is_async()) return one_of({"webhook", "cloudevents"});
+    if (scenario.allows_duplicates()) return scenario.has_receipts ? "brandur" : "stripe-v2";
+    return scenario.may_ask() ? "ietf" : one_of({"ietf", "toss"});
+}
+
 std::string_view ask_settings(Lookup lookup) {
     switch (lookup) {
         case Lookup::key: return "get: '/status/{key}'";
@@ -61,6 +70,7 @@ std::string policy_settings(const Scenario& scenario, Change change, bool change
     if (is_contention) unknown_outcome = one_of({"retry", "retry", "hold", "fail"});
     const bool omits_receipts = scenario.mixes_receipts && chance(50);
     if (omits_receipts) unknown_outcome = "hold";
+    if (scenario.preset != "default") set("preset", scenario.preset);
     constexpr std::array scopes{"", ", 'caller?', host", ", 'auth:X-User'"};
     if (!scenario.omits_scope)
         set("scope", fmt::format("[route{}{}{}]", scopes.at(static_cast<std::size_t>(scenario.scope)),
@@ -241,6 +251,14 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
     // `delivery: async` and the `fingerprint: off` of Kind::contention need an explicit scope.
     omits_scope = scope == KeyScope::caller && !is_async() && kind < Kind::contention && chance(60);
     if (omits_scope && kind == Kind::completer && chance(50)) completer_start = random_between(1ms, fault_period / 2);
+    preset = choose_preset(*this);
+    if (preset != "default") has_key_in_body = false;
+    if (has_event_preset()) {
+        scope = KeyScope::route;
+        redirect_rate = 0;  // The fingerprint omits the path, so the new target would be a copy of the first.
+    }
+    // After the erasure of a redirect, its new target would use the first record of the key.
+    if (kind < Kind::contention && !follows_redirects() && chance(is_async() ? 40 : 10)) erasure_rate = 15;
     if (kind == Kind::examples) fault_period = 0s;
     has_racing_probes = kind == Kind::ask && lookup != Lookup::lagging_list && chance(20);
     if (!has_racing_probes) return;

@@ -24,6 +24,8 @@ inline Kind kind_of(std::uint64_t seed) {
 }
 
 inline constexpr Time longest_lease = 2s;
+/// The time after `timeouts.response` for which an attempt that stays in flight waits for its response.
+inline constexpr Time in_flight_window = 600s;
 inline constexpr std::size_t body_limit = 320U << 10;
 /// The last segment of the path that clients use first, and of the path to which the upstream redirects them.
 inline constexpr std::string_view first_target = "first";
@@ -68,6 +70,10 @@ struct Scenario {
         return unknown_outcome == "hold" || mixes_policies || mixes_receipts || lookup == Lookup::label ||
                lookup == Lookup::lagging_list;
     }
+    /// Returns true if the preset is one for events, which does not compare all credentials.
+    bool has_event_preset() const { return preset == "webhook" || preset == "cloudevents"; }
+    /// Returns true if the preset lists 300 to 599 as free statuses.
+    bool frees_errors() const { return has_event_preset() || preset == "stripe-v2"; }
     bool may_ask() const { return kind == Kind::ask || mixes_policies; }
     bool has_random_keys() const { return key_format == KeyFormat::uuid || key_format == KeyFormat::ulid; }
     /// Returns true if callers who use the same key on a route compete for one record.
@@ -82,6 +88,7 @@ struct Scenario {
     bool follows_redirects() const { return redirect_rate > 0 && ttl == 1h && !may_ask(); }
 
     Kind kind;
+    std::string_view preset = "default";
     std::string_view unknown_outcome;
     bool mixes_policies = false;  ///< Each configuration has `hold`, `ask` or `fail`.
     Time ttl, tombstone;
@@ -137,6 +144,7 @@ struct Scenario {
     int upstream_fault_rate = 0;
     int client_fault_rate = 0;
     int operator_rate = 0;
+    int erasure_rate = 0;
     int incidents = 0;  ///< The number of outages, reloads and restarts at random times.
 };
 

@@ -44,6 +44,7 @@ constexpr auto error_responses = std::to_array<ErrorResponse>({
     {502, true, "Proxy-Status: inner, outer; error=connection_refused; attempts=0\r\n"},
     {503, false, "Server: envoy\r\n",
      "upstream connect error or disconnect/reset before headers. reset reason: overflow"},
+    {504, false, "Proxy-Status: gateway; error=connection_timeout; attempts=0\r\n"},
     {419, false},
     // The last entries need `record.upstream_decides`.
     {500, true, "Idempotency-Outcome: unknown\r\n"},
@@ -58,8 +59,18 @@ void close_if_idle(Link& link) {
     link.close();
 }
 
+/// In a list of statuses, 599 also covers 600 to 999. A redirect has its own rule.
+bool is_freed_by_preset(const Response& response) {
+    return world().scenario.frees_errors() && response.status >= 400 &&
+           !base::contains(response.fields, "Idempotency-Outcome");
+}
+
 void transmit(Link& link, Response& response, const Transmission& how) {
     response.fields = how.fields;
+    if (response.attempt != nullptr && is_freed_by_preset(response)) {
+        response.attempt->is_freed = true;
+        response.is_result = false;
+    }
     if (response.attempt != nullptr && how.delay >= world().scenario.response_timeout) response.is_late = true;
     if (!response.is_replayable) world().checker.key_at(response.key).has_unstorable_response = true;
     const auto body = how.body.empty() ? response.body() : how.body;
@@ -302,6 +313,10 @@ void Upstream::fail(Link& link, Attempt& attempt) {
     Transmission how;
     how.delay = random_between(1ms, 30ms);
     world().follow_fault(*attempt.instance, world().checker.key_at(attempt.key).id);
+    if (scenario.frees_errors() && chance(30)) {
+        execute(attempt, 0s);  // The gateway times out after the commit.
+        return transmit(link, world().checker.add_response(attempt, one_of({504, 504, 524})), how);
+    }
     if (!scenario.has_racing_probes && chance(30)) {
         how.fields = "Retry-After: 0\r\n";
         const auto status = one_of({429, 503, 529, scenario.is_async() ? 400 : 409});
@@ -315,7 +330,7 @@ void Upstream::fail(Link& link, Attempt& attempt) {
     // The handler can continue after its connection has failed.
     const Time longest_delay = scenario.not_done_after - 60ms;
     if (chance(50)) execute(attempt, chance(50) ? longest_delay : random_between(0ms, longest_delay));
-    if (scenario.allows_duplicates() && !has_hung && chance(2)) {
+    if ((scenario.allows_duplicates() || scenario.kind == Kind::ordered) && !has_hung && chance(2)) {
         note(attempt.key, "upstream: never responds to {}", attempt.request_id);
         reach(Reached::hung_upstream);
         has_hung = true;

@@ -11,8 +11,6 @@ namespace {
 /// The time in which all work must be finished after the last fault. An operator's claim lasts 30 seconds, and a
 /// message can wait for 30 seconds for each earlier one.
 constexpr Time recovery_time = 300s;
-/// The time for which an attempt waits for an upstream that never responds.
-constexpr Time in_flight_window = 600s;
 constexpr int max_handlers_without_delay = 100'000;
 /// Each further client can cause further faults.
 constexpr int max_following_faults = 8;
@@ -81,9 +79,12 @@ void World::follow_fault(Instance& instance, const core::RecordId& id) {
             instance.store_down_until = std::max(instance.store_down_until, now() + duration);
         }
         const auto key = std::ranges::find(checker.keys, id, &Key::id);
-        if (key != checker.keys.end() && key->previous == nullptr && chance(70))
-            clients_.emplace_back(static_cast<int>(clients_.size()), *key, 0s);
+        if (key != checker.keys.end() && chance(70)) add_client(*key, 0s);
     });
+}
+
+void World::add_client(const Key& key, Time delay) {
+    if (key.previous == nullptr) clients_.emplace_back(static_cast<int>(clients_.size()), key, delay);
 }
 
 /// Restarts all instances with routes that cannot deliver the queue. No acknowledged message may stay in it or be lost.
@@ -129,7 +130,7 @@ void World::start_clients() {
         for (int count = random_between(scenario.has_racing_probes ? 5 : 1, scenario.is_overloaded ? 2 : 5); count > 0;
              --count) {
             const auto delay = random_between(0s, one_of<Time>({3ms, 300ms, 2s, period}));
-            clients_.emplace_back(static_cast<int>(clients_.size()), key, std::min(first_use + delay, period));
+            add_client(key, std::min(first_use + delay, period));
         }
     }
 }

@@ -35,6 +35,8 @@ class World {
     /// Called after a fault or an operator has affected the record `id`, which `instance` uses. May schedule a second
     /// fault of that instance, or another client with that key.
     void follow_fault(Instance& instance, const core::RecordId& id);
+    /// Starts another client for `key` after `delay`, unless the key is the target of a redirect.
+    void add_client(const Key& key, Time delay);
 
     const Scenario scenario;
     Checker checker;

@@ -13,6 +13,7 @@
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 #include "admin/records/supplied_response.hpp"
+#include "core/record/owner_token.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/claim.hpp"
 
@@ -153,7 +154,7 @@ struct Target {
 };
 
 /// Checks that a claimed record's stored request has not been queued or dead-lettered since the record was read.
-/// Neither event changes the attempt number.
+/// Only version 1.1.0 and earlier can do that without changing the record, in which case the takeover succeeds.
 Task<Result<void, AuditResult>> check_delivery_state(store::Store& store, const Target& target) {
     Result<void, AuditResult> result;
     // A record in this state has no stored request.
@@ -172,7 +173,6 @@ Task<Result<idempotency::Claim, AuditResult>> take_over(store::Store& store, con
     const auto& record = target.record;
     store::TryClaim operation;
     operation.lease = change_lease;
-    operation.ttl = std::max(change_lease, std::chrono::milliseconds(record.ttl_ms));
     operation.reject_tombstone = true;
     auto outcome = co_await idempotency::take_over(store, nullptr, std::move(operation), record);
     if (outcome.has_error()) co_return failed(outcome.error());
@@ -242,6 +242,8 @@ Task<AuditResult> try_release(const Services& services, const Target& target, co
     if (record.state != State::unknown) {
         store::Delete deletion{record.id};
         deletion.created_ms = record.created_ms;
+        // A redelivery that began just before the record expired can commit after it was read as a tombstone.
+        deletion.unless_delivery_pending = record.state == State::tombstone;
         const auto deleted = co_await services.store.execute(std::move(deletion));
         co_return audit_result(deleted, target, "released");
     }
@@ -300,14 +302,15 @@ Task<AuditResult> try_redeliver(const Services& services, const Target& target, 
     store::Reschedule reschedule;
     reschedule.id = record.id;
     reschedule.attempt = store::expected_attempt(record);  // A later attempt may have been executed.
+    reschedule.new_owner = core::new_owner_token(base::SystemClock::now());
     reschedule.schedule.after = std::chrono::milliseconds(0);
     reschedule.schedule.cause = {.kind = core::Cause::Kind::redelivered, .note = event.reason};
     reschedule.schedule.tries = 0;
     const auto outcome = co_await services.store.execute(std::move(reschedule));
     if (outcome.has_value() && *outcome == WriteResult::stale) {
         co_return rejected(409, "no stored request",
-                           "This record has no stored request, or another attempt has just started. If no request is "
-                           "stored, the client must send it again.");
+                           "This record has no stored request, or it was modified concurrently. Check its current "
+                           "state. If no request is stored, the client must send it again.");
     }
     co_return audit_result(outcome, target, "due");
 }

@@ -39,10 +39,18 @@ class StatusSet {
         conditional_ |= other.bits_;
         return *this;
     }
+    /// Adds an inclusive range that a preset lists without knowing the upstream. A member stays assumed until merge()
+    /// adds it again.
+    StatusSet& add_assumed(int first, int last) {
+        assumed_ |= StatusSet().add(first, last).bits_;
+        return add(first, last);
+    }
+    bool is_assumed(int status) const { return has(assumed_, status); }
     /// Removes the members of `other`, whether or not they are conditional in either set.
     StatusSet& remove(const StatusSet& other) {
         bits_ &= ~(other.bits_ | other.conditional_);
         conditional_ &= ~(other.bits_ | other.conditional_);
+        assumed_ &= bits_;
         return *this;
     }
     /// Adds the members of `other`, which decides whether they are conditional.
@@ -68,6 +76,7 @@ class StatusSet {
 
     std::bitset<600> bits_;
     std::bitset<600> conditional_;
+    std::bitset<600> assumed_;  ///< A subset of `bits_`.
 };
 
 enum class Mode : std::uint8_t { enforce, observe, off };

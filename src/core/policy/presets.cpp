@@ -16,7 +16,7 @@ KeyLocation in_json(std::string pointer) { return {KeyLocation::Kind::json, std:
 
 /// Records only 2xx responses. Every other status releases the key, including 502 and 504 from an upstream gateway.
 void record_success_only(Policy& policy) {
-    policy.record.free_statuses = StatusSet().add(300, 599);
+    policy.record.free_statuses = StatusSet().add_assumed(300, 599);
     policy.record.unknown_statuses = StatusSet();
 }
 

@@ -103,9 +103,13 @@ Meaning interpret(const Policy& policy, const UpstreamResponse& response) {
     return response.evidence == Evidence::refusal ? Meaning::not_executed : Meaning::lacks_evidence;
 }
 
+bool is_declared_free(const RecordRule& rule, const UpstreamResponse& response) {
+    return rule.upstream_decides && base::trim_ows(response.outcome_field) == "free";
+}
+
 /// The upstream may have executed the request before such a redirect, unless it states the opposite.
 bool is_uncertain_redirect(const RecordRule& rule, const UpstreamResponse& response) {
-    return response.redirects_elsewhere && !(rule.upstream_decides && base::trim_ows(response.outcome_field) == "free");
+    return response.redirects_elsewhere && !is_declared_free(rule, response);
 }
 
 /// An error without a receipt header, such as a 404 during a deployment, must not replace the receipt of an earlier
@@ -171,8 +175,17 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
     return classify_response(policy, std::get<UpstreamResponse>(outcome), attempt.number);
 }
 
+bool restores_sequence(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) {
+    const auto disposition = classify(policy, outcome, attempt);
+    if (disposition != Disposition::retryable && disposition != Disposition::permanent_failure) return false;
+    const auto* response = std::get_if<UpstreamResponse>(&outcome);
+    if (response == nullptr || !cause_of(outcome).is_timeout()) return true;
+    return response->evidence == Evidence::not_forwarded || is_declared_free(policy.record, *response) ||
+           !policy.record.free_statuses.is_assumed(response->status);
+}
+
 bool stays_in_flight(const Policy& policy) {
-    return policy.unknown_outcome == UnknownOutcomeRule::retry && (!policy.receipts || policy.order);
+    return policy.order || (policy.unknown_outcome == UnknownOutcomeRule::retry && !policy.receipts);
 }
 
 Receipt read_receipt(const http::Fields& fields) {

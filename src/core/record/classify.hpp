@@ -100,9 +100,16 @@ struct AttemptFacts {
 /// that the policy does not list, 2xx completes the record, 5xx is an unknown outcome, and the rest fail permanently.
 Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt);
 
+/// Returns true if an ordered message counts as not processed after `outcome`, so that older messages of its entity can
+/// still be delivered. That requires a result of `retryable` or `permanent_failure` from classify().
+///
+/// A gateway timeout (504 or 524) also needs evidence or an entry in the user's own `record.free_statuses`, because the
+/// receiver usually finishes such a request. A preset's entry only causes the message to be retried.
+bool restores_sequence(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt);
+
 /// Returns true if an attempt that has timed out keeps its claim while its response is awaited. Under such a policy, an
-/// unknown outcome would start a second attempt beside the first. Under the others, it allows an operator to act.
-/// With receipts, the upstream makes the second attempt wait for the first, but not the next message of an entity.
+/// unknown outcome would start a second attempt, or the next message of the entity, beside the first. Under the others,
+/// it allows an operator to act. With receipts, the upstream makes a second attempt wait for the first.
 bool stays_in_flight(const Policy& policy);
 
 enum class MissingReceipt : std::uint8_t {

@@ -95,10 +95,14 @@ milliseconds first_due_delay(const Policy& policy) {
 }
 
 ResendAction decide_resend(const Policy& policy, const Record& record, StoredCopy copy) {
-    const auto state = record.state;
-    if (state == State::in_flight && copy == StoredCopy::none) return ResendAction::reject;
-    if (state != State::unknown || copy == StoredCopy::queued) return ResendAction::acknowledge;
-    if (copy == StoredCopy::not_executed || !sends_once(policy, record.fingerprint)) return ResendAction::deliver;
+    if (is_finished(record) || copy == StoredCopy::queued) return ResendAction::acknowledge;
+    const bool may_send = copy == StoredCopy::not_executed || !sends_once(policy, record.fingerprint);
+    if (record.state == State::in_flight) {
+        // A delivery marks its request only if it cannot be sent again. Any other dead letter in flight is claimed by
+        // an operator, who may delete it.
+        return may_send || copy == StoredCopy::none ? ResendAction::reject : ResendAction::acknowledge;
+    }
+    if (may_send) return ResendAction::deliver;
     return copy == StoredCopy::none ? ResendAction::reject : ResendAction::hold;
 }
 

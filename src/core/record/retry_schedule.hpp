@@ -97,7 +97,7 @@ enum class ResendAction : std::uint8_t {
     acknowledge,  ///< The request is delivered or queued.
     deliver,      ///< Take over the record and deliver the duplicate.
     hold,         ///< Acknowledge the duplicate, and leave the dead letter to an operator.
-    reject,       ///< No copy is stored, so an acknowledgment could lose the request.
+    reject,       ///< No copy is queued and the record cannot be taken over, so the sender must retry.
 };
 
 /// Returns the action for a duplicate of `record`, which has not expired.

@@ -91,9 +91,6 @@ Task<store::StoreResult<typename Command::Output>> DeliveryJob::run_command(cons
 }
 
 Task<void> DeliveryJob::run() {
-    bool allowed = true;
-    if (token_.attempt > 1) allowed = co_await may_send_again();
-    if (!allowed) co_return co_await postpone();
     if (stored_.head.method.empty()) co_return co_await give_up_unreadable();
     if (message_.request->entity.empty()) co_return co_await send();
     const bool is_retry = token_.attempt > 1 && !message_.was_in_backlog;
@@ -147,16 +144,6 @@ Task<void> DeliveryJob::wait_in_queue() {
 Task<void> DeliveryJob::postpone() {
     const milliseconds delay(engine_.draining.is_set() ? 0 : 500);
     return return_to_queue(std::move(message_), delay, core::Cause::Kind::requeued, request_.process.log);
-}
-
-/// Returns false if the policy forbids duplicates and the request is no longer queued, or the store cannot confirm that
-/// it is. The result is final, because this job owns the claim.
-Task<bool> DeliveryJob::may_send_again() {
-    if (!core::sends_once(policy_, message_.attempt.fingerprint())) co_return true;
-    const store::FindRequest find{token_.id};
-    const auto status = co_await call_store(request_, engine_.store, find);
-    if (!status || !*status) co_return false;
-    co_return !(*status)->dead_lettered;
 }
 
 core::RecordId DeliveryJob::entity() const { return entity_of(*message_.request); }
@@ -223,7 +210,7 @@ Task<void> DeliveryJob::deliver(Exchange& exchange, http::RequestHead head) {
     }
     auto result = co_await exchange.send();
     if (result.stays_in_flight) co_await read_late_response(request_, attempt, result, WhenPoolFull::keep);
-    if (previous_sequence_) co_await undo_sequence(attempt.classify(request_, result));
+    if (previous_sequence_) co_await undo_sequence(result);
     const auto finished = co_await attempt.finish(request_, result);
     describe_result(info_, result);
     continue_if_timed_out(request_, std::move(attempt), result, finished);
@@ -233,6 +220,10 @@ Task<void> DeliveryJob::deliver(Exchange& exchange, http::RequestHead head) {
 /// Stores what other instances must know if this one crashes during the attempt. Returns false if that fails.
 Task<bool> DeliveryJob::mark_sending() {
     if (!message_.request->entity.empty()) {
+        // The entity lock ends with the lease. An attempt that cannot send must not discard older messages, or leave a
+        // dead letter after a crash.
+        message_.attempt.require_continuous_lease();
+        if (!message_.attempt.has_valid_lease()) co_return false;
         // The arrival time prevents a later redelivery of the dead letter. It is not stored otherwise, because it would
         // discard a concurrent message whose earlier claim was not yet visible to find_earlier().
         const auto sort_key =
@@ -243,13 +234,14 @@ Task<bool> DeliveryJob::mark_sending() {
         const bool has_lost_lock = advanced->version == 0 && advanced->previous <= sort_key;
         if (has_lost_lock) co_return false;
         previous_sequence_ = store::AdvanceSequence{advance.entity, advanced->previous, policy_.ttl, advanced->version};
-        message_.attempt.require_continuous_lease();
     }
     if (!core::sends_once(policy_, message_.attempt.fingerprint())) co_return true;
+    // While the lease is expired, a redelivery by version 1.1.0 can remove the mark without replacing this attempt.
+    if (!message_.attempt.has_valid_lease()) co_await message_.attempt.renew_lease(request_);
+    if (!message_.attempt.has_valid_lease()) co_return false;
+    message_.attempt.require_continuous_lease_from_now();
     // This route must never execute a request twice. Mark the request as a dead letter before sending it, so that no
-    // instance resends it if this process crashes during the attempt. If the lease expires before the mark commits, a
-    // concurrent redelivery can remove the mark, so a renewal must not allow this attempt to continue.
-    message_.attempt.require_continuous_lease();
+    // instance resends it if this process crashes during the attempt.
     store::Reschedule command{
         token_.id, store::ExpectedAttempt{token_.owner}, {std::nullopt, {core::Cause::Kind::sending}}};
     command.schedule.maybe_executed = true;
@@ -259,9 +251,8 @@ Task<bool> DeliveryJob::mark_sending() {
 
 /// Restores the entity's sequence value if the attempt had no effect. This needs the entity lock, which the attempt's
 /// final write releases.
-Task<void> DeliveryJob::undo_sequence(core::Disposition disposition) {
-    const bool is_retryable = disposition == core::Disposition::retryable;
-    if ((is_retryable || disposition == core::Disposition::permanent_failure) && message_.attempt.has_valid_lease())
+Task<void> DeliveryJob::undo_sequence(const UpstreamResult& result) {
+    if (message_.attempt.restores_sequence(request_, result) && message_.attempt.has_valid_lease())
         co_await run_command(*previous_sequence_);
 }
 

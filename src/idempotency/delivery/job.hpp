@@ -40,7 +40,6 @@ class DeliveryJob {
  private:
     template <class Command>
     Task<store::StoreResult<typename Command::Output>> run_command(const Command& command);
-    Task<bool> may_send_again();
     Task<void> postpone();
     core::RecordId entity() const;
     Task<store::StoreResult<store::FindEarlierRequest::Output>> find_earlier();
@@ -51,7 +50,7 @@ class DeliveryJob {
     Task<void> send();
     Task<void> deliver(Exchange& exchange, http::RequestHead head);
     Task<bool> mark_sending();
-    Task<void> undo_sequence(core::Disposition disposition);
+    Task<void> undo_sequence(const UpstreamResult& result);
     void report(const Finished& finished);
     Task<void> give_up_unreadable();
     Task<void> drop_superseded();

@@ -62,7 +62,8 @@ Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext
     if (!current) co_return core::ProblemKind::store_unavailable;
     // After a failover, that read comes from another server, which may lack the record or its return to the queue.
     auto copy = stored_copy(*status);
-    if (record.state == core::State::unknown && copy == core::StoredCopy::queued) {
+    const bool is_first_attempt = record.state == core::State::in_flight && record.attempt == 1;
+    if (!is_first_attempt && copy == core::StoredCopy::queued) {
         const auto latest = co_await call_store(request, store, find);
         if (!latest) co_return core::ProblemKind::store_unavailable;
         if (*latest && (*latest)->dead_lettered) copy = stored_copy(*latest);
@@ -83,14 +84,7 @@ Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext
                      "key_hash " +
                          request.info.key_hash);
     }
-    if (action != core::ResendAction::deliver) co_return false;
-
-    // Queue the message before the takeover, because other duplicates are acknowledged while the record is in flight.
-    const store::Reschedule command{
-        id, store::expected_attempt(record), {core::first_due_delay(policy), {core::Cause::Kind::resent}, 0}};
-    const auto queued = co_await call_store(request, store, command);
-    if (!queued) co_return core::ProblemKind::store_unavailable;
-    co_return true;
+    co_return action == core::ResendAction::deliver;
 }
 
 }  // namespace oncegate::idempotency

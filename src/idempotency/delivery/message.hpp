@@ -19,11 +19,11 @@ struct QueuedRequest {
 /// max_stored_request_bytes. The proxy cannot resend such a request, so any retry must come from the client.
 Result<std::shared_ptr<const store::StoredRequest>, proxy::Rejection> make_stored_request(const KeyedRequest& keyed);
 
-/// Applies core::decide_resend() to a duplicate of `record`, and queues its dead letter again if the policy allows it.
+/// Applies core::decide_resend() to a duplicate of `record`.
 ///
 /// Returns false if the caller only has to acknowledge the duplicate. Returns true if the caller must take over the
-/// record, which replaces the stored copy: the credentials or the signature in that copy may have expired. The
-/// arguments must stay valid until the task ends.
+/// record. The takeover queues the request, and replaces the stored copy, whose credentials or signature may have
+/// expired. The arguments must stay valid until the task ends.
 Task<Result<bool, core::ProblemKind>> prepare_resend(const proxy::RequestContext& request, store::Store& store,
                                                      const core::RecordId& id, const core::Record& record);
 

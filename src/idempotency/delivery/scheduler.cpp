@@ -53,19 +53,6 @@ Task<void> shorten_visibility(const Attempt& attempt, milliseconds lease, core::
     co_await attempt.engine().store.execute(command);
 }
 
-/// Applies `schedule` by starting an attempt and ending it unsent, which restarts the TTL of the `unknown` record.
-/// Otherwise, a request that was queued for longer than the TTL would expire on becoming a dead letter.
-Task<store::StoreResult<store::WriteResult>> reschedule_with_new_ttl(Engine& engine, const core::Record& record,
-                                                                     const store::Schedule& schedule) {
-    const store::TryClaim operation;
-    const auto outcome = co_await take_over(engine.store, &engine.finalizer, operation, record);
-    if (!outcome) co_return outcome.error();
-    const auto* claim = std::get_if<Claim>(&*outcome);
-    if (claim == nullptr) co_return store::WriteResult::stale;
-    const Ending unsent = UnknownOutcome{record.cause, schedule};
-    co_return co_await claim->end(unsent);
-}
-
 int concurrency_of(const config::Route& route) { return static_cast<int>(route.policy->completer->concurrency); }
 
 }  // namespace
@@ -309,9 +296,12 @@ Task<void> DeliveryScheduler::handle_missing_route(const store::DueRequest& due)
     store::Schedule next{core::delay_without_route(count), {core::Cause::Kind::route_missing}, due.tries - 1};
     next.missing_route_count = count;
     next.unless_dead_lettered = true;
-    const store::Reschedule command{due.id, store::expected_attempt(*due.record), next};
-    auto writing = next.after ? engine_.store.execute(command) : reschedule_with_new_ttl(engine_, *due.record, next);
-    const auto written = co_await std::move(writing);
+    store::Reschedule command{due.id, store::expected_attempt(*due.record), next};
+    if (!next.after) {
+        if (due.record->state == core::State::in_flight) co_return;  // The running attempt may deliver the request.
+        command.new_owner = core::new_owner_token(base::SystemClock::now());
+    }
+    const auto written = co_await engine_.store.execute(command);
     if (!written) co_return warn_about_delay(due, written.error().detail);
     if (*written == store::WriteResult::stale) co_return;
     process_.log.warn_throttled(

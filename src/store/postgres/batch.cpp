@@ -74,7 +74,7 @@ struct AddQueries {
     }
     void operator()(const Reschedule& op) const {
         add_schedule(Sql::reschedule, op.id, op.schedule, op.attempt ? std::optional(op.attempt->owner) : std::nullopt,
-                     op.attempt ? op.attempt->lease_until_ms : std::nullopt);
+                     op.attempt ? op.attempt->lease_until_ms : std::nullopt, op.new_owner);
     }
     void operator()(const DropRequest& op) const {
         queries.push_back(make_query(Sql::delete_orphaned_requests, std::vector{op.id}));
@@ -134,8 +134,9 @@ PgBatch::PgBatch(Batch& batch, ClaimStrategy strategy, std::span<const std::stri
     pending_.reserve(batch.size());
     for (std::size_t index = 0; index < batch.size(); ++index) {
         const auto* claim = std::get_if<TryClaim>(&batch[index]);
-        const bool is_likely_retry = claim != nullptr && (strategy == ClaimStrategy::lookup_first || claim->previous);
-        if (is_likely_retry || std::holds_alternative<Delete>(batch[index])) progress_[index].step = Step::inspect;
+        const bool reads_first =
+            claim != nullptr && (strategy == ClaimStrategy::lookup_first || claim->previous || claim->takeover_only);
+        if (reads_first || std::holds_alternative<Delete>(batch[index])) progress_[index].step = Step::inspect;
         const auto* lookup = std::get_if<Lookup>(&batch[index]);
         if (lookup != nullptr && lookup->must_be_durable) progress_[index].step = Step::confirm;
         progress_[index].id = masked_id(record_id(batch[index]));
@@ -276,6 +277,9 @@ std::size_t PgBatch::add_claim_queries(std::size_t index, std::vector<PgQuery>& 
     if (progress.step == Step::take_over) {
         queries.push_back(make_query(Sql::take_over, claim.id, progress.found_owner, claim.owner,
                                      PgText(claim.trace.trace()), claim.lease, progress.found_lease_until_ms));
+        // The new owner matches only if the takeover has succeeded, and has therefore locked the record.
+        if (const auto schedule = resend_schedule(claim))
+            AddQueries{queries}(Reschedule{claim.id, ExpectedAttempt{claim.owner}, *schedule});
     } else {
         queries.push_back(claim_query({&claim}));
     }
@@ -373,8 +377,7 @@ void PgBatch::inspect(std::size_t index, const RecordRow* record) {
         if (!is_kept && !(deletion->unless_delivery_pending && record->is_queued)) return restart(index, Step::run);
         results_[index] = WriteResult::stale;
     } else if (std::holds_alternative<TryClaim>(operation)) {
-        if (record == nullptr) return restart(index, Step::run);
-        resolve_claim(index, *record);
+        resolve_claim(index, record);
     } else {
         const auto transition = write_transition(operation, record == nullptr ? nullptr : &record->stored);
         if (transition == Transition::write) return restart(index, Step::run);
@@ -382,17 +385,23 @@ void PgBatch::inspect(std::size_t index, const RecordRow* record) {
     }
 }
 
-void PgBatch::resolve_claim(std::size_t index, const RecordRow& record) {
+void PgBatch::resolve_claim(std::size_t index, const RecordRow* row) {
     const auto& claim = std::get<TryClaim>((*batch_)[index]);
-    const auto& stored = record.stored;
-    switch (decide_claim(&stored, claim, encode_fingerprint(claim.fingerprint), record.now_ms)) {
+    if (row == nullptr && !claim.takeover_only) return restart(index, Step::run);
+    if (row == nullptr) {
+        results_[index] = ClaimOutcome(NoRecord());
+        return;
+    }
+    const auto& stored = row->stored;
+    switch (decide_claim(&stored, claim, encode_fingerprint(claim.fingerprint), row->now_ms)) {
         case ClaimDecision::fresh: return restart(index, Step::run);
         case ClaimDecision::after_expiry: return restart(index, Step::replace_expired);
         case ClaimDecision::take_over: return restart(index, Step::take_over);
         case ClaimDecision::repeat: results_[index] = ClaimOutcome(make_claimed(ClaimDecision::repeat, stored)); return;
+        case ClaimDecision::no_record: results_[index] = ClaimOutcome(NoRecord()); return;
         case ClaimDecision::existing: break;
     }
-    auto existing = decode_record(record, effective_state(stored, record.now_ms).value_or(stored.state));
+    auto existing = decode_record(*row, effective_state(stored, row->now_ms).value_or(stored.state));
     results_[index] = existing ? CallResult(ClaimOutcome(std::move(*existing))) : existing.error();
 }
 

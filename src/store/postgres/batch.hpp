@@ -106,7 +106,7 @@ class PgBatch {
     void handle_rows(const Job& job, const PgResult& rows);
     void handle_row(std::size_t index, PgRow* row);
     void inspect(std::size_t index, const RecordRow* record);
-    void resolve_claim(std::size_t index, const RecordRow& record);
+    void resolve_claim(std::size_t index, const RecordRow* row);
     void handle_error(std::span<const Job> jobs, const PgReply& reply);
     void restart(std::size_t index, Step step);
     void fail(std::size_t index, StoreError error, bool was_sent);

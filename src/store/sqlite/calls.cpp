@@ -64,6 +64,7 @@ class SqliteCall {
             return record ? CallResult(ClaimOutcome(std::move(*record))) : record.error();
         }
         if (decision == ClaimDecision::repeat) return ClaimOutcome(make_claimed(decision, *previous));
+        if (decision == ClaimDecision::no_record) return ClaimOutcome(NoRecord());
         // A takeover is allowed, because deliveries and operators need one to finish a record.
         if (is_disk_full_ && decision != ClaimDecision::take_over) {
             auto error = not_applied(StoreError::Kind::overloaded, "the disk is too full for new keys");
@@ -79,6 +80,8 @@ class SqliteCall {
         if (decision == ClaimDecision::take_over) {
             written = db_.execute(SqliteSql::take_over, (*found)->number, next.owner, next.attempt, next.trace.trace(),
                                   next.lease_until_ms, next.expires_ms);
+            if (const auto schedule = resend_schedule(call); written && schedule && (*found)->has_request)
+                written = reschedule(call.id, *schedule);
         } else {
             written = db_.execute(SqliteSql::claim, call.id, next.owner, next.route, Blob{next.fingerprint},
                                   next.trace.trace(), Blob{next.summary}, next.ttl_ms, next.tombstone_ms,
@@ -113,10 +116,7 @@ class SqliteCall {
 
     CallResult run(const MarkUnknown& call) {
         return fenced_write(call, [&](SqliteRecord& row) {
-            const auto next = marked_unknown(std::move(row.stored), call, now_ms_);
-            const auto marked = db_.execute(SqliteSql::mark_unknown, row.number, next.owner, next.attempt,
-                                            core::cause_name(next.cause.kind), next.cause.status, next.cause.note,
-                                            next.lease_until_ms, next.expires_ms);
+            const auto marked = store_unknown(row.number, marked_unknown(std::move(row.stored), call, now_ms_));
             return marked && call.schedule ? reschedule(row.id, *call.schedule) : marked;
         });
     }
@@ -196,9 +196,13 @@ class SqliteCall {
     CallResult run(const Reschedule& call) {
         const auto found = find(call.id);
         if (!found) return found.error();
-        if (transition_for(call, stored_or_null(*found), now_ms_) == Transition::stale) return WriteResult::stale;
+        if (transition_for(call, stored_or_null(*found)) == Transition::stale) return WriteResult::stale;
         const auto changes = reschedule(call.id, call.schedule);
-        return changes && *changes == 0 ? WriteResult::stale : applied(changes);
+        if (changes && *changes == 0) return WriteResult::stale;
+        if (!changes || !changes_record(call)) return applied(changes);
+        const auto next = rescheduled((*found)->stored, call, now_ms_);
+        if (call.new_owner) return applied(store_unknown((*found)->number, next));
+        return applied(db_.execute(SqliteSql::renew, (*found)->number, next.lease_until_ms, next.expires_ms));
     }
 
     CallResult run(const DropRequest& call) {
@@ -343,6 +347,11 @@ class SqliteCall {
         if (!found) return found.error();
         const auto transition = transition_for(call, stored_or_null(*found));
         return transition == Transition::write ? applied(write(**found)) : write_result(transition);
+    }
+
+    Changes store_unknown(std::int64_t number, const StoredRecord& next) {
+        return db_.execute(SqliteSql::mark_unknown, number, next.owner, next.attempt, core::cause_name(next.cause.kind),
+                           next.cause.status, next.cause.note, next.lease_until_ms, next.expires_ms);
     }
 
     Changes store_request(const RecordId& id, const StoredRequest& request, std::int64_t created_ms) {

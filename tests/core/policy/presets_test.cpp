@@ -14,7 +14,7 @@ namespace {
 StatusSet default_free_statuses() {
     return StatusSet{307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429}.add_conditional({408, 503, 529});
 }
-StatusSet non_success_statuses() { return StatusSet().add(300, 599); }
+StatusSet non_success_statuses() { return StatusSet().add_assumed(300, 599); }
 KeyLocation header(const char* name) { return {KeyLocation::Kind::header, name}; }
 
 struct Row {

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <vector>
 
+#include "core/policy/presets.hpp"
 #include "core/record/redirect.hpp"
 #include "support/catch.hpp"
 
@@ -289,6 +290,37 @@ TEST_CASE("an attempt keeps its claim after a timeout only if another one could 
     CHECK_FALSE(stays_in_flight(policy));
     policy.order.emplace();
     CHECK(stays_in_flight(policy));
+    policy = make_policy(UnknownOutcomeRule::hold);
+    policy.order.emplace();
+    CHECK(stays_in_flight(policy));
+}
+
+TEST_CASE("a gateway timeout keeps the sequence value unless there is evidence or a declaration") {
+    auto policy = preset(GENERATE("webhook", "cloudevents", "stripe-v2")).value();
+    policy.delivery = Delivery::async;
+    const auto restores = [&](const UpstreamOutcome& outcome) { return restores_sequence(policy, outcome, {1}); };
+    for (const int status : {400, 429, 500, 502, 503}) CHECK(restores(make_response(status)));
+    CHECK(restores(Failure{Failure::Cause::timeout, SendState::not_sent}));
+    CHECK_FALSE(restores(Failure{Failure::Cause::timeout, SendState::maybe_processed}));
+    CHECK_FALSE(restores(make_response(200)));
+    for (const int status : {504, 524}) {
+        CHECK_FALSE(restores(make_response(status)));
+        CHECK(classify_first(policy, make_response(status)) == Disposition::retryable);
+    }
+
+    auto unsent = std::get<UpstreamResponse>(make_response(504));
+    unsent.evidence = Evidence::not_forwarded;
+    CHECK(restores(unsent));
+    CHECK_FALSE(restores(make_response(504, "free")));
+    policy.record.upstream_decides = true;
+    CHECK(restores(make_response(504, "free")));
+
+    policy.record.free_statuses.remove({502});
+    CHECK_FALSE(restores(make_response(502)));
+    CHECK_FALSE(restores(make_response(504)));
+    policy.record.free_statuses.merge({504});
+    CHECK(restores(make_response(504)));
+    CHECK_FALSE(restores(make_response(524)));
 }
 
 TEST_CASE("an unknown outcome blocks a key unless the policy retries or queues the request") {

@@ -68,10 +68,12 @@ TEST_CASE("a resent dead letter is delivered unless that could be a forbidden du
         CHECK(decide_resend(policy, record_in(State::unknown), StoredCopy::not_executed) == ResendAction::deliver);
         CHECK(decide_resend(policy, record_in(State::unknown), StoredCopy::queued) == ResendAction::acknowledge);
         CHECK(decide_resend(policy, record_in(State::completed), StoredCopy::none) == ResendAction::acknowledge);
-        CHECK(decide_resend(policy, record_in(State::in_flight), StoredCopy::maybe_executed) ==
-              ResendAction::acknowledge);
+        CHECK(decide_resend(policy, record_in(State::in_flight), StoredCopy::queued) == ResendAction::acknowledge);
+        CHECK(decide_resend(policy, record_in(State::in_flight), StoredCopy::not_executed) == ResendAction::reject);
         CHECK(decide_resend(policy, record_in(State::in_flight), StoredCopy::none) == ResendAction::reject);
     }
+    CHECK(decide_resend(hold, record_in(State::in_flight), StoredCopy::maybe_executed) == ResendAction::acknowledge);
+    CHECK(decide_resend(retry, record_in(State::in_flight), StoredCopy::maybe_executed) == ResendAction::reject);
     CHECK(decide_resend(retry, record_in(State::unknown), StoredCopy::maybe_executed) == ResendAction::deliver);
     CHECK(decide_resend(retry, record_in(State::unknown), StoredCopy::none) == ResendAction::deliver);
     CHECK(decide_resend(hold, record_in(State::unknown), StoredCopy::maybe_executed) == ResendAction::hold);

@@ -176,7 +176,7 @@ TEST_CASE("a message becomes a dead letter after a permanent failure or the last
 }
 
 TEST_CASE("a store failure at any step of a resend does not lose the message") {
-    const auto step = GENERATE(as<std::string>{}, "claim", "find_request", "reschedule");
+    const auto step = GENERATE(as<std::string>{}, "claim", "find_request", "lookup");
     const auto when = GENERATE(When::before_applying, When::after_applying);
     Receiver upstream({400, 200});
     ProxyUnderTest proxy(upstream.peer.port(),

@@ -8,6 +8,44 @@ namespace {
 
 const std::string async_policy = "delivery: async\ncompleter: { attempts: 3, backoff: 2s..8s }\nunknown_outcome: ";
 
+const std::string order_rule = "\norder: { entity: 'json:/entity', sequence: 'json:/sequence' }";
+
+/// Applies `action` to the route's only record, and returns the status. `members` are added to the JSON body.
+int change_record(std::string_view action, std::string_view members = {}) {
+    const auto request = fmt::format("POST {}/{}", first_record_path(), action);
+    return admin(request, fmt::format(R"({{"reason":"test"{}}})", members)).status();
+}
+
+int force_redelivery() { return change_record("redeliver", R"(,"maybe_executed":true)"); }
+
+/// Starts an example with a dead letter that the receiver has refused once.
+void begin_with_dead_letter(const std::string& unknown_outcome) {
+    begin({async_policy + unknown_outcome});
+    new_key({{400}});
+    send({}, "202");
+    wait(1s);
+    check(lists("undelivered"));
+}
+
+void pause_instances(Time duration) {
+    for (auto* instance : world().running_instances()) instance->pause(duration);
+}
+
+/// Returns an instance that receives all requests. The others are paused, so that they cannot take over its records.
+Instance* select_only_instance(Time pause) {
+    state().instance = &world().any_instance();
+    for (auto* instance : world().running_instances()) {
+        if (instance != state().instance) instance->pause(pause);
+    }
+    return state().instance;
+}
+
+/// Returns as soon as the instances have sent the calls in `state().write_delays`.
+void wait_for_delayed_writes() {
+    for (const auto end = now() + 1s; !state().write_delays.empty() && now() < end;) wait(50us);
+    check(state().write_delays.empty());
+}
+
 void schedules() {
     for (const std::string outcome : {"retry", "hold"}) {
         const bool retries = outcome == "retry";
@@ -58,12 +96,11 @@ void slow_receivers() {
 }
 
 void delayed_writes() {
-    // The first resend fails, and its write commits only after the second resend may have been executed.
-    begin({async_policy + "hold"});
-    new_key({{400}, {500}});
-    send({}, "202");
-    wait(1s);
-    state().reschedule_delay = 9s;
+    // A redelivery and a resend fail, and their writes commit only after another resend may have been executed.
+    begin_with_dead_letter("hold");
+    state().answers = {{500}};
+    state().write_delays = {{store::Reschedule::name, 9s}, {store::TryClaim::name, 9s}};
+    check(change_record("redeliver") == 503);
     send({}, "store-unavailable");
     send({}, "202");
     wait(90s);
@@ -72,46 +109,126 @@ void delayed_writes() {
     // The mark of an attempt that was not sent commits during the backoff. It must neither create a dead letter
     // nor use up the only attempt.
     begin({"delivery: async\nunknown_outcome: hold\ncompleter: { attempts: 1, backoff: 2s..2s }"});
-    state().reschedule_delay = 1s;
+    state().write_delays[store::Reschedule::name] = 1s;
     send({}, "202");
     wait(5s);
     check_received(1);
 }
 
 /// The lease expires at 1 s, and the operator redelivers the unmarked event at 1.2 s. The mark commits at 1.5 s, and
-/// the redelivery removes it at 1.6 s. The owner must not send the event after it renews its lease at 1.8 s, because
-/// another instance would send it again after a crash.
+/// the redelivery arrives at 1.6 s. The owner must not send the event at 1.8 s, because a redelivery by version 1.1.0
+/// would have removed the mark, and another instance would then send the event again after the owner's crash.
 void redelivery_during_mark() {
     begin({async_policy + "hold\nlease: 1s"});
-    auto* owner = state().instance = &world().any_instance();
-    for (auto* instance : world().running_instances()) {
-        if (instance != owner) instance->pause(2s);  // It would otherwise take over the expired lease.
-    }
+    auto* owner = select_only_instance(2s);
     new_key({{.delay = 3s}});
     state().reschedule_duration = 1500ms;
     send({}, "202");
     wait(1200ms);
-    state().reschedule_delay = 400ms;
-    check(admin("POST " + first_record_path() + "/redeliver", R"({"reason":"test"})").status() == 503);
+    state().write_delays[store::Reschedule::name] = 400ms;
+    check(change_record("redeliver") == 503);
     owner->pause(600ms);
     wait(1s);
+    check(has_logged("lease expired before forwarding"));
     owner->crash();
     wait(10s);
     check_received(1);
 }
 
-/// A mark that arrives after the TTL must be rejected, because it would create a dead letter that has already expired.
+/// A lease that expires before the mark is renewed, so the event is sent without a backoff.
+void mark_after_expired_lease() {
+    begin({async_policy + "hold\nlease: 1s"});
+    select_only_instance(2s);
+    state().claim_faults = {ClaimFault::pause};
+    send({}, "202");
+    wait(100ms);
+    check_received(1);
+    wait(1s);
+}
+
+/// A late success completes a redelivered event if the next attempt has not started. The locks delay that attempt.
+void success_after_redelivery() {
+    begin({async_policy + "hold"});
+    new_key({{.delay = 7s}});
+    send({}, "202");
+    wait(6900ms);
+    state().claim_faults.assign(100, ClaimFault::locked);
+    check(force_redelivery() == 200);
+    wait(200ms);
+    state().claim_faults.clear();
+    wait(10s);
+    check_received(1);
+}
+
+/// A mark that arrives after the TTL must restart it. It would otherwise create a dead letter that has already expired.
 void mark_after_ttl() {
     begin({async_policy + "hold\nlease: 1s\nttl: 2m"});
-    state().reschedule_delay = 130s;
+    state().write_delays[store::Reschedule::name] = 130s;
     const auto* call = start();
-    for (const auto end = now() + 1s; state().reschedule_delay && now() < end;) wait(50us);
-    for (auto* instance : world().running_instances()) instance->pause(140s);
+    wait_for_delayed_writes();
+    pause_instances(140s);
     wait(135s);
     for (auto* instance : world().running_instances()) instance->crash();
     wait(20s);
     finish(call, "202");
+    check(lists("undelivered") && force_redelivery() == 200);
+    wait(2s);
     check_received(1);
+}
+
+void concurrent_releases() {
+    for (const std::string outcome : {"retry", "hold"}) {
+        // The operator has claimed the dead letter and is about to delete it, so a resend must not be acknowledged.
+        begin_with_dead_letter(outcome);
+        state().write_delays[store::Release::name] = 3s;
+        check(change_record("release") == 503);
+        send({}, "in-flight");
+        wait(4s);
+        send({}, "202");
+        wait(1s);
+        check_received(2);
+
+        // The claim of the slower release finds no record, and must not create one.
+        begin_with_dead_letter(outcome);
+        state().write_delays[store::TryClaim::name] = 3s;
+        check(change_record("release") == 503);
+        check(change_record("release") == 200);
+        wait(4s);
+        send({}, "202");
+        wait(1s);
+        check_received(2);
+    }
+}
+
+/// A write that was decided before a redelivery commits after it. The pause delays the next attempt until then.
+void writes_after_redelivery() {
+    const auto check_redelivery = [] {
+        check(force_redelivery() == 200);
+        pause_instances(3s);
+        wait(6s);
+        check_received(2);
+    };
+    begin_with_dead_letter("hold");
+    state().write_delays[store::Release::name] = 32s;
+    check(change_record("release") == 503);
+    wait(31s);  // The operator's claim lasts 30 seconds.
+    check_redelivery();
+
+    begin_with_dead_letter("hold");
+    state().write_delays[store::Delete::name] = 1s;
+    const auto erasure = fmt::format(R"({{"route":"{}","all":true,"reason":"test"}})", route_name());
+    check(admin("POST /v1/records/erase", erasure).status() == 503);
+    check_redelivery();
+
+    begin({async_policy + "hold\nlease: 1s"});
+    state().instance = &world().any_instance();
+    new_key({{.status = 500, .delay = 100ms}});
+    send({}, "202");
+    state().write_delays[store::MarkUnknown::name] = 8s;
+    wait_for_delayed_writes();
+    std::exchange(state().instance, nullptr)->crash();
+    wait(7s);
+    check_redelivery();
 }
 
 /// More events arrive than an instance keeps in memory. Each must still have all its attempts and its backoff.
@@ -184,7 +301,7 @@ void large_requests() {
 }
 
 void ordering() {
-    begin({async_policy + "retry\norder: { entity: 'json:/entity', sequence: 'json:/sequence' }"});
+    begin({async_policy + "retry" + order_rule});
     int entity = 0;
     const auto event = [&entity](std::string_view sequence) {
         return Request{.body = fmt::format(R"({{"entity":{},"sequence":{}}})", entity, sequence)};
@@ -247,6 +364,80 @@ void ordering() {
     check_received(2);
 }
 
+/// Sends a version of one entity, with the current key in the headers of both presets for events.
+void send_version(int version) {
+    send({.fields = fmt::format("webhook-id: {0}\nce-source: shop\nce-id: {0}", state().key),
+          .body = fmt::format(R"({{"entity":1,"sequence":{}}})", version),
+          .has_key = false},
+         "202");
+}
+
+/// Version 1 arrives after the first attempt of version 2 has failed. See "Discard outdated events" in the manual.
+void order_after_errors() {
+    struct Case {
+        Answer answer;
+        bool discards_older;
+        std::string_view record{};
+    };
+    const std::vector<Case> cases{
+        {{504}, true},
+        {{524}, true},
+        {{500}, false},
+        {{502}, false},
+        {{504, "Proxy-Status: gateway; error=connection_timeout; attempts=0"}, false},
+        {{504, "Idempotency-Outcome: free"}, true},
+        {{504, "Idempotency-Outcome: free"}, false, "upstream_decides: true"},
+        {{504}, false, "free_statuses: [add 504]"},
+        {{504}, false, "free_statuses: [5xx]"},
+        {{504}, true, "free_statuses: [remove 400]"},
+    };
+    for (const auto* policy : {"retry\npreset: webhook", "hold\npreset: cloudevents"}) {
+        for (const auto& [answer, discards_older, record] : cases) {
+            begin({fmt::format("{}{}{}\nrecord: {{ {} }}", async_policy, policy, order_rule, record)});
+            new_key({answer});
+            send_version(2);
+            wait(100ms);
+            new_key();
+            send_version(1);
+            wait(100ms);
+            check_received(discards_older ? 0 : 1);
+            new_key();
+            wait(4s);
+            check_received(1);  // Version 2 is retried in every case.
+        }
+    }
+}
+
+/// Version 2 waits for the response to version 1, which arrives long after the timeout of five seconds.
+void order_after_timeout() {
+    begin({async_policy + "hold\npreset: webhook" + order_rule});
+    new_key({{.delay = 90s}});
+    send_version(1);
+    wait(100ms);
+    new_key();
+    send_version(2);
+    wait(89s);
+    check_received(0);
+    wait(3s);
+    check_received(1);
+}
+
+/// Version 2 cannot be sent because its lease has expired during a pause, so it must not supersede version 1.
+void order_after_expired_lease() {
+    begin({async_policy + "hold\npreset: webhook\nlease: 1s" + order_rule});
+    select_only_instance(2s);
+    state().claim_faults = {ClaimFault::pause};
+    send_version(2);
+    wait(100ms);
+    check_received(0);
+    new_key();
+    send_version(1);
+    wait(100ms);
+    check_received(1);
+    wait(4s);
+    check_received(2);
+}
+
 }  // namespace
 
 void run_delivery_examples() {
@@ -254,12 +445,19 @@ void run_delivery_examples() {
     slow_receivers();
     delayed_writes();
     redelivery_during_mark();
+    success_after_redelivery();
     mark_after_ttl();
+    concurrent_releases();
+    writes_after_redelivery();
     backlog();
     lowered_concurrency();
     changed_delivery();
     large_requests();
     ordering();
+    order_after_errors();
+    order_after_timeout();
+    order_after_expired_lease();
+    mark_after_expired_lease();
 }
 
 }  // namespace oncegate::simulation::example

@@ -10,8 +10,6 @@ namespace {
 
 int route_number = 0;
 
-std::string route_name() { return fmt::format("example-{}", route_number); }
-
 Instance& select_instance() { return state().instance != nullptr ? *state().instance : world().any_instance(); }
 
 std::string header_lines(const std::string& lines) {
@@ -70,6 +68,8 @@ State& state() {
     static State current;
     return current;
 }
+
+std::string route_name() { return fmt::format("example-{}", route_number); }
 
 void begin(Settings settings) {
     ++route_number;

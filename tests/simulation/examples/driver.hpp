@@ -4,6 +4,7 @@
 // and a failed expectation ends the run.
 
 #include <deque>
+#include <map>
 #include <source_location>
 #include <vector>
 
@@ -73,7 +74,7 @@ struct State {
     std::deque<ClaimFault> claim_faults;  ///< Each of the next claims removes one.
     /// If set, the next undo of a sequence value loses its connection, and commits after this time.
     std::optional<Time> undo_delay;
-    std::optional<Time> reschedule_delay;  ///< The same for the next store::Reschedule.
+    std::map<std::string_view, Time> write_delays;  ///< The same for the next store call with each of these names.
     /// If set, the next store::Reschedule reads the clock at once but commits this much later, as PostgreSQL can.
     std::optional<Time> reschedule_duration;
     std::string log;
@@ -82,6 +83,8 @@ State& state();
 
 /// Starts an example on a new route, with a new key.
 void begin(Settings settings);
+/// Returns the name of the route of the current example.
+std::string route_name();
 /// Applies changes of `state().settings` to all instances.
 void reload();
 /// Selects an unused key, which is a UUID if `is_random`, and sets the upstream's next responses.

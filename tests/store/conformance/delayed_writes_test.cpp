@@ -31,6 +31,19 @@ struct Message {
     Reschedule change(const Schedule& next) {
         return {claim.id, store::expected_attempt(require_record(client.lookup(claim.id))), next};
     }
+    Reschedule redelivery() {
+        auto write = change(retry);
+        write.new_owner = new_owner();
+        return write;
+    }
+    /// Returns the claim of an operator or a delivery that has read the current record.
+    store::TryClaim takeover() {
+        auto next = make_claim(claim.id);
+        next.take_over_unknown = next.takeover_only = true;
+        next.previous = store::ended_attempt(record());
+        return next;
+    }
+    store::Record record() { return require_record(client.lookup(claim.id)); }
     template <class Write>
     void apply(const Write& write) {
         REQUIRE(client.execute(write) == WriteResult::applied);
@@ -86,14 +99,89 @@ TEST_CASE("a delayed redelivery does not revive a request that its paused owner 
     CHECK(message.status().dead_lettered);
 }
 
-TEST_CASE("an attempt whose lease has expired cannot mark its request as being sent") {
+TEST_CASE("only the first of a mark and a redelivery applies after the lease has expired") {
     Message message(GENERATE(values(every_store)));
-    auto mark = message.change(dead_letter);
-    mark.schedule.maybe_executed = true;
+    const auto mark = message.change(dead_letter);
     message.sut->advance(2min);
-    const auto redelivery = message.change(retry);
-    CHECK(message.client.execute(mark) == WriteResult::stale);
-    message.apply(redelivery);  // This write would have removed the mark.
+    const auto redelivery = message.redelivery();
+    const bool marks_first = GENERATE(false, true);
+    message.apply(marks_first ? mark : redelivery);
+    CHECK(message.client.execute(marks_first ? redelivery : mark) == WriteResult::stale);
+    CHECK(message.status().dead_lettered == marks_first);
+}
+
+TEST_CASE("a takeover fails if a dead letter was created or removed since the record was read") {
+    Message message(GENERATE(values(every_store)));
+    const auto mark = message.change(dead_letter);
+    const bool was_dead_letter = GENERATE(false, true);
+    if (was_dead_letter) message.apply(mark);
+    // The lease ends at the time of the write, or before it.
+    message.sut->advance(message.record().lease_until_ms * 1ms - message.record().now_ms * 1ms + GENERATE(0s, 60s));
+    const auto before = message.record();
+    REQUIRE(before.state == core::State::unknown);
+    const auto takeover = message.takeover();
+    if (GENERATE(false, true)) {
+        message.apply(message.ending(was_dead_letter ? retry : dead_letter));
+    } else {
+        message.apply(was_dead_letter ? message.redelivery() : mark);
+    }
+    message.sut->advance(1s);
+    CHECK(require_existing(message.client.claim(takeover)).expires_ms > before.expires_ms);
+}
+
+TEST_CASE("a postponement does not change the record") {
+    Message message(GENERATE(values(every_store)));
+    message.apply(message.ending(retry));
+    message.sut->advance(2min);
+    const auto takeover = message.takeover();
+    auto postponement = message.change(backoff);
+    postponement.schedule.unless_dead_lettered = true;
+    message.apply(postponement);
+    require_claimed(message.client.claim(takeover));
+}
+
+TEST_CASE("a redelivery supersedes the latest attempt and restarts the TTL") {
+    Message message(GENERATE(values(every_store)));
+    message.apply(message.change(dead_letter));
+    message.sut->advance(23h);
+    message.apply(message.redelivery());
+    CHECK(message.client.execute(message.ending(dead_letter)) == WriteResult::stale);
+    CHECK(message.client.execute(store::Renew{make_token(message.claim)}) == WriteResult::stale);
+    CHECK(message.client.execute(store::Release{make_token(message.claim)}) == WriteResult::stale);
+    message.sut->advance(23h);
+    CHECK(reap_all(message.client) == 0);
+    CHECK(message.record().state == core::State::unknown);
+    CHECK(message.record().cause.kind == core::Cause::Kind::lease_expired);
+    CHECK_FALSE(message.status().dead_lettered);
+}
+
+TEST_CASE("a late response completes a request that is queued for redelivery") {
+    Message message(GENERATE(values(every_store)));
+    message.apply(message.ending(dead_letter));
+    message.apply(message.redelivery());
+    message.apply(make_completion(make_token(message.claim), "late response"));
+    CHECK(message.record().state == core::State::completed);
+}
+
+TEST_CASE("a delayed redelivery does not reopen a completed record") {
+    Message message(GENERATE(values(every_store)));
+    message.apply(message.ending(dead_letter));
+    const auto redelivery = message.redelivery();
+    auto token = make_token(message.claim);
+    token.stores_request = GENERATE(false, true);
+    message.apply(make_completion(token, "late response"));
+    CHECK(message.client.execute(redelivery) == WriteResult::stale);
+    CHECK(message.record().state == core::State::completed);
+}
+
+TEST_CASE("a delayed takeover does not create a record") {
+    Message message(GENERATE(values(every_store)));
+    message.apply(message.ending(dead_letter));
+    const auto takeover = message.takeover();
+    SECTION("after a release") { message.apply(store::Release{make_token(message.claim)}); }
+    SECTION("after the expiry") { message.sut->advance(25h); }
+    CHECK(std::holds_alternative<store::NoRecord>(message.client.execute(takeover)));
+    CHECK(is_absent(message.client.lookup(message.claim.id)));
 }
 
 TEST_CASE("a delayed write does not replace the schedule with which its attempt has ended") {
@@ -107,7 +195,7 @@ TEST_CASE("a delayed write does not replace the schedule with which its attempt 
 TEST_CASE("a repeated end of an attempt does not undo a redelivery") {
     Message message(GENERATE(values(every_store)));
     message.apply(message.ending(dead_letter));
-    message.apply(message.change(retry));
+    message.apply(message.redelivery());
     message.apply(message.ending(dead_letter));
     CHECK_FALSE(message.status().dead_lettered);
 }

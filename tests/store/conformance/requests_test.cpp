@@ -107,7 +107,7 @@ TEST_CASE("a takeover preserves the stored request of the first attempt") {
     CHECK(dequeued[0].created_ms == claimed.created_ms);
 }
 
-TEST_CASE("a takeover stores an acknowledged request but does not revive a dead letter") {
+TEST_CASE("a takeover stores an acknowledged request and queues it even if it was a dead letter") {
     const auto sut = make_store(GENERATE(values(every_store)));
     Client client(sut->database());
     const bool had_request = GENERATE(true, false);
@@ -123,9 +123,15 @@ TEST_CASE("a takeover stores an acknowledged request but does not revive a dead 
     resent.request = copy;
     resent.take_over_unknown = true;
     REQUIRE(require_claimed(client.claim(resent)).attempt == 2);
-    CHECK(client.execute(FindRequest{make_id(1)}).value().dead_lettered == had_request);
-    client.execute(Reschedule{make_id(1), {}, {0ms, make_cause("redeliver")}});
+    CHECK(client.execute(all_due).empty());
+    sut->advance(copy->after);
     CHECK(client.execute(all_due).at(0).request.body == "resent");
+
+    // A repeat of the claim must not remove the mark that its attempt has written since.
+    REQUIRE(write_status(client.renew(make_token(resent, 2), 1min)) == WriteResult::applied);
+    dead_letter(client, make_id(1));
+    REQUIRE(require_claimed(client.claim(resent)).attempt == 2);
+    CHECK(client.execute(FindRequest{make_id(1)}).value().dead_lettered);
 }
 
 TEST_CASE("reusing an expired key replaces its stored request and delivery status") {
@@ -577,6 +583,22 @@ TEST_CASE("a dequeue ends with the request that reaches its byte limit") {
     command.max_bytes = 35'000;
     CHECK(client.execute(command).size() == 4);
     CHECK(client.execute(all_due).size() == 4);
+}
+
+TEST_CASE("a request that is marked while it is being sent does not count as a dead letter") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    Client client(sut->database());
+    require_claimed(client.claim(make_claim(make_id(1))));
+    sut->advance(2min);
+    require_claimed(client.claim(with_request(make_claim(make_id(2)))));
+    dead_letter(client, make_id(2));
+    auto counts = client.execute(store::CountRecords()).value();
+    CHECK(counts.blocked() == 1);
+    CHECK(counts.dead_letters == 0);
+    sut->advance(2min);
+    counts = client.execute(store::CountRecords()).value();
+    CHECK(counts.blocked() == 1);
+    CHECK(counts.dead_letters == 1);
 }
 
 TEST_CASE("the record counts include the age of the oldest queued request") {

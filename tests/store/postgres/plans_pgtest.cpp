@@ -56,7 +56,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::find_due_requests, {"int8, int8, bytea[], int8, text[]", {"requests_by_due_time"}}},
     {Sql::dequeue_requests, {"bytea[], int8, int8"}},
     {Sql::lock_record, {"bytea"}},
-    {Sql::reschedule, {"bytea, bool, int8, bool, text, int8, text, int8, bool, int8, bytea, int8"}},
+    {Sql::reschedule, {"bytea, bool, int8, bool, text, int8, text, int8, bool, int8, bytea, int8, bytea"}},
     {Sql::end_delivery, {"bytea, bool, int8, bool, text, int8, text, int8, bool, int8, bytea, int8, text, int8, text"}},
     {Sql::find_request, {"bytea"}},
     {Sql::list_dead_letters, {"bytea, int8", {"requests_dead_letters"}}},

@@ -162,8 +162,9 @@ class Stripe(SystemCase):
     def test_concurrent_calls_share_response_when_duplicates_wait(self):
         """With `in_flight.action: wait`, concurrent Stripe SDK calls with the same key share one response."""
         upstream, proxy = self.stripe_pair({"in_flight": {"action": "wait", "wait": "15s"}})
-        command = ["node", os.path.join(NODE, "stripe_client.mjs"), str(proxy.port), '[{"amount":100,"key":"both"}]']
-        processes = [subprocess.Popen(command, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL) for _ in range(2)]
+        commands = [["node", os.path.join(NODE, "stripe_client.mjs"), str(port), '[{"amount":100,"key":"both"}]']
+                    for port in (proxy.port, self.peer(proxy).port)]
+        processes = [subprocess.Popen(line, stdout=subprocess.PIPE, stdin=subprocess.DEVNULL) for line in commands]
         results = [json.loads(process.communicate(timeout=3 * DEFAULT_TIMEOUT)[0])[0] for process in processes]
         self.assertEqual([result["id"] for result in results], ["pi_1", "pi_1"])
         self.assertEqual({result["replayed"] for result in results}, {None, "true"})

@@ -77,10 +77,17 @@ class SystemCase(unittest.TestCase):
         self._upstreams.append(BlackholeListener())
         return self._upstreams[-1]
 
-    def proxy(self, config, name=None, until="ready", environment=None):
-        self._proxies.append(Oncegate(self.directory, config, name or f"proxy{len(self._proxies) + 1}", environment))
+    def proxy(self, config, name=None, until="ready", environment=None, program=None):
+        name = name or f"proxy{len(self._proxies) + 1}"
+        self._proxies.append(Oncegate(self.directory, config, name, environment, program=program))
         self._proxies[-1].protocol = self.client_protocol
         return self._proxies[-1].start(until)
+
+    def peer(self, proxy):
+        """Returns a second instance with the configuration of `proxy` on PostgreSQL, and `proxy` itself on SQLite.
+
+        Use it in a race for one key, because one instance merges duplicates before they reach the store."""
+        return self.proxy(proxy._config) if isinstance(self, OnPostgres) else proxy
 
     def store_url(self):
         """Returns the URL of the current store. OnPostgres overrides this method."""
@@ -150,6 +157,13 @@ class SystemCase(unittest.TestCase):
         """Waits for a metric to equal `value`. The proxy updates metrics only after it has sent the response."""
         wait_until(lambda: proxy.metric(name, **labels) >= value, f"{name} {labels} is {value}")
         self.assertEqual(proxy.metric(name, **labels), value)
+
+    def wait_for_in_flight(self, proxies, count):
+        """Waits until the keyed route has at least `count` requests on `proxies`, including waiting duplicates."""
+        def total():
+            return sum(proxy.metric("oncegate_requests_in_flight", route="pay") for proxy in set(proxies))
+
+        wait_until(lambda: total() >= count, f"{count} requests in flight")
 
     def assert_replay_of(self, first, replay):
         """Asserts that `replay` equals `first`, except for Idempotent-Replayed, framing and connection headers."""

@@ -134,7 +134,7 @@ class Relay:
                 return self._drop(sock)
             data = sock.recv(1 << 16 if self._rate else 1 << 18)
             if data:
-                self._peers[sock].sendall(data)
+                self._send(sock, data)
                 if self._rate:
                     self._selector.unregister(sock)
                     self._next_read[sock] = time.monotonic() + len(data) / self._rate
@@ -142,6 +142,9 @@ class Relay:
         except OSError:
             pass
         return self._drop(sock)
+
+    def _send(self, source, data):
+        self._peers[source].sendall(data)
 
     def _drop(self, sock):
         for end in (sock, self._peers.get(sock)):

@@ -119,8 +119,8 @@ class ProbeResults(ProbeCase):
         with proxy.connect() as first:
             first.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(2)
-            for _ in range(3):
-                self.assert_problem(proxy.post('"k"', BODY), "in-flight")
+            for instance in (proxy, self.peer(proxy)) * 2:
+                self.assert_problem(instance.post('"k"', BODY), "in-flight")
             gate.set()
             self.assertEqual(first.receive().status, 200)
         self.assertTrue(proxy.post('"k"', BODY).replayed)
@@ -131,12 +131,12 @@ class ProbeResults(ProbeCase):
         gate = Gate()
         upstream, proxy = self.setup_unknown_outcome(policy={"in_flight": {"action": "wait", "wait": "15s"}})
         upstream.respond_once(gate, FOUND)
-        with proxy.connect() as first, proxy.connect() as second:
+        peer = self.peer(proxy)
+        with proxy.connect() as first, peer.connect() as second:
             first.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
             upstream.wait_for(2)
             second.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
-            wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="pay") == 2,
-                       "the second retry is waiting")
+            self.wait_for_in_flight([proxy, peer], 2)
             gate.set()
             response, waiter_response = first.receive(), second.receive()
         self.assertEqual((response.status, waiter_response.status, waiter_response.body, waiter_response.replayed),

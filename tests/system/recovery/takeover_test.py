@@ -121,22 +121,25 @@ class Takeover(SystemCase):
     @pytest.mark.default
     def test_only_one_concurrent_retry_takes_over(self):
         """With `unknown_outcome: retry`, exactly one of 50 concurrent retries is forwarded as attempt 2."""
-        gate = Gate()
-        upstream, proxy = self.setup_pair(gate, response_bytes(201, b"second"), policy={"unknown_outcome": "retry"})
-        upstream.respond_once(CLOSE)
-        self.assert_problem(proxy.post('"k"', BODY), "upstream-failed")
-        connections = [proxy.connect() for _ in range(50)]
+        upstream, proxy = self.setup_pair(policy={"unknown_outcome": "retry"})
+        connections = [instance.connect() for instance in (proxy, self.peer(proxy)) * 25]
         for connection in connections:
             self.addCleanup(connection.close)
-            connection.send(request_bytes("POST", "/pay", keyed('"k"'), BODY))
-        upstream.wait_for(2)
-        gate.set()
-        responses = [connection.receive() for connection in connections]
-        self.assertEqual(
-            [response.status for response in responses if not response.replayed and response.status != 409], [201])
-        self.assertLessEqual({response.summary() for response in responses}, {(201, None), (409, "in-flight")})
-        self.assertEqual(upstream.hits(), 2)
-        self.assertEqual(upstream.requests[1].get("Idempotency-Attempt"), "2")
+        for number in range(1, 21):  # The takeovers of two instances overlap only in some rounds.
+            key, gate = f'"k{number}"', Gate()
+            upstream.respond_with(gate, response_bytes(201, b"second"))
+            upstream.respond_once(CLOSE)
+            self.assert_problem(proxy.post(key, BODY), "upstream-failed")
+            for connection in connections:
+                connection.send(request_bytes("POST", "/pay", keyed(key), BODY))
+            second = upstream.wait_for(2 * number)
+            gate.set()
+            responses = [connection.receive() for connection in connections]
+            self.assertEqual(upstream.hits(key), 2)
+            self.assertEqual(
+                [response.status for response in responses if not response.replayed and response.status != 409], [201])
+            self.assertLessEqual({response.summary() for response in responses}, {(201, None), (409, "in-flight")})
+            self.assertEqual(second.get("Idempotency-Attempt"), "2")
 
     def test_different_payload_does_not_take_over(self):
         """The unknown record keeps its fingerprint."""

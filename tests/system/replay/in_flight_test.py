@@ -31,11 +31,6 @@ class InFlightCase(SystemCase):
         upstream.wait_for(1)
         return upstream, proxy, first, gate
 
-    def wait_for_in_flight(self, proxy, count):
-        """Waits until the keyed route has at least `count` requests in flight, including waiting duplicates."""
-        wait_until(lambda: proxy.metric("oncegate_requests_in_flight", route="pay") >= count,
-                   f"{count} requests in flight")
-
 
 @on_both_stores
 @pytest.mark.ci_on_postgres
@@ -78,7 +73,7 @@ class Wait(InFlightCase):
         """The request is executed once, and every waiter receives an exact replay."""
         upstream, proxy, first, gate = self.setup_in_flight(WAIT)
         waiters = [self.start_request(proxy) for _ in range(5)]
-        self.wait_for_in_flight(proxy, 6)
+        self.wait_for_in_flight([proxy], 6)
         gate.set()
         original = first.receive()
         self.assertEqual(original.body, b"first")
@@ -101,8 +96,9 @@ class Wait(InFlightCase):
         upstream.respond_once(gate, response_bytes(429, b"not now"))
         first = self.start_request(proxy)
         upstream.wait_for(1)
-        waiters = [self.start_request(proxy) for _ in range(3)]
-        self.wait_for_in_flight(proxy, 4)
+        peer = self.peer(proxy)
+        waiters = [self.start_request(instance) for instance in (peer, proxy, peer)]
+        self.wait_for_in_flight([proxy, peer], 4)
         upstream.respond_with(response_bytes(201, b"second"))
         gate.set()
         self.assertEqual(first.receive().status, 429)
@@ -119,8 +115,9 @@ class Wait(InFlightCase):
         upstream.respond_with(gate, CLOSE)
         first = self.start_request(proxy)
         upstream.wait_for(1)
-        waiter = self.start_request(proxy)
-        self.wait_for_in_flight(proxy, 2)
+        peer = self.peer(proxy)
+        waiter = self.start_request(peer)
+        self.wait_for_in_flight([proxy, peer], 2)
         gate.set()
         self.assert_problem(first.receive(), "upstream-failed")
         self.assert_problem(waiter.receive(), "outcome-unknown")
@@ -137,7 +134,7 @@ class Wait(InFlightCase):
         """The first request completes, and the next retry receives a replay."""
         upstream, proxy, first, gate = self.setup_in_flight(WAIT)
         waiter = self.start_request(proxy)
-        self.wait_for_in_flight(proxy, 2)
+        self.wait_for_in_flight([proxy], 2)
         waiter.reset()
         gate.set()
         self.assert_replay_of(first.receive(), proxy.post('"k"', BODY))
@@ -169,7 +166,7 @@ class TwoInstances(OnPostgres, InFlightCase):
         first = self.start_request(one)
         upstream.wait_for(1)
         waiters = [self.start_request(two) for _ in range(3)]
-        self.wait_for_in_flight(two, 3)
+        self.wait_for_in_flight([two], 3)
         gate.set()
         original = first.receive()
         for waiter in waiters:
@@ -184,7 +181,7 @@ class TwoInstances(OnPostgres, InFlightCase):
         first = self.start_request(one)
         upstream.wait_for(1)
         waiter = self.start_request(two)
-        self.wait_for_in_flight(two, 1)
+        self.wait_for_in_flight([two], 1)
         gate.set()
         self.assertEqual(first.receive().status, 503)
         response = waiter.receive()

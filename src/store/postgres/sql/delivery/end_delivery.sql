@@ -1,9 +1,11 @@
 -- Ends an attempt as mark_unknown.sql does, and in that case also schedules its request as reschedule.sql does.
 --   $1 to $10 as in reschedule.sql   $11 owner   $12 attempt   $13 the record's cause   $14 its status   $15 note
+-- The write can create or remove a dead letter, so it changes the end of the lease even if that is the current time.
 WITH ended AS (
     UPDATE records
     SET state = 'unknown', cause = $13, cause_status = $14, note = $15,
-        lease_until_ms = now_ms(), expires_ms = expiry_while_open(now_ms(), ttl_ms)
+        lease_until_ms = now_ms() + (lease_until_ms = now_ms())::integer,
+        expires_ms = expiry_while_open(now_ms() + (lease_until_ms = now_ms())::integer, ttl_ms)
     WHERE id = $1 AND matches_token(owner, attempt, $11, $12) AND (state = 'in_flight') IS TRUE
     RETURNING id, created_ms
 ), scheduled AS (

@@ -1,5 +1,6 @@
 -- Deletes a record that the caller found expired, or deletable by an operator, with its response. Returns no row if the
--- record has changed since: a takeover changes the owner, and a renewal changes expires_ms.
+-- record has changed since: a takeover or redelivery changes the owner, and a renewal changes expires_ms. A redelivery
+-- by version 1.1.0 changes neither, so the statement also checks the request.
 --   $1 id   $2 owner and $3 expires_ms as read by the caller   $4 keep the record if its request is queued
 WITH deleted AS (
     DELETE FROM records r

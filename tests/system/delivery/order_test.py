@@ -1,0 +1,143 @@
+"""Tests that `order` does not leave a receiver with an old state after a timeout."""
+
+import hmac
+import json
+import pathlib
+import re
+import time
+
+import pytest
+import yaml
+
+from harness.cases import SystemCase, on_both_stores
+from harness.http import response_bytes
+from harness.paths import ROOT
+from harness.programs import Nginx
+from harness.upstream import Gate
+from harness.waiting import let_time_pass, wait_until
+
+SECRET = b"whsec_sample"
+NO_ATTEMPT = ("Proxy-Status", "gateway; error=connection_timeout; attempts=0")
+
+
+class OrderCase(SystemCase):
+    def setUp(self):
+        super().setUp()
+        self.receiver = self.upstream()
+
+    def start(self, policy=None, gateway=None, **sections):
+        """Starts a proxy with the guide's recipe for Stripe. By default, no retry becomes due during the test."""
+        guide = (ROOT / "deploy/docs/how-to/webhooks.md").read_text(encoding="utf-8")
+        route = yaml.safe_load(re.search(r"## Discard outdated events.*?```yaml\n(.*?)```", guide, re.S)[1])
+        secret = pathlib.Path(self.directory, "secret")
+        secret.write_bytes(SECRET)
+        route["signature"]["secret_file"] = str(secret)
+        route["idempotency"].update({"completer": {"backoff": "30m..30m"}, **(policy or {})})
+        self.oncegate = self.proxy({**self.config(gateway or self.receiver, **sections),
+                                    "routes": [{"name": "stripe", "upstream": "app", **route}]})
+
+    def send(self, version):
+        body = json.dumps({"id": f"evt_{version}", "created": version, "data": {"object": {"id": "sub_1"}}}).encode()
+        now = int(time.time())
+        signature = hmac.new(SECRET, b"%d.%s" % (now, body), "sha256").hexdigest()
+        fields = [("Content-Type", "application/json"), ("Stripe-Signature", f"t={now},v1={signature}")]
+        self.assertEqual(self.oncegate.request("POST", "/hooks/stripe", fields, body).status, 202)
+
+    def wait_for_deliveries(self, count, *results):
+        wait_until(lambda: sum(self.oncegate.metric("oncegate_deliveries_total", route="stripe", result=result)
+                               for result in results) >= count, f"{count} deliveries are {' or '.join(results)}")
+
+    def versions(self):
+        return [json.loads(request.body)["created"] for request in self.receiver.requests]
+
+    def versions_after(self, failure):
+        """Sends version 2, whose attempt ends with the step `failure`, and version 1. Returns the received versions."""
+        self.receiver.respond_once(failure)
+        self.send(2)
+        self.receiver.wait_for(1)
+        self.wait_for_deliveries(1, "rescheduled")
+        self.send(1)
+        self.wait_for_deliveries(1, "delivered", "superseded")
+        return self.versions()
+
+
+@on_both_stores
+@pytest.mark.ci_on_postgres
+class Timeouts(OrderCase):
+    def test_older_event_is_superseded_after_a_504(self):
+        self.start()
+        self.assertEqual(self.versions_after(response_bytes(504)), [2])
+
+    @pytest.mark.ci
+    def test_newer_event_waits_for_an_attempt_that_outlasts_the_response_timeout_with_hold(self):
+        self.start({"unknown_outcome": "hold"}, upstreams={"app": {"timeouts": {"response": "100ms"}}})
+        commit = Gate()
+        self.receiver.respond_once(commit, response_bytes(200))
+        self.send(1)
+        self.receiver.wait_for(1)
+        self.send(2)
+        let_time_pass(1, "the response timeout expires, and version 2 can request the entity lock again")
+        self.assertEqual(self.receiver.hits(), 1, "version 2 was sent while version 1 was running")
+        commit.set()
+        self.wait_for_deliveries(2, "delivered")
+        self.assertEqual(self.versions(), [1, 2])
+
+
+@on_both_stores
+@pytest.mark.ci
+@pytest.mark.full_on_postgres
+class Statuses(OrderCase):
+    def test_older_event_is_superseded_after_a_524(self):
+        self.start()
+        self.assertEqual(self.versions_after(response_bytes(524)), [2])
+
+    def test_500_counts_as_not_processed(self):
+        self.start()
+        self.assertEqual(self.versions_after(response_bytes(500)), [2, 1])
+
+    def test_502_counts_as_not_processed(self):
+        self.start()
+        self.assertEqual(self.versions_after(response_bytes(502)), [2, 1])
+
+    def test_504_without_an_attempt_counts_as_not_processed(self):
+        self.start()
+        self.assertEqual(self.versions_after(response_bytes(504, b"", [NO_ATTEMPT])), [2, 1])
+
+    def test_listed_504_counts_as_not_processed(self):
+        for statuses in ([504], ["5xx"], ["add 504"]):
+            with self.subTest(statuses):
+                self.use_new_store()
+                self.receiver = self.upstream()
+                self.start({"record": {"free_statuses": statuses}})
+                self.assertEqual(self.versions_after(response_bytes(504)), [2, 1])
+
+    def test_adjustment_of_another_status_does_not_list_504(self):
+        self.start({"record": {"free_statuses": ["remove 502"], "unknown_statuses": [502]}})
+        self.assertEqual(self.versions_after(response_bytes(504)), [2])
+
+    def test_older_event_is_superseded_after_a_502_that_is_listed_as_unknown(self):
+        self.start({"record": {"free_statuses": ["remove 502"], "unknown_statuses": [502]}})
+        self.assertEqual(self.versions_after(response_bytes(502)), [2])
+
+    def test_event_is_retried_after_a_504(self):
+        """With `hold`, an unknown outcome would make the event a dead letter instead."""
+        for rule in ("retry", "hold"):
+            with self.subTest(rule):
+                self.use_new_store()
+                self.receiver = self.upstream()
+                self.start({"unknown_outcome": rule, "completer": {"backoff": "1ms..1ms"}})
+                self.receiver.respond_once(response_bytes(504))
+                self.send(2)
+                self.wait_for_deliveries(1, "delivered", "undelivered", "superseded")
+                self.assertEqual(self.versions(), [2, 2])
+
+
+@pytest.mark.needs("nginx")
+class BehindNginx(OrderCase):
+    def test_older_event_is_superseded_after_a_read_timeout(self):
+        nginx = Nginx(self.directory, f"""server {{
+            listen 127.0.0.1:{{port}};
+            location / {{ proxy_pass http://127.0.0.1:{self.receiver.port}; proxy_read_timeout 500ms; }} }}""")
+        self.addCleanup(nginx.stop)
+        self.start(gateway=nginx)
+        self.assertEqual(self.versions_after(Gate()), [2])
