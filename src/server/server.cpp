@@ -32,7 +32,6 @@ constexpr milliseconds final_export_timeout{2'000};
 constexpr milliseconds duplicate_signal_window{1'000};
 /// The pause after an exception in the handling of a signal. Signals that arrive in the meantime are queued.
 constexpr milliseconds signal_retry_delay{100};
-constexpr milliseconds admin_probe_interval{2'000};
 constexpr milliseconds upstream_probe_timeout{1'000};
 constexpr std::size_t max_admin_connections = 1000;
 
@@ -60,12 +59,6 @@ std::string random_secret() {
 }
 
 Task<void> check_routes_once(RouteCheck& check) { co_await check.refresh(); }
-
-Task<async::NextStep> probe_store(store::Store& store) {
-    const store::Probe probe;
-    co_await store.execute(probe);
-    co_return std::nullopt;
-}
 
 /// Keys are refused until the routes have been checked, so the check must soon follow the end of an outage.
 Task<async::NextStep> wait_for_store() { co_return milliseconds(50); }
@@ -130,12 +123,12 @@ Server::Server(ConfigLoader load, config::Config config)
     for (const auto& warning : routing::startup_warnings(active)) log_.warning(warning);
     if (active.store.is_none()) {
         metrics_.store_up = true;  // The alert for an outage must not fire.
-        admin_store_ = std::make_unique<AbsentStore>();
+        admin_store_.emplace(std::make_unique<AbsentStore>());
     } else {
         store_.emplace(*reloader_.snapshot(), process_, idempotency_.storage, log_ids_);
         if (const auto& status = store_->startup_status(); !status && active.store.required)
             throw StartupError(Subject::store, fmt::format("store: {}", status.error().message));
-        admin_store_ = store_->make_separate_store(main_context_.get_executor());
+        admin_store_.emplace(store_->make_separate_store(main_context_.get_executor()));
         route_check_.emplace(main_context_.get_executor(), *admin_store_, *reloader_.snapshot(), process_.metrics,
                              log_);
     }
@@ -150,10 +143,15 @@ void Server::make_workers() {
     const auto& snapshot = reloader_.snapshot();
     const auto& config = snapshot->config();
     const auto threads = config::worker_threads(config, base::available_cpus());
-    for (std::size_t i = 0; i < threads; ++i) {
-        const proxy::WorkerIndex index{i, threads};
-        auto& thread = threads_.emplace_back(log_, failure_handler());
-        auto store = store_ ? store_->make_worker_store(thread.executor(), index) : std::make_unique<AbsentStore>();
+    std::vector<Executor> executors;
+    while (executors.size() < threads) executors.push_back(threads_.emplace_back(log_, failure_handler()).executor());
+    std::vector<std::unique_ptr<store::Store>> stores;
+    if (store_) stores = store_->make_worker_stores(executors);
+    for (std::size_t next = 0; auto& thread : threads_) {
+        const proxy::WorkerIndex index{next++, threads};
+        if (index.index > 0) threads_.front().outlast(thread);
+        if (index.index == 1) thread.outlast(threads_.front());
+        auto store = store_ ? std::move(stores[index.index]) : std::make_unique<AbsentStore>();
         thread.set_worker(
             std::make_unique<Worker>(thread.executor(), process_, idempotency_, snapshot, std::move(store), index));
     }
@@ -200,6 +198,7 @@ bool Server::run() {
     }
     while (comparison.size() > 0) main_context_.run_one();
     main_context_.restart();
+    admin_store_->disconnect();  // The workers may need its slot.
     try {
         for (auto& thread : threads_) thread.start();
     } catch (const std::system_error& error) {
@@ -226,10 +225,8 @@ bool Server::run() {
     if (store_) store_->limit_cache(services_, process_.budget);
     const auto check_routes = [this] { return store_->status() ? route_check_->refresh() : wait_for_store(); };
     if (store_) services_.every("route check", std::chrono::seconds(1), check_routes);
-    // An idle connection would stay on a demoted primary, and the admin API would read outdated records from it.
-    const auto probe = [this] { return store_->status() ? probe_store(*admin_store_) : wait_for_store(); };
     if (store_)
-        services_.every("admin store probe", admin_probe_interval, probe, {.first_delay = admin_probe_interval});
+        services_.every("admin store check", AdminStore::check_interval, [this] { return admin_store_->check(); });
     reloader_.start(
         services_, [this] { apply_config(); },
         [this](const std::string& url) {
@@ -268,6 +265,7 @@ Task<async::NextStep> Server::handle_signal() {
     if (signal == SIGHUP) {
         auto* check = route_check_ ? &*route_check_ : nullptr;
         co_await reloader_.reload(check);
+        admin_store_->disconnect();                       // All instances are often reloaded together.
     } else if (signal != SIGUSR1 && signal != SIGUSR2) {  // Scripts written for nginx send these two signals.
         const auto now = base::SteadyClock::now();
         if (!stop_signal_at_) stop_signal_at_ = now;

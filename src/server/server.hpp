@@ -15,6 +15,7 @@
 #include "async/blocking_thread.hpp"
 #include "async/services.hpp"
 #include "config/config.hpp"
+#include "server/admin_store.hpp"
 #include "server/config_reloader.hpp"
 #include "server/store_supervisor.hpp"
 #include "server/worker_thread.hpp"
@@ -80,8 +81,8 @@ class Server final : public admin::Status {
     boost::asio::signal_set signals_;
     telemetry::SpanExporter exporter_;
     async::Services exporting_;
-    std::unique_ptr<store::Store> admin_store_;  ///< Runs on `main_context_`.
-    std::optional<RouteCheck> route_check_;      ///< Like `store_`, it is absent with `store.url: none`.
+    std::optional<AdminStore> admin_store_;  ///< Runs on `main_context_`.
+    std::optional<RouteCheck> route_check_;  ///< Like `store_`, it is absent with `store.url: none`.
     std::unique_ptr<admin::AdminServer> admin_;
     std::unique_ptr<net::Listener> admin_listener_;
     async::Services services_;

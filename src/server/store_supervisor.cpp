@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "base/clock.hpp"
+#include "base/random_delay.hpp"
 #include "config/units.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/record/cause.hpp"
@@ -30,7 +31,12 @@ constexpr auto store_poll_interval = 1s;
 constexpr int startup_wait_timeouts = 15;
 constexpr auto startup_retry_delay = 500ms;
 constexpr auto cache_limit_interval = 100ms;
-constexpr auto record_counts_max_age = 2min;
+/// The documented age of the gauges. They are kept longer during an outage, which other metrics report.
+constexpr auto record_counts_max_age = 15s;
+constexpr auto record_counts_outage_age = 2min;
+/// How often an instance that is not the maintenance leader reads the published counts.
+constexpr auto counts_poll_interval = 2s;
+constexpr auto max_count_interval = store::MaintenanceSchedule::max_count_interval;
 constexpr auto owner_search_limit = 250ms;
 constexpr auto disk_warning_interval = 10min;
 /// Above this free space, a disk is not nearly full, whatever its size. The OncegateStoreDiskLow alert has this value.
@@ -55,7 +61,6 @@ constexpr std::size_t max_workers_per_batcher = 8;
 /// be less than half of the lease that elects one instance for it, and less than the margin with which
 /// `migrate --from` detects running instances.
 constexpr auto idle_after = 30s;
-constexpr auto idle_count_interval = 15s;
 constexpr auto idle_expiry_interval = 4s;
 
 /// The step of a service that has nothing to do while the store is unavailable.
@@ -154,15 +159,41 @@ Result<void, Error> StoreSupervisor::prepare_schema() {
     return {};
 }
 
-std::unique_ptr<store::Store> StoreSupervisor::make_worker_store(const Executor& executor, proxy::WorkerIndex worker) {
+std::vector<std::unique_ptr<store::Store>> StoreSupervisor::make_worker_stores(const std::vector<Executor>& executors) {
+    const auto workers = executors.size();
     // SQLite's writer already combines the batches of all workers.
-    const bool is_shared = database_->has_concurrent_writers() && worker.workers >= min_workers_to_share;
-    const auto batchers = is_shared ? (worker.workers - 1) / max_workers_per_batcher + 1 : worker.workers;
-    const auto index = worker.index % batchers;
+    const bool is_shared = database_->has_concurrent_writers() && workers >= min_workers_to_share;
+    const auto batchers = is_shared ? (workers - 1) / max_workers_per_batcher + 1 : workers;
+    std::vector<std::unique_ptr<store::Store>> stores(workers);
+    for (std::size_t index = 0; index < batchers; ++index) {
+        const auto limits = batcher_limits(index, batchers, workers);
+        if (is_shared) {
+            store_threads_.emplace_back([&](Executor own) { return make_batcher(own, limits); });
+        } else {
+            stores[index] = make_batcher(executors[index], limits);
+            worker_batchers_.emplace_back(executors[index], *stores[index]);
+        }
+    }
+    for (std::size_t worker = 0; worker < workers; ++worker) {
+        const auto connect = [&](std::size_t index) {
+            const auto& executor = executors[worker];
+            return is_shared ? store_threads_.at(index).connect(executor)
+                             : worker_batchers_.at(index).connect(executor);
+        };
+        auto own = is_shared ? connect(worker % batchers) : std::move(stores[worker]);
+        if (database_->has_concurrent_writers() && batchers > 1)
+            own = store::with_fallback(std::move(own), connect(worker % batchers == 0 ? 1 : 0));
+        stores[worker] = add_layers(std::move(own));
+    }
+    return stores;
+}
+
+store::BatcherLimits StoreSupervisor::batcher_limits(std::size_t index, std::size_t batchers,
+                                                     std::size_t workers) const {
     const auto share = [&](std::size_t total) { return proxy::per_worker_limit(total, index, batchers); };
     store::BatcherLimits limits;
-    limits.queue_operations *= share(worker.workers);
-    limits.queue_bytes *= share(worker.workers);
+    limits.queue_operations *= share(workers);
+    limits.queue_bytes *= share(workers);
     if (config_.connections > 0) {
         limits.connections = share(config_.connections);
     } else if (database_->has_concurrent_writers()) {
@@ -172,10 +203,7 @@ std::unique_ptr<store::Store> StoreSupervisor::make_worker_store(const Executor&
         const auto limit = budget.limit(async::Resource::memory);
         return (limit - std::min(limit, budget.total(async::Resource::memory))) / 2 / batches;
     };
-    if (!is_shared) return add_layers(make_batcher(executor, limits));
-    if (index == store_threads_.size())
-        store_threads_.emplace_back([&](Executor own) { return make_batcher(own, limits); });
-    return add_layers(store_threads_.at(index).connect(executor));
+    return limits;
 }
 
 std::unique_ptr<store::Store> StoreSupervisor::make_batcher(const Executor& executor, store::BatcherLimits limits) {
@@ -194,13 +222,14 @@ void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blockin
     auto& requests = *thread.worker().store;
     auto& maintenance = thread.set_maintenance_store(make_separate_store(thread.executor()));
     services.every("store monitor", store_poll_interval, [&] { return monitor(requests, maintenance, blocking); });
-    services.every("counting", store_poll_interval,
-                   [&] { return status() ? count_records(maintenance) : skip_step(); });
+    is_leader_ = !database_->has_concurrent_writers();
+    schedule_.stagger = base::random_delay(store::MaintenanceSchedule::max_stagger);
+    services.every("counting", store_poll_interval, [&] { return update_counts(requests, maintenance); });
     services.every("storage budget", store_poll_interval, [this] { update_storage(); });
     if (config_.max_size == 0 && !config_.url.starts_with("sqlite:"))
         log_.info("store: clients can fill the database's disk, because store.max_size is not set");
     services.every("expiry", store_poll_interval,
-                   [&] { return requests.reachable() ? expire_records(maintenance) : skip_step(); });
+                   [&] { return is_leader_ && requests.reachable() ? expire_records(maintenance) : skip_step(); });
 }
 
 void StoreSupervisor::limit_cache(async::Services& services, const async::Budget& budget) {
@@ -243,12 +272,22 @@ Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& mainte
     }
     // The first count precedes the first success, so that an instance exports the counts as soon as it is ready. So
     // does the first expiry step, from whose lease `oncegate migrate --from` learns that the store is in use.
-    if (current && !counted_at_) {
-        counted_at_ = Clock::now();
-        co_await expire_records(maintenance);
-        co_await count_records(maintenance);
+    if (current && !std::exchange(has_started_, true)) {
+        if (!is_leader_) co_await read_counts(requests);
+        // The published size can lack the last writes of the process that this one replaces.
+        const bool is_recent = max_size_ == 0 && Clock::now() - schedule_.counted_at < counts_poll_interval;
+        if (!is_recent || schedule_.lease_ends < Clock::now()) co_await maintain_once(maintenance);
     }
-    if (counted_at_ && Clock::now() - *counted_at_ > record_counts_max_age) metrics_.set_records(std::nullopt);
+    const auto age = Clock::now() - schedule_.counted_at;
+    if (age > (current && has_count_failed_ ? record_counts_max_age : record_counts_outage_age))
+        metrics_.set_records(std::nullopt);
+    if (database_->take_slot_refusal()) {
+        log_.warn_throttled(
+            "store connections",
+            fmt::format("the database refused a connection because it has too many{}", store::connection_limit_hint));
+    }
+    // The time includes the pause until the next probe, so that the stagger is not over when the store is available.
+    if (!current) schedule_.unavailable_at = Clock::now() + 2 * store_poll_interval;
     set_status(current);
 }
 
@@ -315,6 +354,59 @@ bool StoreSupervisor::is_idle() {
     return database_->has_concurrent_writers() && mark.time - last_write_.time >= idle_after;
 }
 
+/// Counts the records if this instance is the leader. Otherwise, it exports the counts that another instance has
+/// published, and does the leader's work if that is overdue.
+Task<async::NextStep> StoreSupervisor::update_counts(store::Store& requests, store::Store& maintenance) {
+    if (!status()) co_return std::nullopt;
+    // A leader that cannot open its connection does not learn that another instance has replaced it.
+    if (!is_leader_ || has_count_failed_) co_await read_counts(requests);
+    if (is_leader_) co_return co_await count_records(maintenance);
+    if (schedule_.due_at() <= Clock::now()) co_await maintain_once(maintenance);
+    if (is_leader_) co_return std::nullopt;
+    maintenance.disconnect();  // It is still open if this instance has just lost the lease.
+    co_return std::min<async::Delay>(counts_poll_interval, schedule_.due_at() - Clock::now());
+}
+
+Task<void> StoreSupervisor::read_counts(store::Store& requests) {
+    const auto mark = storage_.mark(Clock::now());
+    const store::ReadCounts read;
+    const auto published = co_await requests.execute(read);
+    const auto now = Clock::now();
+    // An overloaded server must not get more work. If one Citus node is unreachable, records still expire on the
+    // others.
+    const bool is_overloaded = !published && published.error().kind != store::StoreError::Kind::unreachable;
+    if (is_overloaded || !requests.reachable()) schedule_.unavailable_at = now + counts_poll_interval;
+    if (!published) co_return;
+    if (!published->error.empty())
+        log_.warn_throttled("record counts", "each instance counts for itself: " + published->error);
+    schedule_.lease_ends = published->lease ? std::optional(now + *published->lease) : std::nullopt;
+    const auto counted_at = mark.time - published->age;
+    if (!published->counts || counted_at <= schedule_.counted_at || published->age > record_counts_max_age) co_return;
+    schedule_.counted_at = counted_at;
+    apply_counts(published->counts, mark);
+}
+
+/// Runs one expiry step and one count, and keeps the connection only if that step made this instance the leader.
+Task<void> StoreSupervisor::maintain_once(store::Store& maintenance) {
+    schedule_.tried_at = Clock::now();
+    schedule_.stagger = base::random_delay(store::MaintenanceSchedule::max_stagger);
+    co_await expire_records(maintenance);
+    co_await count_records(maintenance);
+    if (!is_leader_) maintenance.disconnect();
+}
+
+/// Exports `counts`, and applies their size to the storage budget. `mark` precedes the call that returned them.
+void StoreSupervisor::apply_counts(const std::optional<store::RecordCounts>& counts,
+                                   const idempotency::StorageBudget::Mark& mark) {
+    metrics_.set_records(counts);
+    if (!counts) return;
+    const auto used = static_cast<std::uint64_t>(counts->used_bytes);
+    if (used > 0) storage_.set_measured(mark, used, counts->used_bytes_lag);
+    if (counts->disk_bytes > 0) disk_capacity_ = used + static_cast<std::uint64_t>(counts->free_bytes);
+    update_storage();
+    report_disk_space(*counts);
+}
+
 /// Updates the exported record counts. Returns a delay with which counting takes about 1% of the time. Its
 /// upper limit bounds the number of new records that a count under an old snapshot has to read.
 Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
@@ -327,22 +419,15 @@ Task<async::NextStep> StoreSupervisor::count_records(store::Store& store) {
         expired_owners_ = co_await report_lost_owners(store, core::State::unknown);
     const auto finished = Clock::now();
     if (counts) {
-        metrics_.set_records(*counts);
-        counted_at_ = finished;
-        if (const auto& found = *counts) {
-            const auto used = static_cast<std::uint64_t>(found->used_bytes);
-            if (used > 0) storage_.set_measured(mark, used, found->used_bytes_lag);
-            if (found->disk_bytes > 0) disk_capacity_ = used + static_cast<std::uint64_t>(found->free_bytes);
-            update_storage();
-            report_disk_space(*found);
-        }
+        schedule_.counted_at = started;
+        apply_counts(*counts, mark);
     } else if (!has_count_failed_) {
         log_.warning(fmt::format("store: cannot count records: {}", counts.error().detail));
     }
     has_count_failed_ = !counts;
     // An operator who resolves outcomes expects the counts to follow.
-    if (is_idle() && counts && *counts && unknown == 0) co_return idle_count_interval;
-    co_return std::clamp<Clock::duration>(100 * (finished - started), 1s, 15s);
+    if (is_idle() && counts && *counts && unknown == 0) co_return max_count_interval;
+    co_return std::clamp<Clock::duration>(100 * (finished - started), 1s, max_count_interval);
 }
 
 /// Applies the current capacity to the storage budget, and warns while more than 80% of it is used.
@@ -396,6 +481,8 @@ Task<async::NextStep> StoreSupervisor::expire_records(store::Store& store) {
         co_return reap_retry_delay;
     }
     metrics_.reaped += reaped->records;
+    // While the leader's row is locked, any instance expires records, and continues for as long as it finds some.
+    is_leader_ = reaped->is_leader || reaped->more;
     if (is_idle() && reaped->records == 0 && !reaped->more) co_return idle_expiry_interval;
     const store::Reaped average{reaped->records / partitions, reaped->more};
     co_return expiry_delay(average, Clock::now() - started, interval);

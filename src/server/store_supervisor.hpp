@@ -14,12 +14,14 @@
 #include <set>
 #include <stdexcept>
 #include <string>
+#include <vector>
 
 #include "async/blocking_thread.hpp"
 #include "server/worker_thread.hpp"
 #include "store/batcher.hpp"
 #include "store/cache/response_cache.hpp"
 #include "store/citus/placement.hpp"
+#include "store/maintenance_schedule.hpp"
 #include "store/store_thread.hpp"
 
 namespace oncegate::server {
@@ -47,15 +49,17 @@ class StoreSupervisor {
     StoreSupervisor(const proxy::ConfigSnapshot& snapshot, proxy::ProcessContext& process,
                     idempotency::StorageBudget& storage, core::LogIdCodec& log_ids);
 
-    /// Creates the store of one worker thread, with that thread's share of the database connections. Workers may
-    /// share a batcher, so call it for all of them in order.
-    std::unique_ptr<store::Store> make_worker_store(const Executor& executor, proxy::WorkerIndex worker);
+    /// Creates the stores of all worker threads, which divide the database connections. The first worker can use the
+    /// event loop of the second, and the others that of the first, so those loops must run until their users have
+    /// drained.
+    std::vector<std::unique_ptr<store::Store>> make_worker_stores(const std::vector<Executor>& executors);
     /// Creates a store with one connection of its own.
     std::unique_ptr<store::Store> make_separate_store(const Executor& executor) {
-        return add_layers(make_batcher(executor, {}));
+        return add_layers(make_batcher(executor, {.may_fail_over = false}));
     }
     /// Adds the periodic work to `thread` before it starts. Expiry and counting share a connection
-    /// that has no other use, so they cannot delay requests or probes. Retries of the schema setup run on `blocking`.
+    /// that has no other use, so they cannot delay requests or probes. Only the maintenance leader keeps it open.
+    /// Retries of the schema setup run on `blocking`.
     void start(WorkerThread& thread, async::BlockingThread& blocking);
     /// Adds the work that fits the response cache into the unused memory of `budget` to the main thread's `services`.
     void limit_cache(async::Services& services, const async::Budget& budget);
@@ -75,13 +79,18 @@ class StoreSupervisor {
 
  private:
     Task<std::set<core::OwnerToken>> report_lost_owners(store::Store& store, core::State state);
+    store::BatcherLimits batcher_limits(std::size_t index, std::size_t batchers, std::size_t workers) const;
     std::unique_ptr<store::Store> make_batcher(const Executor& executor, store::BatcherLimits limits);
     std::unique_ptr<store::Store> add_layers(std::unique_ptr<store::Store> batcher);
     bool is_idle();
     Result<void, Error> prepare_schema();
     void set_status(const Result<void, Error>& status);
     Task<void> monitor(store::Store& requests, store::Store& maintenance, async::BlockingThread& blocking);
+    Task<async::NextStep> update_counts(store::Store& requests, store::Store& maintenance);
+    Task<void> read_counts(store::Store& requests);
+    Task<void> maintain_once(store::Store& maintenance);
     Task<async::NextStep> count_records(store::Store& store);
+    void apply_counts(const std::optional<store::RecordCounts>& counts, const idempotency::StorageBudget::Mark& mark);
     void report_nodes();
     void update_storage();
     void report_disk_space(const store::RecordCounts& counts);
@@ -101,15 +110,18 @@ class StoreSupervisor {
     std::unique_ptr<store::Database> database_;
     std::unique_ptr<store::ResponseCache> cache_;  ///< Null if the cache is disabled.
     std::deque<store::StoreThread> store_threads_;
+    std::deque<store::SharedStore> worker_batchers_;  ///< Empty if the batchers run on `store_threads_`.
     /// Used only by is_idle().
     idempotency::StorageBudget::Mark last_write_ = storage_.mark(base::SteadyClock::now());
     std::atomic<std::chrono::milliseconds> reap_grace_;
-    std::optional<std::chrono::steady_clock::time_point> counted_at_;  ///< Used only by the periodic work.
-    std::chrono::steady_clock::time_point expired_at_;                 ///< Used only by expire_records().
-    std::map<std::string, store::NodeAccess> node_access_;             ///< As last logged, by node name.
-    bool has_count_failed_ = false;                                    ///< Used only by count_records().
-    Result<void, Error> schema_status_;                                ///< Used only by monitor().
-    bool has_used_schema_ = false;                                     ///< Used only by prepare_schema().
+    store::MaintenanceSchedule schedule_;                   ///< Used only by the periodic work.
+    bool is_leader_ = false;                                ///< Used only by the periodic work.
+    bool has_started_ = false;                              ///< Used only by monitor().
+    std::chrono::steady_clock::time_point expired_at_;      ///< Used only by expire_records().
+    std::map<std::string, store::NodeAccess> node_access_;  ///< As last logged, by node name.
+    bool has_count_failed_ = false;                         ///< Used only by the periodic work.
+    Result<void, Error> schema_status_;                     ///< Used only by monitor().
+    bool has_used_schema_ = false;                          ///< Used only by prepare_schema().
     /// The times of the last warnings about a nearly full and a full disk. Only report_disk_space() uses them.
     std::array<std::optional<std::chrono::steady_clock::time_point>, 2> disk_warned_at_;
     std::set<core::OwnerToken> previous_owners_;  ///< Constant after the workers have started.

@@ -70,7 +70,12 @@ Task<void> WorkerThread::run_drain(std::chrono::milliseconds timeout) {
     worker_->config->retire(nullptr);
     services_.cancel_all();
     co_await services_.wait_empty();
-    context_.stop();
+    if (needed_thread_ != nullptr) needed_thread_->end_drain();
+    end_drain();
+}
+
+void WorkerThread::end_drain() {
+    if (--pending_drains_ == 0) context_.stop();
 }
 
 void WorkerThread::join() {

@@ -1,6 +1,7 @@
 #pragma once
 // One thread of the proxy with its event loop, listeners and connections. A request never leaves its thread.
 
+#include <atomic>
 #include <boost/asio/executor_work_guard.hpp>
 #include <list>
 #include <thread>
@@ -35,6 +36,12 @@ class WorkerThread {
     }
     /// Returns the background work of this thread, which is cancelled at the end of the drain.
     async::Services& services() { return services_; }
+    /// Keeps this thread's event loop running after its own drain until `other`, which calls its store, has drained
+    /// too.
+    void outlast(WorkerThread& other) {
+        other.needed_thread_ = this;
+        ++pending_drains_;
+    }
     void start();
     /// Like start(), but without a thread. The caller must run the executor's event loop.
     void start_services();
@@ -50,6 +57,7 @@ class WorkerThread {
  private:
     Task<void> serve(std::unique_ptr<net::Stream> stream, std::size_t listener);
     Task<void> run_drain(std::chrono::milliseconds timeout);
+    void end_drain();
 
     asio::io_context context_{1};
     std::unique_ptr<Worker> worker_;
@@ -59,6 +67,8 @@ class WorkerThread {
     async::Services services_;
     async::TaskSet drain_task_;
     std::chrono::milliseconds earlier_drain_{0};  ///< The longest drain timeout of the replaced configurations.
+    WorkerThread* needed_thread_ = nullptr;
+    std::atomic<int> pending_drains_ = 1;
     std::thread thread_;
 };
 

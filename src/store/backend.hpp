@@ -52,6 +52,11 @@ class Backend {
     virtual std::chrono::microseconds latency() const { return {}; }
     /// Closes the connection. No batch may be running.
     virtual void disconnect() {}
+    /// Makes this new backend share its limit on timed-out connections with `member`, which has the same type.
+    virtual void join_pool(Backend& /*member*/) {}
+    /// Restricts this backend to the server that the others use. A backend that connects often needs this, because one
+    /// slow attempt could otherwise move the whole process to a former primary.
+    virtual void disable_failover() {}
 
     virtual BackendWork work() const { return {}; }
 };
@@ -66,6 +71,11 @@ struct AccessError {
     Kind kind = Kind::unavailable;
     std::string message;
 };
+
+/// Follows the message that a database server has too many connections.
+inline constexpr const char* connection_limit_hint =
+    "; raise max_connections or the connection limit of the role or pooler, or use PgBouncer; see "
+    "deploy/docs/how-to/capacity.md";
 
 /// Creates backends for one database and manages its schema. Thread-safe.
 class Database {
@@ -90,6 +100,9 @@ class Database {
 
     /// Returns whether several backends can write at the same time.
     virtual bool has_concurrent_writers() const { return false; }
+
+    /// Returns whether a server has refused a backend's connection for lack of slots since the previous call.
+    virtual bool take_slot_refusal() { return false; }
 
     /// Applies any missing migrations. Blocks, so it is used only at startup and by the migrate command. Several
     /// processes may call it concurrently. A database in another format is left unchanged and refused.

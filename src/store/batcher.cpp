@@ -27,6 +27,12 @@ async::ClientId client_of(const Call& call) {
     return std::visit(client, call);
 }
 
+/// Returns the estimated size of the data that a call sends or reads.
+std::size_t transferred_bytes(const Pending& item) {
+    constexpr std::size_t chunk_size = 256U << 10;
+    return std::holds_alternative<GetChunk>(item.call) ? chunk_size : item.bytes;
+}
+
 /// Returns whether the error means that the whole store is unavailable.
 bool is_connection_error(const StoreError& error) {
     return error.kind == StoreError::Kind::unreachable || error.kind == StoreError::Kind::timeout ||
@@ -72,6 +78,7 @@ class Batcher {
 
     const Executor& executor() const { return executor_; }
     bool is_reachable() const { return is_reachable_; }
+    void disconnect() { pool_.close_idle(); }
 
     /// Queues a call and awaits its result. The batcher may be destroyed before the result arrives, so this function
     /// must not access members after suspending.
@@ -89,6 +96,7 @@ class Batcher {
             co_return full;
         }
         arm_timeout();
+        pool_.record_call(transferred_bytes(*item), item->queued_at);
         start_work(item->queued_at);
         while (!item->result) co_await item->finished.async_wait(as_result);
         co_return std::move(*item->result);
@@ -112,7 +120,8 @@ class Batcher {
         if (error != nullptr) error->saw_record = item.met_lock || saw_record(item);
         // Other commands do not count, because a slow cleanup or listing can fail while requests are still served.
         if (error != nullptr && std::holds_alternative<Probe>(item.call)) is_reachable_ = false;
-        if (error != nullptr && observer_) observer_->on_error(*error);
+        // The errors trigger an alert for an outage, but requests still succeed if only a count or search lacks a slot.
+        if (error != nullptr && observer_ && (item.is_batched || !error->lacks_slots)) observer_->on_error(*error);
         if (observer_) observer_->operation_done(call_name(item.call), Clock::now() - item.queued_at);
         item.result.emplace(std::move(result));
         item.finished.cancel();
@@ -158,7 +167,7 @@ class Batcher {
     /// Starts a worker coroutine if work can start, now or later. Calls queued in one event loop iteration share one.
     void start_work(Instant now) {
         if (is_worker_starting_) return;
-        const auto action = pool_.next_action(next_work_at(), now);
+        const auto action = pool_.next_action(next_batch_at(), next_background_at(), now);
         if (const auto* wait = std::get_if<ConnectionPool::WaitUntil>(&action)) return wake_at(wait->time);
         const auto* run = std::get_if<ConnectionPool::Run>(&action);
         is_worker_starting_ = run != nullptr;
@@ -233,6 +242,7 @@ class Batcher {
         } catch (const std::exception& error) {
             results.assign(items.size(), maybe_applied(StoreError::Kind::unreachable, error.what()));
         }
+        pool_.end_run(slot, Clock::now());
         const auto work = slot.backend->work();
         const auto previous = std::exchange(slot.reported, work);
         const BackendWork added{work.statements - previous.statements, work.round_trips - previous.round_trips};
@@ -286,6 +296,7 @@ class BatchedStore final : public Store {
     }
 
     bool reachable() const override { return batcher_->is_reachable(); }
+    void disconnect() override { batcher_->disconnect(); }
 
  private:
     std::shared_ptr<Batcher> batcher_;
@@ -296,8 +307,13 @@ class BatchedStore final : public Store {
 std::unique_ptr<Store> make_batched_store(Executor executor, Database& database, BatcherLimits limits,
                                           StoreObserver& observer, ConnectionPool::MakeBackend connect) {
     if (!connect) connect = [&database, executor] { return database.connect(executor); };
+    const auto make_backend = [connect, may_fail_over = limits.may_fail_over] {
+        auto backend = connect();
+        if (!may_fail_over) backend->disable_failover();
+        return backend;
+    };
     return std::make_unique<BatchedStore>(
-        std::make_shared<Batcher>(executor, database, limits, observer, std::move(connect)));
+        std::make_shared<Batcher>(executor, database, limits, observer, make_backend));
 }
 
 }  // namespace oncegate::store

@@ -21,6 +21,7 @@ struct BatcherLimits {
     std::size_t connections = 1;            ///< The maximum number of backends; at least 1.
     /// If set, returns the bytes that the results of the next batch may use. A low value reduces the batch size.
     std::function<std::uint64_t()> result_bytes{};
+    bool may_fail_over = true;  ///< If false, see Backend::disable_failover().
 };
 
 using Instant = base::SteadyClock::time_point;

@@ -173,6 +173,7 @@ inline constexpr std::size_t max_reap_bytes = 16U << 20;
 struct Reaped {
     std::size_t records = 0;  ///< Records deleted or converted to tombstones.
     bool more = false;        ///< More work remains, so the caller should run the next step soon.
+    bool is_leader = true;    ///< This instance holds the lease for maintenance, on Citus in at least one partition.
 };
 
 /// Deletes up to `limit` expired records, subject to max_reap_chunks and max_reap_bytes. In-flight records, and
@@ -220,11 +221,28 @@ struct RecordCounts {
 /// Counting more open records than this would delay claims.
 inline constexpr std::uint64_t max_exact_count = 50'000;
 
-/// Counts the records in each state. Returns nullopt if the backend does not support counting.
+/// Counts the records in each state, and tries to publish the result for ReadCounts. Returns nullopt if the backend
+/// does not support counting.
 struct CountRecords {
     Partition partition{};
     using Output = std::optional<RecordCounts>;
     static constexpr std::string_view name = "count_records";
+};
+
+/// What the instances that share a store know about its maintenance.
+struct PublishedCounts {
+    std::optional<RecordCounts> counts{};  ///< The latest result of CountRecords on any instance.
+    milliseconds age{0};                   ///< The time since that count began.
+    /// The remaining time of the lease for maintenance, or nullopt if it is unknown. It is negative after the lease.
+    std::optional<milliseconds> lease{};
+    std::string error{};  ///< Why the values cannot be read, although the database responds.
+};
+
+/// Reads one row, so it may share a connection with requests. The result is empty on SQLite.
+struct ReadCounts {
+    Partition partition{};
+    using Output = PublishedCounts;
+    static constexpr std::string_view name = "read_counts";
 };
 
 /// The settings from which the routes with one ID derive their record IDs.

@@ -84,6 +84,8 @@ struct StoreError {
     /// The store works, but its disk or its queue is full. Clients can cause this, so the request must not be
     /// forwarded.
     bool lacks_space = false;
+    /// The server refused a connection because it has too many, so the call was not sent.
+    bool lacks_slots = false;
 };
 
 /// Returns true if `error` counts as an outage, during which `store_down: pass` forwards requests without a record.
@@ -163,7 +165,8 @@ using ClaimOutcome = std::variant<Claimed, Record, NoRecord>;
 /// record with the same fingerprint.
 ///
 /// The claim is committed before the call returns, so it survives any later crash. `owner` must be unique to this
-/// claim. Repeating the claim after an uncertain error returns the same attempt.
+/// claim. Repeating the claim after an uncertain error returns the same attempt. The caller must not repeat the
+/// takeover of a resend, because a delayed first copy could queue the request again after it has been sent.
 struct TryClaim {
     RecordId id{};
     OwnerToken owner{};

@@ -26,7 +26,7 @@ namespace oncegate::store {
 using Call =
     std::variant<TryClaim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete, DequeueDue,
                  FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters, FindEarlierRequest, LockEntity,
-                 AdvanceSequence, ListRecords, Reap, CountRecords, ListRoutes, PutRoutes, Probe>;
+                 AdvanceSequence, ListRecords, Reap, CountRecords, ReadCounts, ListRoutes, PutRoutes, Probe>;
 
 template <class C, class... Calls>
 inline constexpr bool is_call_among = (std::is_same_v<C, Calls> || ...);
@@ -41,7 +41,7 @@ using CallResult =
     std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>, std::optional<std::string>,
                  std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
                  std::vector<DeliveryStatus>, LockEntity::Status, ListRecords::Page, AdvanceSequence::Output, Reaped,
-                 std::optional<RecordCounts>, ListRoutes::Output, std::monostate>;
+                 std::optional<RecordCounts>, PublishedCounts, ListRoutes::Output, std::monostate>;
 
 // Every keyed request moves these variants, so a rare call must not enlarge them.
 static_assert(sizeof(Call) == sizeof(std::variant<TryClaim>));
@@ -89,6 +89,9 @@ class Store {
     /// Returns whether the last database call succeeded, or false before the first call. A failed command other than
     /// Probe does not change the value. Do not use it to decide how to handle a request.
     virtual bool reachable() const = 0;
+
+    /// Closes the idle database connections of this store's own thread. The next call connects again.
+    virtual void disconnect() {}
 
  private:
     template <class Output>

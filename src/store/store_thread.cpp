@@ -6,12 +6,47 @@
 #include <mutex>
 
 #include "async/event.hpp"
+#include "base/clock.hpp"
 
 namespace oncegate::store {
+namespace {
 
-class StoreThread::Client final : public Store {
+class FallbackStore final : public Store {
  public:
-    Client(StoreThread& thread, Executor executor) : thread_(thread) { caller_->executor = executor; }
+    FallbackStore(std::unique_ptr<Store> own, std::unique_ptr<Store> other)
+        : own_(std::move(own)), other_(std::move(other)) {}
+
+    /// A call is copied only while `own_` has no connection, so the batch that finds its connection lost still fails.
+    Task<CallResult> submit(Call&& call) override {
+        if (own_->reachable()) return own_->submit(std::move(call));
+        return base::SteadyClock::now() < retry_at_ ? other_->submit(std::move(call)) : try_both(std::move(call));
+    }
+    bool reachable() const override { return own_->reachable() || other_->reachable(); }
+
+ private:
+    /// Each refusal counts as a store error, and the server logs it.
+    static constexpr std::chrono::seconds retry_interval{15};
+
+    Task<CallResult> try_both(Call call) {
+        auto first = own_->submit(Call(call));
+        auto result = co_await std::move(first);
+        const auto* error = std::get_if<StoreError>(&result);
+        if (error == nullptr || !error->lacks_slots) co_return result;
+        retry_at_ = base::SteadyClock::now() + retry_interval;
+        auto second = other_->submit(std::move(call));
+        co_return co_await std::move(second);
+    }
+
+    std::unique_ptr<Store> own_;
+    std::unique_ptr<Store> other_;
+    base::SteadyClock::time_point retry_at_;
+};
+
+}  // namespace
+
+class SharedStore::Client final : public Store {
+ public:
+    Client(SharedStore& shared, Executor executor) : shared_(shared) { caller_->executor = executor; }
     ~Client() override {
         const std::lock_guard lock(caller_->mutex);
         caller_->executor.reset();
@@ -20,7 +55,7 @@ class StoreThread::Client final : public Store {
     Client& operator=(const Client&) = delete;
 
     Task<CallResult> submit(Call&& call) override { return forward(std::move(call)); }
-    bool reachable() const override { return thread_.is_reachable_; }
+    bool reachable() const override { return shared_.is_reachable_; }
 
  private:
     using Reply = async::OneShot<CallResult>;
@@ -32,26 +67,26 @@ class StoreThread::Client final : public Store {
 
     Task<CallResult> forward(Call call) {
         const auto reply = std::make_shared<Reply>(*caller_->executor);
-        asio::post(thread_.context_, [&thread = thread_, sent = std::move(call), caller = caller_,
-                                      weak = std::weak_ptr(reply)]() mutable {
-            start(thread, std::move(sent), std::move(caller), std::move(weak));
+        asio::post(shared_.executor_, [&shared = shared_, sent = std::move(call), caller = caller_,
+                                       weak = std::weak_ptr(reply)]() mutable {
+            start(shared, std::move(sent), std::move(caller), std::move(weak));
         });
         co_return co_await reply->get();
     }
 
     /// Runs on the store's thread, which must not own `reply`, because its timer belongs to the caller's event loop.
-    static void start(StoreThread& thread, Call&& call, std::shared_ptr<Caller> caller, std::weak_ptr<Reply> reply) {
-        auto send_reply = [&thread, to = std::move(caller), weak = std::move(reply)](const std::exception_ptr& error,
+    static void start(SharedStore& shared, Call&& call, std::shared_ptr<Caller> caller, std::weak_ptr<Reply> reply) {
+        auto send_reply = [&shared, to = std::move(caller), weak = std::move(reply)](const std::exception_ptr& error,
                                                                                      CallResult result) {
             if (error) result = maybe_applied(StoreError::Kind::unreachable, "the store call ended with an exception");
-            thread.is_reachable_ = thread.store_->reachable();
+            shared.is_reachable_ = shared.store_.reachable();
             const std::lock_guard lock(to->mutex);
             if (!to->executor) return;
             asio::post(*to->executor, [weak, value = std::move(result)]() mutable {
                 if (const auto waiting = weak.lock()) waiting->set(std::move(value));
             });
         };
-        asio::co_spawn(thread.context_.get_executor(), run(*thread.store_, std::move(call)), std::move(send_reply));
+        asio::co_spawn(shared.executor_, run(shared.store_, std::move(call)), std::move(send_reply));
     }
 
     static Task<CallResult> run(Store& store, Call call) {
@@ -59,7 +94,7 @@ class StoreThread::Client final : public Store {
         co_return co_await std::move(running);
     }
 
-    StoreThread& thread_;
+    SharedStore& shared_;
     std::shared_ptr<Caller> caller_ = std::make_shared<Caller>();
 };
 
@@ -72,6 +107,10 @@ StoreThread::~StoreThread() {
     thread_.join();
 }
 
-std::unique_ptr<Store> StoreThread::connect(Executor executor) { return std::make_unique<Client>(*this, executor); }
+std::unique_ptr<Store> SharedStore::connect(Executor executor) { return std::make_unique<Client>(*this, executor); }
+
+std::unique_ptr<Store> with_fallback(std::unique_ptr<Store> own, std::unique_ptr<Store> other) {
+    return std::make_unique<FallbackStore>(std::move(own), std::move(other));
+}
 
 }  // namespace oncegate::store

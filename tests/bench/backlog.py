@@ -23,7 +23,7 @@ from harness.postgres import psql  # noqa: E402
 from harness.processes import spawn  # noqa: E402
 from harness.proxy import Oncegate  # noqa: E402
 from harness.waiting import let_time_pass, wait_until  # noqa: E402
-from report import Figure, median, print_figures, progress  # noqa: E402
+from report import Figure, Invariant, median, missed_limits, print_figures, progress  # noqa: E402
 from shared_database import CLIENTS, Servers  # noqa: E402
 
 MEMORY_MIB = 256
@@ -35,10 +35,6 @@ STALL_SECONDS = 75  # This exceeds the default lease, so an event that waits for
 ORDER = {"entity": "json:/entity", "sequence": "json:/version"}
 HAS_PENDING = ("SELECT count(*) FROM (SELECT 1 FROM requests q JOIN records r ON r.id = q.id "
                "WHERE r.state IN ('in_flight', 'unknown') AND NOT q.dead_letter LIMIT 1) AS pending")
-
-
-class Invariant(Figure):
-    """A figure whose limit does not depend on the speed of the machine, so it also applies to a smoke run."""
 
 
 class Script:
@@ -412,9 +408,7 @@ def main():
                 variant = {**vars(options), "servers": servers, "store": store, "threads": threads}
                 figures, title = list(CASES[name](argparse.Namespace(**variant))), f"{store}, threads: {threads}"
                 print_figures(name, [title], [figures])
-                missed += [f"{name} ({title}): {figure.name}" for figure in figures
-                           if (figure.value < figure.at_least or figure.value > figure.at_most)
-                           and (isinstance(figure, Invariant) or not options.smoke)]
+                missed += [f"{name} ({title}): {figure.name}" for figure in missed_limits(figures, options.smoke)]
     if missed:
         sys.exit("\nMissed limits:\n" + "\n".join(missed))
 

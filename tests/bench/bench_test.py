@@ -31,6 +31,13 @@ def test_backlog():
     run_script("bench/backlog.py", binary(), "--smoke")
 
 
+@pytest.mark.needs("node", "pgbouncer", modules=["psycopg"])
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("name", ["fleet", "pool"])
+def test_database_connections(name):
+    run_script(f"bench/{name}.py", binary(), "--old", binary(), "--smoke")
+
+
 def test_failed_requests_and_missed_targets_are_reported():
     run_script("bench/controls.py")
 

@@ -9,7 +9,7 @@ from harness.http import response_bytes
 from harness.upstream import RESET, RecordingUpstream
 from node_peer import check_replays
 from open_loop import open_loop
-from report import Figure, Target
+from report import Figure, Invariant, Target, missed_limits
 
 
 class Controls(unittest.TestCase):
@@ -22,6 +22,18 @@ class Controls(unittest.TestCase):
         for step, errors in ((response_bytes(200), 0), (response_bytes(503), 5), (RESET, 5),
                              (response_bytes(200, b"", [("Idempotency-Recorded", "false")]), 5)):
             self.assertEqual(open_loop(self.serve(step), 50, 0.1, "k")["errors"], errors, step)
+
+    def test_open_loop_uses_each_port(self):
+        ports = [self.serve(response_bytes(status)) for status in (200, 503)]
+        self.assertIn(open_loop(ports, 200, 0.1, "k")["errors"], range(1, 20))
+
+    def test_errors_do_not_end_a_gap(self):
+        self.assertGreater(open_loop(self.serve(response_bytes(503)), 100, 0.4, "k")["gap"], 0.3)
+
+    def test_smoke_run_checks_only_invariants(self):
+        figures = [Invariant("a", 1, at_most=0), Figure("b", 1, at_least=2), Invariant("c", 0, at_most=0)]
+        self.assertEqual(missed_limits(figures, is_smoke_run=False), figures[:2])
+        self.assertEqual(missed_limits(figures, is_smoke_run=True), figures[:1])
 
     def test_wrk_counts_rejections_and_lost_connections(self):
         for step, counter in ((response_bytes(503), "refused"), (RESET, "failed")):

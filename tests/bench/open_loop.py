@@ -2,6 +2,7 @@
 
 wrk waits for each response before it sends the next request, and h2load cannot vary a header."""
 
+import itertools
 import random
 import re
 import resource
@@ -15,33 +16,36 @@ from workloads import default_workload
 HEAD = re.compile(rb"HTTP/1.1 (\d+).*?\r\ncontent-length: (\d+)(?=\r\n).*?\r\n\r\n", re.DOTALL | re.IGNORECASE)
 
 
-def open_loop(port, rate, seconds, prefix):
+def open_loop(port, rate, seconds, prefix, workload=None, status=200):
     """Sends `rate` requests per second for `seconds`, and opens a connection whenever all others are busy.
 
     The arrival times are random, as with independent clients, and depend only on `prefix`, as do the keys.
-    Returns `requests`, `errors`, and the latencies `p50` and `p99` in milliseconds. An error is a closed connection,
-    a status other than 200, or a response that was not recorded.
+    If `port` is a list, each request goes to a random one of its ports.
+    Returns `requests`, `errors`, the latencies `p50` and `p99` in milliseconds, and `gap`, which is the longest time
+    in seconds without a successful response. An error is a closed connection, a status other than `status`, or a
+    response that was not recorded.
     """
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    workload = default_workload()
+    workload, ports = workload or default_workload(), port if isinstance(port, list) else [port]
     requests = [workload.keyed(number, workload.key(prefix, number)) for number in range(int(rate * seconds))]
     times, start = random.Random(prefix), time.monotonic()
     due = sorted((start + times.uniform(0, seconds) for _ in requests), reverse=True)
-    idle, busy, latencies, errors = [], {}, [], 0
+    idle, busy, latencies, successes = {target: [] for target in ports}, {}, [], []
     with select.epoll() as poller:
         while due or busy:
             while due and due[-1] <= time.monotonic():
                 due.pop()
-                connection = idle.pop() if idle else socket.create_connection(("127.0.0.1", port))
+                target = times.choice(ports)
+                connection = idle[target].pop() if idle[target] else socket.create_connection(("127.0.0.1", target))
                 poller.register(connection, select.EPOLLIN)
-                busy[connection.fileno()] = (connection, time.monotonic(), bytearray())
+                busy[connection.fileno()] = (connection, target, time.monotonic(), bytearray())
                 connection.sendall(requests.pop())
             # The timeout of epoll is whole milliseconds, which would send requests in groups.
             timeout = max(0, due[-1] - time.monotonic()) if due else TIMEOUT_SECONDS
             if not select.select([poller], [], [], timeout)[0] and not due:
                 raise SystemExit(f"{len(busy)} requests received no response within {TIMEOUT_SECONDS} s")
             for descriptor, _ in poller.poll(0):
-                connection, sent, received = busy[descriptor]
+                connection, target, sent, received = busy[descriptor]
                 try:
                     data = connection.recv(65536)
                 except ConnectionResetError:
@@ -53,13 +57,14 @@ def open_loop(port, rate, seconds, prefix):
                 latencies.append((time.monotonic() - sent) * 1000)
                 poller.unregister(descriptor)
                 del busy[descriptor]
-                if data and head[1] == b"200" and b"idempotency-recorded: false" not in head[0].lower():
-                    idle.append(connection)
+                if data and int(head[1]) == status and b"idempotency-recorded: false" not in head[0].lower():
+                    idle[target].append(connection)
+                    successes.append(time.monotonic())
                 else:
-                    errors += 1
                     connection.close()
-    for connection in idle:
+    gap = max(later - earlier for earlier, later in itertools.pairwise([start, *successes, time.monotonic()]))
+    for connection in itertools.chain(*idle.values()):
         connection.close()
     latencies.sort()
-    return {"requests": len(latencies), "errors": errors, "p50": latencies[len(latencies) // 2],
-            "p99": latencies[len(latencies) * 99 // 100]}
+    return {"requests": len(latencies), "errors": len(latencies) - len(successes), "gap": gap,
+            "p50": latencies[len(latencies) // 2], "p99": latencies[len(latencies) * 99 // 100]}

@@ -84,6 +84,16 @@ class Figure:
         return text if self.at_least <= self.value <= self.at_most else f"{text} (missed)"
 
 
+class Invariant(Figure):
+    """A figure whose limit does not depend on the speed of the machine, so it also applies to a smoke run."""
+
+
+def missed_limits(figures, is_smoke_run):
+    """Returns the figures that are outside their limits. A smoke run checks only invariants."""
+    return [figure for figure in figures if (figure.value < figure.at_least or figure.value > figure.at_most)
+            and (isinstance(figure, Invariant) or not is_smoke_run)]
+
+
 def print_figures(title, names, columns):
     """Prints a table with one column for each of `names`. Each of `columns` lists the same figures."""
     print(f"\n| {title} | required | {' | '.join(names)} |\n|---|---|" + "---:|" * len(names))

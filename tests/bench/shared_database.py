@@ -53,11 +53,12 @@ class Servers(contextlib.ExitStack):
     """A PostgreSQL server and an upstream. They stop with the `with` block, as does everything passed to keep()."""
 
     store_settings = {}
+    database_settings = ()
 
     def __enter__(self):
         self.directory = self.enter_context(tempfile.TemporaryDirectory(prefix="oncegate-bench-"))
         self.upstream = self.keep(Nginx(self.directory, "upstream"))
-        self.cluster = Cluster(self.directory)
+        self.cluster = Cluster(self.directory, self.database_settings)
         self.callback(self.cluster.remove)
         self._numbers = itertools.count()
         return self
@@ -99,6 +100,18 @@ class Servers(contextlib.ExitStack):
     def configure(self, name, value):
         for statement in (f"ALTER SYSTEM SET {name} = '{value}'", "SELECT pg_reload_conf()"):
             self.cluster.server.sql("postgres", statement)
+
+    def add_standby(self):
+        """Makes each commit wait for a synchronous standby that is STANDBY_MS away."""
+        server = self.cluster.server
+        delay = self.keep(Delay(server.port, STANDBY_MS / 1000))
+        receiver = self.enter_context(spawn(
+            [f"{bin_directory()}/pg_receivewal", "--synchronous", "-D", tempfile.mkdtemp(dir=self.directory),
+             "-d", f"host=127.0.0.1 port={delay.port} user=postgres"]))
+        self.callback(receiver.kill)
+        self.configure("synchronous_standby_names", "*")
+        wait_until(lambda: server.sql("postgres", "SELECT sync_state FROM pg_stat_replication") == "sync",
+                   "the standby is synchronous")
 
 
 def database_bytes(url):
@@ -199,7 +212,7 @@ def mean_per_key(windows, name):
 # --- Row locks
 
 
-def load_beside_locked_records(binary, records, seconds):
+def load_beside_locked_records(binary, records, seconds, rate=200):
     """Locks `records` in-flight records. Their renewals start after a quarter of the run, and their responses arrive
     after half of it. Returns the result of open_loop() for other keys."""
     with Servers() as servers:
@@ -213,7 +226,7 @@ def load_beside_locked_records(binary, records, seconds):
         if servers.enter_context(open_transaction(url, LOCK_RECORDS)) != str(records):
             raise SystemExit(f"cannot lock {records} records")
         threading.Timer(seconds / 2, gate.set).start()
-        return open_loop(proxy.port, 200, seconds, "other")
+        return open_loop(proxy.port, rate, seconds, "other")
 
 
 def locks(options):
@@ -267,14 +280,7 @@ def standby(options):
     with Servers() as servers:
         server = servers.cluster.server
         cases = [(binary, servers.proxy(binary, servers.cluster.new_database()), []) for binary in options.binaries]
-        delay = servers.keep(Delay(server.port, STANDBY_MS / 1000))
-        receiver = servers.enter_context(spawn(
-            [f"{bin_directory()}/pg_receivewal", "--synchronous", "-D", tempfile.mkdtemp(dir=servers.directory),
-             "-d", f"host=127.0.0.1 port={delay.port} user=postgres"]))
-        servers.callback(receiver.kill)
-        servers.configure("synchronous_standby_names", "*")
-        wait_until(lambda: server.sql("postgres", "SELECT sync_state FROM pg_stat_replication") == "sync",
-                   "the standby is synchronous")
+        servers.add_standby()
         for index, (binary, proxy, runs) in itertools.product(range(options.rounds), cases):
             alone = wrk(proxy.port, 1, options.seconds or 2, ["first", f"one{index}"])["p50_us"] / 1000
             cpu = cpu_seconds(server.pid)

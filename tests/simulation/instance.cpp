@@ -46,8 +46,9 @@ struct Instance::Process final : admin::Status {
         : access_log(loaded.log),
           log(loaded.log),
           snapshot(proxy::ConfigSnapshot::make(std::move(loaded), metrics, log, nullptr).value()) {
-        thread.set_worker(std::make_unique<server::Worker>(
-            executor, context, shared, snapshot, supervisor.make_worker_store(executor, {}), proxy::WorkerIndex()));
+        thread.set_worker(std::make_unique<server::Worker>(executor, context, shared, snapshot,
+                                                           std::move(supervisor.make_worker_stores({executor}).front()),
+                                                           proxy::WorkerIndex()));
         // The thread is only needed to repair a schema, so it never runs a call.
         static async::BlockingThread blocking("simulation");
         supervisor.start(thread, blocking);

@@ -66,8 +66,8 @@ serviceAccount:
 autoscaling:
   enabled: true
   minReplicas: 2
-  # A rolling update needs up to 2 * maxReplicas * (store.connections + 2) database connections, which is 80 with the
-  # defaults. Before you raise this value, check PostgreSQL's max_connections, whose default is 100.
+  # Four busy pods need up to 80 database connections during a rolling update, and lightly loaded ones far fewer.
+  # Before you raise this value, see deploy/docs/how-to/capacity.md#database-connections.
   maxReplicas: 4
   averageUtilization: 70
 # Applies only if autoscaling is disabled.

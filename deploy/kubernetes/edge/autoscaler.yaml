@@ -7,8 +7,8 @@ metadata:
 spec:
   scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: oncegate }
   minReplicas: 2
-  # A rolling update needs up to 2 * maxReplicas * (store.connections + 2) database connections, which is 80 here.
-  # Before you raise this value, check PostgreSQL's max_connections, whose default is 100.
+  # Four busy pods need up to 80 database connections during a rolling update, and lightly loaded ones far fewer.
+  # Before you raise this value, see deploy/docs/how-to/capacity.md#database-connections.
   maxReplicas: 4
   metrics:
     - type: Resource

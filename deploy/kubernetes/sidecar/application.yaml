@@ -4,7 +4,7 @@ kind: Deployment
 metadata:
   name: oncegate
 spec:
-  # A rolling update needs up to 2 * replicas * (store.connections + 2) database connections, which is 40 here.
+  # Before you raise this value, see deploy/docs/how-to/capacity.md#database-connections.
   replicas: 2
   template:
     spec:

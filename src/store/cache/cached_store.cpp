@@ -53,6 +53,7 @@ class CachedStore final : public Store {
 
     std::shared_ptr<const Record> peek(const RecordId& id) override { return cache_.find(id, Clock::now()); }
     bool reachable() const override { return inner_->reachable(); }
+    void disconnect() override { inner_->disconnect(); }
 
  private:
     std::unique_ptr<Store> inner_;

@@ -40,4 +40,17 @@ CountRecords::Output merge_partitions(const CountRecords&, std::vector<CountReco
     return total;
 }
 
+PublishedCounts merge_partitions(const ReadCounts&, std::vector<PublishedCounts> parts) {
+    auto total = parts.front();
+    std::vector<CountRecords::Output> counts;
+    for (const auto& part : parts) {
+        if (!part.error.empty()) return part;
+        counts.push_back(part.counts);
+        total.age = std::max(total.age, part.age);
+        total.lease = std::min(total.lease, part.lease);
+    }
+    total.counts = merge_partitions(CountRecords(), std::move(counts));
+    return total;
+}
+
 }  // namespace oncegate::store

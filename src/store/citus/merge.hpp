@@ -11,6 +11,7 @@ namespace oncegate::store {
 ListDeadLetters::Output merge_partitions(const ListDeadLetters& command, std::vector<ListDeadLetters::Output> lists);
 FindEarlierRequest::Output merge_partitions(const FindEarlierRequest&, std::vector<FindEarlierRequest::Output> found);
 CountRecords::Output merge_partitions(const CountRecords&, std::vector<CountRecords::Output> counts);
+PublishedCounts merge_partitions(const ReadCounts&, std::vector<PublishedCounts> parts);
 /// Defined in postgres/listing.cpp, which owns the format of the cursor.
 ListRecords::Page merge_partitions(const ListRecords& command, std::vector<ListRecords::Page> pages);
 

@@ -101,6 +101,11 @@ class Router {
                std::ranges::any_of(batchers_, [](const auto& entry) { return entry.second->store->reachable(); });
     }
 
+    void disconnect() {
+        main_->disconnect();
+        for (const auto& entry : batchers_) entry.second->store->disconnect();
+    }
+
     /// Fails all queued calls and any later ones.
     void close() {
         main_.reset();
@@ -224,10 +229,11 @@ class Router {
     }
 
     static Task<CallResult> run(Self self, PlacementPtr placement, Reap command) {
-        Reaped total;
+        Reaped total{.is_leader = false};
         const auto add = [&total](const Reaped& reaped) {
             total.records += reaped.records;
             total.more = total.more || reaped.more;
+            total.is_leader = total.is_leader || reaped.is_leader;
             return reaped.records;
         };
         const auto visited = co_await visit_partitions(self, placement, command, self->last_reaped_, add);
@@ -322,6 +328,7 @@ class RoutedStore final : public Store {
 
     Task<CallResult> submit(Call&& call) override { return router_->submit(router_, std::move(call)); }
     bool reachable() const override { return router_->reachable(); }
+    void disconnect() override { router_->disconnect(); }
 
  private:
     std::shared_ptr<Router> router_;

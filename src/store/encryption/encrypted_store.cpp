@@ -73,6 +73,7 @@ class EncryptedStore final : public Store {
     }
 
     bool reachable() const override { return inner_->reachable(); }
+    void disconnect() override { inner_->disconnect(); }
 
  private:
     static Task<CallResult> failed(StoreError error) { co_return error; }

@@ -11,6 +11,7 @@
 #include "store/postgres/batch.hpp"
 #include "store/postgres/client/connection.hpp"
 #include "store/postgres/parameters.hpp"
+#include "store/postgres/timed_out_connections.hpp"
 
 namespace oncegate::store {
 namespace {
@@ -23,6 +24,8 @@ constexpr milliseconds reconnect_delay{200};
 /// The timeout of the first reconnection attempt. It is short so that requests do not queue during an outage. It
 /// doubles after each failure, up to store.timeout, so that a slow connection eventually succeeds.
 constexpr milliseconds first_reconnect_timeout{250};
+/// A backend that connects only on demand gets the full timeout again after a pause of this length.
+constexpr milliseconds failure_retention{5'000};
 
 /// How long a connection keeps a LockWait other than the normal one.
 constexpr milliseconds lock_wait_period{5'000};
@@ -56,32 +59,16 @@ void set_partition(PgTransaction& transaction, const std::string& schema) {
     for (auto& query : transaction.queries) query.partition = schema;
 }
 
-/// Limits the number of server sessions that are stuck in a timed-out query. Closing a connection does not end a
-/// session that waits for a lock or a standby, so the backend tracks them and stops connecting if there are too many.
-class StalledConnections {
- public:
-    /// Takes ownership of a connection whose query timed out.
-    void add(PgConnection connection) {
-        // Keep the connection only if the server is still running its query. Otherwise it is closed here, which also
-        // prevents the remainder of a partly sent query from reaching the server late.
-        if (connection.is_query_pending()) connections_.push_back(std::move(connection));
-    }
+/// Returns whether `result` shows that the server has committed a write.
+bool is_committed(const Call& call, const CallResult& result) {
+    if (const auto* outcome = std::get_if<ClaimOutcome>(&result)) return std::holds_alternative<Claimed>(*outcome);
+    const auto* written = std::get_if<WriteResult>(&result);
+    return written != nullptr && *written == WriteResult::applied && !std::holds_alternative<DropRequest>(call);
+}
 
-    /// Returns the number of stuck sessions. First closes the connections that have received a reply or were
-    /// disconnected. TCP keepalive detects dead servers.
-    std::size_t count() {
-        std::erase_if(connections_, [](PgConnection& connection) { return !connection.is_query_pending(); });
-        return connections_.size();
-    }
-
-    bool full() { return count() >= max_sessions; }
-
- private:
-    /// This is more than one, because a new session may reach another server.
-    static constexpr std::size_t max_sessions = 2;
-
-    std::vector<PgConnection> connections_;
-};
+StoreError stall_error() {
+    return not_applied(StoreError::Kind::unreachable, "too many timed-out queries are still running on the database");
+}
 
 class PgBackend final : public Backend, private QueryRunner {
  public:
@@ -98,15 +85,26 @@ class PgBackend final : public Backend, private QueryRunner {
 
     bool is_connected() const override { return connection_.has_value(); }
 
-    /// Does nothing while a timed-out query is still running, because another would stall as well.
+    /// Does nothing from a timeout until the next commit, because another query would probably stall as well.
     Task<void> connect() override {
-        if (stalled_.count() == 0)
+        timed_out_->close_finished();
+        if (timed_out_->maybe_stalled().empty())
             co_await ensure_connected(base::SteadyClock::now() + setup_->timeout, OnOtherServer::fail);
     }
 
     std::chrono::microseconds latency() const override { return latency_; }
 
-    void disconnect() override { connection_.reset(); }
+    void disconnect() override {
+        connection_.reset();
+        timed_out_->close_finished();
+    }
+
+    void join_pool(Backend& member) override {
+        timed_out_ = dynamic_cast<PgBackend&>(member).timed_out_;
+        timed_out_->add_backend();
+    }
+
+    void disable_failover() override { may_fail_over_ = false; }
 
     BackendWork work() const override { return work_; }
 
@@ -119,7 +117,8 @@ class PgBackend final : public Backend, private QueryRunner {
     enum class OnOtherServer : std::uint8_t { fail_over, fail };
 
     Task<std::vector<CallResult>> apply_operations(Batch& batch) {
-        const auto deadline = base::SteadyClock::now() + setup_->timeout;
+        const auto started = base::SteadyClock::now();
+        const auto deadline = started + setup_->timeout;
         const auto connected = co_await ensure_connected(deadline);
         if (!connected) co_return std::vector<CallResult>(batch.size(), connected.error());
         const auto placement = setup_->placement.get();
@@ -135,6 +134,9 @@ class PgBackend final : public Backend, private QueryRunner {
         if (std::exchange(lock_wait_, execution.lock_wait()) != execution.lock_wait())
             lock_wait_until_ = base::SteadyClock::now() + lock_wait_period;
         auto results = execution.results();
+        for (std::size_t index = 0; index < results.size(); ++index) {
+            if (is_committed(batch[index], results[index])) timed_out_->record_commit(started);
+        }
         strategy_ = next_strategy(results, strategy_);
         co_return results;
     }
@@ -236,6 +238,7 @@ class PgBackend final : public Backend, private QueryRunner {
         for (const auto& transaction : transactions) work_.statements += transaction.queries.size();
         ++work_.round_trips;
         auto server = connection_->server();
+        const auto sent_at = base::SteadyClock::now();
         auto replies = co_await connection_->exchange(transactions, deadline);
         const auto needs_reconnect = [](const PgReply& reply) {
             return reply.error && recovery_action(*reply.error) == RecoveryAction::reconnect;
@@ -243,7 +246,8 @@ class PgBackend final : public Backend, private QueryRunner {
         if (!replies.connection_error && std::ranges::any_of(replies.received, needs_reconnect)) connection_.reset();
         if (!replies.connection_error) co_return replies;
         const bool timed_out = replies.connection_error->kind == StoreError::Kind::timeout;
-        if (timed_out && on_timeout != OnTimeout::other_node) stalled_.add(std::move(*connection_));
+        if (timed_out && on_timeout != OnTimeout::other_node)
+            timed_out_->add(std::move(*connection_), sent_at, base::SteadyClock::now());
         connection_.reset();
         if (timed_out && on_timeout == OnTimeout::fail_over) {
             // Make the next connection start with the next host in the store URL. The host that just failed would
@@ -251,22 +255,24 @@ class PgBackend final : public Backend, private QueryRunner {
             record_failure(*replies.connection_error);
             const auto next = (server + 1) % setup_->address.servers()->size();
             // Another thread may have switched already. The timeout of a Citus worker says nothing about those hosts.
-            if (!node_ && setup_->server.compare_exchange_strong(server, next)) setup_->is_server_primary = false;
+            if (may_fail_over_ && !node_ && setup_->server.compare_exchange_strong(server, next))
+                setup_->is_server_primary = false;
         }
         co_return replies;
     }
 
     /// Connects if there is no usable connection. Returns an error if the database is currently unavailable.
     Task<StoreResult<void>> ensure_connected(PgDeadline deadline, OnOtherServer on_other = OnOtherServer::fail_over) {
+        timed_out_->close_finished();
         const bool server_changed = connection_ && (is_direct_ ? connection_->server_started_at() != node_->started_at
                                                                : connection_->server() != setup_->server);
         if (connection_ && (server_changed || !connection_->is_alive())) connection_.reset();
         if (connection_) co_return StoreResult<void>();
         const auto now = base::SteadyClock::now();
         if (failures_ > 0 && now < retry_at_) co_return last_error_;
-        if (stalled_.full()) {
-            record_failure(not_applied(StoreError::Kind::unreachable,
-                                       "too many timed-out queries are still running on the database"));
+        if (now > retry_at_ + failure_retention) failures_ = 0;
+        if (!timed_out_->allows_connect(now)) {
+            record_failure(stall_error());
             co_return last_error_;
         }
         auto limit = deadline;
@@ -282,12 +288,12 @@ class PgBackend final : public Backend, private QueryRunner {
             record_failure(connected.error());
             co_return last_error_;
         }
-        if (on_other == OnOtherServer::fail && connected->server() != setup_->server)
+        if ((on_other == OnOtherServer::fail || !may_fail_over_) && connected->server() != setup_->server)
             co_return not_applied(StoreError::Kind::unreachable, "the current server refused another connection");
         connection_.emplace(std::move(*connected));
         setup_->server = connection_->server();
         setup_->is_server_primary = true;
-        co_return co_await check_schema(deadline);
+        co_return co_await check_connection(deadline);
     }
 
     /// Connects to the node itself, with the credentials of the store URL.
@@ -308,7 +314,25 @@ class PgBackend final : public Backend, private QueryRunner {
                                   "the server at this address is not the one that the coordinator last reached");
         }
         connection_.emplace(std::move(*connected));
-        co_return co_await check_schema(deadline);
+        co_return co_await check_connection(deadline);
+    }
+
+    /// Closes the new connection if its server has stalled or has an unsupported schema.
+    Task<StoreResult<void>> check_connection(PgDeadline deadline) {
+        timed_out_->record_connect(base::SteadyClock::now());
+        const auto sessions = timed_out_->maybe_stalled();
+        if (sessions.size() < TimedOutConnections::max_stalled) co_return co_await check_schema(deadline);
+        std::vector<PgTransaction> transactions;
+        transactions.push_back(make_transaction(make_query(Sql::count_busy_sessions, sessions)));
+        const auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
+        // If the role may not read the activity, only the limit on all timed-out connections applies.
+        const auto error = first_error(replies);
+        const auto busy = error ? 0 : PgRow(replies.received.front().rows.front()).count();
+        if (connection_ && busy < TimedOutConnections::max_stalled) co_return co_await check_schema(deadline);
+        connection_.reset();
+        if (!error) timed_out_->record_stall(base::SteadyClock::now());
+        record_failure(error.value_or(stall_error()));
+        co_return last_error_;
     }
 
     /// Closes the new connection unless its database has a supported schema. The URL can lead to another database than
@@ -341,6 +365,8 @@ class PgBackend final : public Backend, private QueryRunner {
     void record_failure(const StoreError& error) {
         ++failures_;
         last_error_ = not_applied(StoreError::Kind::unreachable, error.detail);
+        last_error_.lacks_slots = error.lacks_slots;
+        if (error.lacks_slots) setup_->has_slot_refusal = true;
         retry_at_ = base::SteadyClock::now() + reconnect_delay;
     }
 
@@ -351,7 +377,8 @@ class PgBackend final : public Backend, private QueryRunner {
     Partition partition_;                         ///< Of the running command.
     net::Resolver resolver_;
     std::optional<PgConnection> connection_;
-    StalledConnections stalled_;
+    std::shared_ptr<TimedOutConnections> timed_out_ = std::make_shared<TimedOutConnections>();
+    bool may_fail_over_ = true;
     BackendWork work_;
     std::chrono::microseconds latency_{};
     RecordId probe_id_ = random_id();                       ///< Replaced after a failed probe, which may still lock it.

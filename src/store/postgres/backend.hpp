@@ -33,6 +33,7 @@ struct PgSetup {
     /// a failover does not return to the old primary.
     std::atomic<std::size_t> server = 0;
     std::atomic<bool> is_server_primary = false;  ///< `server` has accepted a connection since it was selected.
+    std::atomic<bool> has_slot_refusal = false;   ///< See Database::take_slot_refusal().
 
     /// Returns the state of a partition's periodic commands. A single server uses partition 0.
     Maintenance& maintenance(std::size_t partition) {

@@ -128,6 +128,7 @@ class PgCommand {
     Reply run(const ListRecords& command) { return convert(list_records(database_, command)); }
     Reply run(const Reap& command) { return convert(maintenance_.reap(database_, command)); }
     Reply run(const CountRecords&) { return convert(maintenance_.count_records(database_)); }
+    Reply run(const ReadCounts&) { return convert(read_published_counts(database_)); }
 
     /// The backend runs probes and batched calls itself.
     template <class C>

@@ -26,7 +26,7 @@ class Maintenance {
     Task<StoreResult<Reaped>> reap(QueryRunner& database, Reap command);
 
     /// Estimates the number of records from a sample of table pages, and counts the open ones exactly unless that takes
-    /// too long.
+    /// too long. Publishes the result if it can.
     Task<StoreResult<std::optional<RecordCounts>>> count_records(QueryRunner& database);
 
     /// Runs one step of the scan of the delivery queue, as ScanCursor::step does. Each set of excluded routes has its
@@ -37,8 +37,9 @@ class Maintenance {
  private:
     /// Times are on the store's clock.
     struct Expiry {
-        std::int64_t renewed_ms = 0;   ///< When this instance last renewed the leader's lease.
+        std::int64_t renewed_ms = 0;   ///< When this instance last renewed the leader's lease or found it locked.
         std::int64_t searched_ms = 0;  ///< When no expired entity locks were left.
+        bool is_leader = false;        ///< The lease belonged to this instance when that was last known.
         ScanCursor records;
         ScanCursor locks;
     };
@@ -75,6 +76,9 @@ class Maintenance {
     Counting counting_;
     std::map<std::vector<std::string>, ScanCursor> queue_cursors_;
 };
+
+/// Implements ReadCounts.
+Task<StoreResult<PublishedCounts>> read_published_counts(QueryRunner& database);
 
 /// Returns those of the records `holders` that are in flight under a valid lease. They may be in any partition.
 Task<StoreResult<std::vector<RecordId>>> find_running_holders(QueryRunner& database, std::vector<RecordId> holders);

@@ -140,11 +140,16 @@ StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema
     database.run(search_path_sql(schema));
     const auto found = find_schema(database, schema);
     if (!found) return found.error();
+    const auto with_remedy = [&](StoreError error) {
+        if (found->has_tables && database.is_privilege_error())
+            error.detail += "; the schema needs an upgrade, so run `oncegate migrate` as the owner of its tables";
+        return error;
+    };
     // An up-to-date schema must not require DDL privileges.
     if (needs_migration(*found, postgres_migrations())) {
         database.run(create_schema_sql);
         database.run(versions_sql);
-        if (!database.status()) return database.status();
+        if (const auto status = database.status(); !status) return with_remedy(status.error());
     } else if (auto usable = check_version(*found); !usable) {
         return usable;
     }
@@ -152,7 +157,8 @@ StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema
         if (migration.version <= found->version) continue;
         database.run(migration_script(migration), migration_timeout);
         if (const auto status = database.status(); !status)
-            return not_applied(status.error().kind, fmt::format("{}: {}", migration.name, status.error().detail));
+            return with_remedy(
+                not_applied(status.error().kind, fmt::format("{}: {}", migration.name, status.error().detail)));
     }
     database.run("COMMIT", migration_timeout);
     return database.status();
@@ -194,6 +200,8 @@ class PgDatabase final : public Database {
     }
 
     bool has_concurrent_writers() const override { return true; }
+
+    bool take_slot_refusal() override { return setup_->has_slot_refusal.exchange(false); }
 
     StoreResult<void> migrate_schema() override {
         BlockingPg database(connector_.connect(*setup_), setup_->timeout);

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/clock.hpp"
 #include "store/postgres/commands.hpp"
 #include "store/postgres/rows.hpp"
 
@@ -145,16 +146,18 @@ Task<StoreResult<Reaped>> Maintenance::reap_step(QueryRunner& database, Reap com
     const auto clock = co_await database.read_clock();
     if (!clock) co_return clock.error();
     const auto now_ms = *clock;
-    Reaped reaped;
+    Reaped reaped{.is_leader = false};
     if (!is_within(leader_renewal_interval, state.renewed_ms, now_ms)) {
         auto renewal = repeatable_transaction();
         renewal.queries.push_back(make_query(Sql::become_leader, PgText(name_)));
         const auto renewed = co_await database.execute(std::move(renewal));
         // Several leaders only duplicate work, so a lock on the leader's row does not stop expiry.
         if (!renewed && renewed.error().kind != StoreError::Kind::locked) co_return renewed.error();
-        if (renewed && row_count(renewed->back()) == 0) co_return reaped;
+        if (renewed) state.is_leader = row_count(renewed->back()) > 0;
+        if (renewed && !state.is_leader) co_return reaped;
         state.renewed_ms = now_ms;
     }
+    reaped.is_leader = state.is_leader;
 
     Scan records{Sql::find_expired_records, {}, now_ms, now_ms - command.grace.count(), {}, command.limit};
     records.process = [&](auto rows) { return delete_records(database, rows, records.until_ms, reaped); };
@@ -191,9 +194,41 @@ Task<StoreResult<bool>> Maintenance::scan_queue(QueryRunner& database, const Sca
 
 Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_records(QueryRunner& database) {
     auto state = load(counting_);
+    const auto started = base::SteadyClock::now();
     auto counts = co_await count_step(database, state);
     save(counting_, std::move(state));
+    if (!counts || !*counts) co_return counts;
+    const auto& found = **counts;
+    auto publication = repeatable_transaction();
+    publication.queries.push_back(
+        make_query(Sql::publish_counts, std::chrono::ceil<milliseconds>(base::SteadyClock::now() - started),
+                   found.in_flight, found.unknown, found.with_receipts, found.completed, found.not_replayable,
+                   found.tombstones, found.queued, found.dead_letters, found.used_bytes, found.oldest_queued_age));
+    co_await database.execute(std::move(publication));  // After an error, the other instances count for themselves.
     co_return counts;
+}
+
+Task<StoreResult<PublishedCounts>> read_published_counts(QueryRunner& database) {
+    const auto rows = co_await database.query(Sql::read_counts);
+    if (!rows && rows.error().certainty == StoreError::Certainty::uncertain) co_return rows.error();
+    // A lock or a missing privilege on this table must not affect the requests that share the connection.
+    PublishedCounts published;
+    if (!rows || row_count(*rows) == 0) {
+        published.error = rows ? "the table maintenance_leader is empty" : rows.error().detail;
+        co_return published;
+    }
+    PgRow row(*rows);
+    published.lease = milliseconds(row.integer());
+    published.age = milliseconds(row.integer());
+    if (published.age.count() < 0) co_return published;
+    auto& counts = published.counts.emplace();
+    for (auto* number : {&counts.in_flight, &counts.unknown, &counts.with_receipts, &counts.completed,
+                         &counts.not_replayable, &counts.tombstones, &counts.queued, &counts.dead_letters})
+        *number = static_cast<std::uint64_t>(row.integer());
+    counts.used_bytes = row.integer();
+    counts.used_bytes_lag = statistics_lag + published.age;
+    if (const auto oldest = row.integer(); oldest >= 0) counts.oldest_queued_age = milliseconds(oldest);
+    co_return published;
 }
 
 /// Returns estimates from the first sample that is large enough, or from the largest one that does not time out.

@@ -305,6 +305,8 @@ class SqliteCall {
         return call_result(std::move(found));
     }
 
+    static CallResult run(const ReadCounts&) { return PublishedCounts(); }
+
     CallResult run(const ListRoutes&) { return call_result(db_.query_all(SqliteSql::list_routes, read_stored_route)); }
 
     CallResult run(const PutRoutes& call) {

@@ -366,6 +366,12 @@ std::vector<Write> maintenance_writes() {
              rejected("UPDATE maintenance_leader SET name = 'next', until_ms = 1001"),
              applied("UPDATE maintenance_leader SET name = 'next', until_ms = 1000"),
          }},
+        {make_query(Sql::publish_counts, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11),
+         "UPDATE maintenance_leader SET counted_ms = NULL",
+         "update maintenance_leader",
+         {
+             applied("UPDATE maintenance_leader SET name = 'next', until_ms = 1001"),
+         }},
         {make_query(Sql::revoke_expired_attempts, keys, 900), all_expired, "update records",
          unless_finished({
              rejected(extended),

@@ -80,6 +80,8 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::find_oldest_queued, {"", {"records_by_state", "records_by_state"}}},
     {Sql::sample_records, {"int8", {sample}}},
     {Sql::measure_size, {""}},
+    {Sql::publish_counts, {"int8, int8, int8, int8, int8, int8, int8, int8, int8, int8, int8"}},
+    {Sql::read_counts, {""}},
 
     {Sql::list_newest, {"text, int8, bytea, int8, int8", {"records_by_state"}}},
     {Sql::list_by_id, {"bytea, bytea, bytea, int8", {"records_pkey"}}},

@@ -207,6 +207,16 @@ class Races(DeliveryRaceCase):
     def test_resolution_is_rejected_after_a_redelivery(self):
         self.check_redelivery_before_takeover("resolve")
 
+    def test_release_is_rejected_after_a_redelivery_that_left_the_record_unchanged(self):
+        """Covers the check for version 1.1.0 in runs that do not have its program."""
+        record = self.start_with_dead_letter()
+        takeover = self.first.link.pause("take_over")
+        release = self.start_change(self.first, record, "release", takeover)
+        self.sql("UPDATE requests SET dead_letter = false")
+        takeover.resume()
+        self.assertEqual(release.result(), 409)
+        self.assert_sent_once()
+
     def check_resend_around_takeover(self, action, statement):
         """Both instances read the dead letter, and the operator's takeover precedes that of the resend."""
         record = self.start_with_dead_letter()

@@ -13,14 +13,16 @@ class Relay:
     """Forwards connections from `port` to the port `target` of `host`, using one thread for all connections.
 
     `bytes_per_second` limits each direction of each connection. `connections` counts the forwarded connections.
-    `source` is the IP address from which the relay connects to the target."""
+    `source` is the IP address from which the relay connects to the target. `delay` is the latency in each direction, in
+    seconds."""
 
-    def __init__(self, target, host="127.0.0.1", bytes_per_second=None, source=None):
+    def __init__(self, target, host="127.0.0.1", bytes_per_second=None, source=None, delay=0):
         self._source = source and (source, 0)
         self.port, self._target = free_port(), (host, target)
         self.connections = 0
         self._peers = {}
         self._rate, self._next_read = bytes_per_second, {}
+        self._delay, self._delayed_sockets = delay, set()
         self._held_sockets = set()
         self._stopped = False
         self._held, self._cut = False, False
@@ -91,7 +93,7 @@ class Relay:
         self._wakeup_reader.close()
 
     def _resume_reads(self):
-        """Watches the sockets that the rate limit permits to read. Returns the seconds until the next one, or None."""
+        """Watches the sockets whose rate limit or delay has ended. Returns the seconds until the next one, or None."""
         with self._lock:
             now = time.monotonic()
             for sock in [sock for sock, due in self._next_read.items() if due <= now]:
@@ -129,6 +131,11 @@ class Relay:
     def _forward(self, sock):
         if self._held or sock in self._held_sockets:
             return self._selector.unregister(sock)  # The data stays in the kernel's buffer until release().
+        if self._delay and sock not in self._delayed_sockets:
+            self._delayed_sockets.add(sock)
+            self._next_read[sock] = time.monotonic() + self._delay
+            return self._selector.unregister(sock)
+        self._delayed_sockets.discard(sock)
         try:
             if self._restarting and sock.recv(6, socket.MSG_PEEK) in (b"P", b"POST /"):
                 return self._drop(sock)

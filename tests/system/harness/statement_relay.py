@@ -8,11 +8,14 @@ from .waiting import wait_until
 
 # Patterns for the files in src/store/postgres/sql. They must also match the statements of the previous release.
 STATEMENTS = {
-    "become_leader": r"UPDATE maintenance_leader",
+    "become_leader": r"UPDATE maintenance_leader\s+SET name",
+    "claim": r"WHERE insert_record\(",
     "complete": r"SELECT \$1 WHERE finish_record\(",
+    "count_open_records": r"WHERE is_open\(state\) AND created_ms >= \$1",
     "delete_record": r"DELETE FROM records r\s+WHERE id = \$1",
     "dequeue_requests": r"tries = tries \+ 1",
     "end_delivery": r"WITH ended AS",
+    "list_newest": r"ORDER BY created_ms DESC, id DESC",
     "lock_record": r"FROM records WHERE id = \$1 FOR NO KEY UPDATE",
     "make_tombstones": r"SET state = 'tombstone'",
     "release": r"DELETE FROM records\s+WHERE id = \$1 AND matches_token",
@@ -27,6 +30,7 @@ class Session:
 
     def __init__(self):
         self.unsent = collections.deque()  # Each item is (data, the SQL of its statements).
+        self.history = set()  # The SQL of all statements so far.
         self.has_reply = False  # The server has sent data since it last received any.
         self._input = self._transaction = b""
         self._prepared, self._statements = {}, []
@@ -45,6 +49,7 @@ class Session:
                 self._prepared[strings[0]] = strings[1].decode()
             elif kind == b"B":
                 self._statements.append(self._prepared[strings[1]])
+                self.history.add(self._statements[-1])
             elif kind not in (b"D", b"E"):
                 self.unsent.append((self._transaction, self._statements))
                 self._transaction, self._statements = b"", []
@@ -99,6 +104,12 @@ class StatementRelay(Relay):
             self._pauses = [other for other in self._pauses if pause not in (None, other)]
             for client in self._sessions.keys() & self._peers.keys():
                 self._flush(client)
+
+    def sessions_with(self, statement):
+        """Returns the set of open and closed sessions that have sent `statement`, a key of STATEMENTS."""
+        with self._lock:
+            return {session for session in self._sessions.values()
+                    if any(re.search(STATEMENTS[statement], text) for text in session.history)}
 
     def _send(self, source, data):
         if source.getsockname()[1] == self.port:

@@ -209,16 +209,41 @@ class ConnectionLimit(StandbyCase):
         """An overloaded or distant server refuses slowly, but well within `store.timeout`."""
         self.assert_no_failover(refusal_seconds=1)
 
-    def assert_no_failover(self, refusal_seconds):
+    def test_refused_administration_connection_does_not_cause_a_failover(self):
+        self.assert_administration_stays(lambda: self.primary.sql("postgres", "ALTER ROLE app CONNECTION LIMIT 0"))
+
+    @pytest.mark.full
+    def test_slow_administration_connection_does_not_cause_a_failover(self):
+        """The primary serves its sessions, but accepts no new one within `store.timeout`."""
+        self.assert_administration_stays(lambda: self.set_primary("pre_auth_delay", 60), timeout="3s")
+
+    def assert_administration_stays(self, prevent_connections, timeout="20s"):
+        upstream, proxy = self.start_with_two_writable_hosts(timeout)
+        wait_until(lambda: len(self.primary.sessions(self._name)) == 2, "the administration connection is closed",
+                   pause_seconds=0.2)
+        prevent_connections()
+        for number in range(3):
+            self.assertEqual(proxy.admin_request("GET", "/v1/records").status, 503)
+            self.assertEqual(proxy.post(f"new{number}", BODY).status, 201)
+            self.assertTrue(proxy.post("k", BODY).replayed)
+        self.assertEqual(upstream.hits("k"), 1)
+        self.assertEqual(self.standby.sql(self._name, "SELECT count(*) FROM oncegate.records"), "0")
+
+    def start_with_two_writable_hosts(self, timeout="20s"):
+        """Returns (upstream, proxy). Only the primary has the record of the key `k`."""
         self.set_primary("synchronous_standby_names", "")
         self.primary.sql("postgres", "CREATE ROLE app LOGIN")
         self.primary.sql("postgres", f"ALTER DATABASE {self._name} OWNER TO app")
         upstream = self.upstream(unique_response())
         url = self.store_url().replace("postgres@", "app@")
-        proxy = self.proxy(self.config(upstream, server={"threads": 1}, store={"timeout": "20s", "url": url}))
+        proxy = self.proxy(self.config(upstream, server={"threads": 1}, store={"timeout": timeout, "url": url}))
         wait_until(lambda: self.standby.sql(self._name, "SELECT to_regclass('oncegate.records')"), "the schema arrives")
         self.standby.promote()
         self.assertEqual(proxy.post("k", BODY).status, 201)
+        return upstream, proxy
+
+    def assert_no_failover(self, refusal_seconds):
+        upstream, proxy = self.start_with_two_writable_hosts()
         self.primary.sql("postgres", "ALTER ROLE app CONNECTION LIMIT 0")
         self.set_primary("pre_auth_delay", refusal_seconds)
         self.primary.sql("postgres",

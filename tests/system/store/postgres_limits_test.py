@@ -16,6 +16,7 @@ from harness.load import BODY, Load, RequestResult, ResourceMonitor, report, uni
 from harness.postgres import NO_FSYNC, Postgres
 from harness.postgres_sessions import exhaust_connections
 from harness.proxy import is_sanitized_build
+from harness.relay import Relay
 from harness.time_limits import assert_time_limit
 from harness.upstream import Gate
 from harness.waiting import let_time_pass, wait_until
@@ -60,7 +61,7 @@ class PostgresCase(SystemCase):
 
 @pytest.mark.full
 class ConnectionCount(PostgresCase):
-    """Compares pg_stat_activity with the manual's formula, in which an instance needs store.connections + 2."""
+    """Compares pg_stat_activity with the manual's highest number for an instance, store.connections + 2."""
 
     def check_peak(self, expected, threads, connections=0):
         delays = random.Random(1)
@@ -70,7 +71,10 @@ class ConnectionCount(PostgresCase):
             return response_bytes(201, b"")
 
         upstream = self.upstream(respond)
-        proxy = self.proxy(self.config(upstream, store={"connections": connections, "timeout": "60s"},
+        link = Relay(self.postgres.port, delay=0.05)  # On a distant database, few calls justify a full pool.
+        self.addCleanup(link.stop)
+        url = self.store_url().replace(f":{self.postgres.port}/", f":{link.port}/")
+        proxy = self.proxy(self.config(upstream, store={"url": url, "connections": connections, "timeout": "60s"},
                                        server={"threads": threads}))
         # A pool grows only while its connections are busy.
         self.postgres.sql(self.database(), """

@@ -11,6 +11,7 @@
 #include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 #include "net/resolver.hpp"
+#include "store/backend.hpp"
 
 namespace oncegate::store {
 namespace {
@@ -65,12 +66,16 @@ PgDeadline end_of_part(PgDeadline deadline, std::size_t parts) {
     return now + (deadline - now) / static_cast<int>(parts);
 }
 
-/// Returns libpq's message for a failed connection, without the source location that its verbose format adds.
-std::string connect_error(const PGconn* handle) {
+/// Returns libpq's error for a failed connection, without the source location that its verbose format adds.
+StoreError connect_error(const PGconn* handle) {
     std::string message = PQerrorMessage(handle);
     for (auto start = message.find("\nLOCATION:"); start != std::string::npos; start = message.find("\nLOCATION:"))
         message.erase(start, message.find('\n', start + 1) - start);
-    return pg_message(message.c_str());
+    auto error = not_applied(StoreError::Kind::unreachable, pg_message(message.c_str()));
+    // PgBouncer has no SQLSTATE for its own limit.
+    error.lacks_slots = base::contains(message, ":  53300") || base::contains(message, "no more connections allowed");
+    if (error.lacks_slots) error.detail += connection_limit_hint;
+    return error;
 }
 
 PgConn start_connection(const PgKeywords& keywords) {
@@ -320,9 +325,9 @@ Task<StoreResult<PgConnection>> PgConnection::connect(net::Resolver& resolver, c
     auto errors = not_applied(StoreError::Kind::unreachable, "");
     const auto add_error = [&errors](const StoreError& error) {
         errors.kind = error.kind;
+        errors.lacks_slots = errors.lacks_slots || error.lacks_slots;
         errors.detail.append(errors.detail.empty() ? "" : "; ").append(error.detail);
     };
-    const auto is_full = [](const StoreError& error) { return error.detail.find(":  53300") != std::string::npos; };
     for (std::size_t position = 0; position < order.size(); ++position) {
         const auto server_deadline = end_of_part(deadline, order.size() - position);
         const auto targets = co_await resolve(resolver, servers[order[position]], server_deadline);
@@ -332,14 +337,14 @@ Task<StoreResult<PgConnection>> PgConnection::connect(net::Resolver& resolver, c
             auto connected = co_await connect_one((*targets)[index], schema, address_deadline);
             // Another host may be a former primary, so one terminated session is no reason to leave the current one.
             if (!connected && position == 0 && order.size() > 1 &&
-                connected.error().kind != StoreError::Kind::timeout && !is_full(connected.error()))
+                connected.error().kind != StoreError::Kind::timeout && !connected.error().lacks_slots)
                 connected = co_await connect_one((*targets)[index], schema, address_deadline);
             if (connected) {
                 connected->server_ = order[position];
                 co_return connected;
             }
             add_error(connected.error());
-            if (is_full(connected.error()) && position == 0 && is_first_primary) co_return errors;
+            if (connected.error().lacks_slots && position == 0 && is_first_primary) co_return errors;
         }
     }
     co_return errors;
@@ -365,7 +370,7 @@ Task<StoreResult<PgConnection>> PgConnection::connect_one(const PgKeywords& keyw
         if (!ready) co_return not_applied(StoreError::Kind::timeout, "timed out connecting to the database");
         state = PQconnectPoll(handle);
     }
-    if (state != PGRES_POLLING_OK) co_return not_applied(StoreError::Kind::unreachable, connect_error(handle));
+    if (state != PGRES_POLLING_OK) co_return connect_error(handle);
     PQsetErrorVerbosity(handle, verbosity);
     if (schema.empty()) co_return std::move(connection);
     const bool usable = connection.socket_.watch(PQsocket(handle)) && PQsetnonblocking(handle, 1) == 0 &&

@@ -62,6 +62,9 @@ class PgConnection {
     /// Returns the index of the connected server.
     std::size_t server() const { return server_; }
 
+    /// Returns the process ID of the session, or another number behind a pooler.
+    int process_id() const { return PQbackendPID(handle_.get()); }
+
     /// Returns when the server started, in its own representation.
     std::int64_t server_started_at() const { return server_started_at_; }
 

@@ -18,6 +18,7 @@ enum class Sql : std::uint8_t {
     check_schema,
     list_partitions,
     identify_holder,
+    count_busy_sessions,
     shorten_lock_timeout,
     extend_lock_timeout,
     set_timeout,
@@ -75,6 +76,8 @@ enum class Sql : std::uint8_t {
     find_oldest_queued,
     sample_records,
     measure_size,
+    publish_counts,
+    read_counts,
 
     // listing/
     list_newest,

@@ -7,6 +7,6 @@ SELECT id, full_id, owner, route, fingerprint, trace_id, summary, ttl_ms, tombst
 FROM (SELECT unnest($1) AS id, unnest($2) AS owner, unnest($3) AS route, unnest($4) AS fingerprint,
              unnest($5) AS trace_id, unnest($6) AS lease_ms, unnest($7) AS ttl_ms, unnest($8) AS tombstone_ms,
              unnest($9) AS full_id, unnest($10) AS summary, unnest($11) AS operation_id,
-             (SELECT checked_now_ms(20)) AS now) AS claims
+             (SELECT checked_now_ms(21)) AS now) AS claims
 ON CONFLICT (id) DO NOTHING
 RETURNING id, attempt, created_ms;
