@@ -32,10 +32,10 @@ class FleetCase(OnPostgres, SystemCase):
         self.owner = f"{self.database}_owner"
         self.observer.execute(f"CREATE ROLE {self.owner} LOGIN; ALTER DATABASE {self.database} OWNER TO {self.owner}")
 
-    def instance(self, policy=None, store=(), program=None, **server):
+    def instance(self, policy=None, store=(), program=None, delay=0, **server):
         """Starts a proxy and returns it. Its attribute `link` is the StatementRelay between it and the store, and its
-        `name` is also the role with which it logs in."""
-        link = StatementRelay(self.postgres.port)
+        `name` is also the role with which it logs in. `delay` is the latency in each direction, in seconds."""
+        link = StatementRelay(self.postgres.port, delay)
         self.addCleanup(link.stop)
         role = f"{self.database}_{len(self._proxies)}"
         self.observer.execute(f"CREATE ROLE {role} LOGIN IN ROLE {self.owner}")

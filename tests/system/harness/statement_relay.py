@@ -84,10 +84,10 @@ class Pause:
 class StatementRelay(Relay):
     """Forwards unencrypted connections to a single PostgreSQL server."""
 
-    def __init__(self, target):
+    def __init__(self, target, delay=0):
         self._sessions = collections.defaultdict(Session)
         self._pauses = []
-        super().__init__(target)
+        super().__init__(target, delay=delay)
 
     def pause(self, statement, before_commit=False):
         """Delays each transaction that contains `statement`, a key of STATEMENTS, and returns the Pause.

@@ -35,10 +35,8 @@ class PoolSize(FleetCase):
         self.wait(lambda: pay_and_count() == [2, 1, 2, 1], "the usual number of connections")
 
     def check_growth_and_shrinking(self, threads, peak):
-        proxy = self.follower(threads=threads, store={"timeout": "60s", "connections": 4})
-        self.observer.execute("""
-            CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(.02); RETURN NULL; END';
-            CREATE TRIGGER delay BEFORE INSERT ON records EXECUTE FUNCTION delay()""")
+        """The database is distant, so that even a slow machine sends enough calls."""
+        proxy = self.follower(threads=threads, store={"timeout": "60s", "connections": 4}, delay=0.025)
         with Load(self.app, [proxy], workers=32, attempts=1) as load:
             self.wait(lambda: len(self.sessions(proxy)) >= peak, "the pools grow")
         ended = time.monotonic()
