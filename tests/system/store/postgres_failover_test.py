@@ -89,8 +89,13 @@ class Failover(StandbyCase):
         wait_until(lambda: self.standby.sql(self._name, "SELECT to_regclass('oncegate.records')"), "the schema arrives")
         self.standby.promote()
         self.primary.sql("postgres", "ALTER ROLE app CONNECTION LIMIT 0")
+        # A light load opens a second connection only after a call has waited 100 ms.
+        self.primary.sql(self._name, """
+            CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(.3); RETURN NULL; END';
+            CREATE TRIGGER delay BEFORE INSERT ON oncegate.records EXECUTE FUNCTION delay()""")
         with Load(upstream, [proxy]) as load:
             wait_until(lambda: "too many connections" in self.primary.log_text(), "a connection is refused")
+            self.primary.sql(self._name, "DROP FUNCTION delay CASCADE")
             load.wait_for(100)
         self.assertEqual(self.standby.sql(self._name, "SELECT count(*) FROM oncegate.records"), "0")
 
