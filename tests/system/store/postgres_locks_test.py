@@ -113,6 +113,13 @@ class Locks(OnPostgres, SystemCase):
         upstream = self.upstream()
         proxy = self.proxy(self.config(upstream, server={"threads": 1}, store={"timeout": "20s"}))
         self.postgres.sql("postgres", f"ALTER ROLE {role} CONNECTION LIMIT 0")
+        # On a slow machine, only a call that has waited 100 ms opens a second connection.
+        database = self._url.rpartition("/")[2]
+        self.postgres.sql(database, """
+            CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(.3); RETURN NULL; END';
+            CREATE TRIGGER delay BEFORE INSERT ON oncegate.records EXECUTE FUNCTION delay()""")
+        self.assert_serves(proxy, "slow", 20)
+        self.postgres.sql(database, "DROP FUNCTION delay CASCADE")
         self.assert_serves(proxy, "key", 200)
         wait_until(lambda: f'too many connections for role "{role}"' in self.postgres.log_text(),
                    "the proxy has tried to open another connection")
