@@ -119,7 +119,7 @@ std::optional<std::string> read_admin_bind(const std::string& path, const Enviro
 }
 
 std::size_t worker_threads(const Config& config, std::size_t cpus) {
-    // With this default, nine instances fit within PostgreSQL's default max_connections of 100.
+    // With this default, nine busy instances fit within PostgreSQL's default max_connections of 100.
     constexpr std::size_t default_connections = 8;
     if (config.server.threads > 0) return config.server.threads;
     if (config.store.url.starts_with("sqlite:") || config.store.is_none()) return cpus;

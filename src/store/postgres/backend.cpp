@@ -32,6 +32,9 @@ constexpr milliseconds lock_wait_period{5'000};
 /// An extended wait spans two periods of a CPU quota. It also delays the batch of a partition that Citus is moving.
 constexpr milliseconds max_lock_wait{250};
 
+/// Behind a pooler, the server may have to plan each full probe again, which is most of an idle fleet's cost.
+constexpr std::chrono::seconds pooled_probe_interval{5};
+
 RecordId random_id() {
     std::random_device random;
     RecordId id{};
@@ -163,7 +166,8 @@ class PgBackend final : public Backend, private QueryRunner {
     }
 
     /// Runs the statements of a claim, its completion and a replay, and rolls them back. On a Citus coordinator, it
-    /// checks the schema and reads the placement instead.
+    /// checks the schema and reads the placement instead. Behind a pooler, most probes check only the schema, unless a
+    /// statement or the connection has failed since the last full probe.
     Task<CallResult> probe() {
         const auto deadline = base::SteadyClock::now() + setup_->timeout;
         if (placement_ && !partition_) {
@@ -171,6 +175,12 @@ class PgBackend final : public Backend, private QueryRunner {
             const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
             if (!result) co_return result.error();
             setup_->placement.update(result->back());
+            co_return Probe::Output();
+        }
+        if (!placement_ && base::SteadyClock::now() < full_probe_at_) {
+            auto transaction = make_transaction(make_query(Sql::check_schema));
+            const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
+            if (!result) co_return result.error();
             co_return Probe::Output();
         }
         TryClaim claim;
@@ -190,6 +200,7 @@ class PgBackend final : public Backend, private QueryRunner {
             probe_id_ = random_id();
             co_return result.error();
         }
+        if (connection_ && connection_->is_pooled()) full_probe_at_ = base::SteadyClock::now() + pooled_probe_interval;
         if (identifies_node) node_->started_at = PgRow(result->back()).integer();
         co_return Probe::Output();
     }
@@ -240,6 +251,7 @@ class PgBackend final : public Backend, private QueryRunner {
         auto server = connection_->server();
         const auto sent_at = base::SteadyClock::now();
         auto replies = co_await connection_->exchange(transactions, deadline);
+        if (first_error(replies)) full_probe_at_ = {};
         const auto needs_reconnect = [](const PgReply& reply) {
             return reply.error && recovery_action(*reply.error) == RecoveryAction::reconnect;
         };
@@ -319,6 +331,7 @@ class PgBackend final : public Backend, private QueryRunner {
 
     /// Closes the new connection if its server has stalled or has an unsupported schema.
     Task<StoreResult<void>> check_connection(PgDeadline deadline) {
+        full_probe_at_ = {};
         timed_out_->record_connect(base::SteadyClock::now());
         const auto sessions = timed_out_->maybe_stalled();
         if (sessions.size() < TimedOutConnections::max_stalled) co_return co_await check_schema(deadline);
@@ -385,6 +398,7 @@ class PgBackend final : public Backend, private QueryRunner {
     ClaimStrategy strategy_ = ClaimStrategy::insert_first;  ///< For the next batch.
     LockWait lock_wait_ = LockWait::normal;
     base::SteadyClock::time_point lock_wait_until_;
+    base::SteadyClock::time_point full_probe_at_;
     unsigned failures_ = 0;  ///< Consecutive failures.
     steady_clock::time_point retry_at_;
     StoreError last_error_;

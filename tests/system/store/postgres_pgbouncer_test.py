@@ -9,7 +9,8 @@ from harness.client import Connection, keyed
 from harness.http import request_bytes
 from harness.load import BODY, Load, report, unique_response
 from harness.pgbouncer import PgBouncer
-from harness.postgres import NO_FSYNC, Postgres
+from harness.postgres import NO_FSYNC, Postgres, psql
+from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.postgres18, pytest.mark.needs("pgbouncer")]
 
@@ -44,6 +45,21 @@ class Pooled(SystemCase):
 
     def server_sessions(self):
         return len(self.postgres.sessions(self._direct.rpartition("/")[2]))
+
+    def test_idle_instance_is_not_ready_while_claims_would_fail(self):
+        """Most probes through a pooler only read, but none of those may hide or end a failure of the writes."""
+        _, (proxy,) = self.start_proxies(1)
+        psql(self._direct, "ALTER TABLE oncegate.records ADD CONSTRAINT no_claims CHECK (false) NOT VALID")
+        wait_until(lambda: proxy.admin("/readyz").status == 503, "the instance is not ready")
+
+        def probes():
+            self.assertEqual(proxy.admin("/readyz").status, 503)
+            return proxy.metric("oncegate_store_duration_seconds_count", operation="probe")
+
+        before = probes()
+        wait_until(lambda: probes() >= before + 2, "two more probes have run", pause_seconds=0.1)
+        psql(self._direct, "ALTER TABLE oncegate.records DROP CONSTRAINT no_claims")
+        wait_until(lambda: proxy.admin("/readyz").status == 200, "the instance is ready")
 
     def test_three_instances_share_two_sessions(self):
         """A statement may run in a session where it was not prepared. This must not cause errors."""

@@ -65,6 +65,9 @@ class PgConnection {
     /// Returns the process ID of the session, or another number behind a pooler.
     int process_id() const { return PQbackendPID(handle_.get()); }
 
+    /// Returns whether the connection goes through a pooler, such as PgBouncer.
+    bool is_pooled() const { return transaction_settings_.has_value(); }
+
     /// Returns when the server started, in its own representation.
     std::int64_t server_started_at() const { return server_started_at_; }
 
