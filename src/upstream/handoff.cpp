@@ -10,9 +10,13 @@ namespace {
 
 /// Returns the time until the next check of the server's socket, for which the kernel offers no event. A synchronous
 /// server is idle between its read and that check, so the oldest requests are checked most often.
-std::chrono::nanoseconds poll_interval(std::chrono::nanoseconds elapsed, std::int64_t requests_ahead) {
+///
+/// `pause` is the part of `elapsed` since the server was last seen to read. The interval grows with it, because the
+/// server may be short of CPU time, and frequent checks by the instances on its host would then keep it overloaded.
+std::chrono::nanoseconds poll_interval(std::chrono::nanoseconds elapsed, std::chrono::nanoseconds pause,
+                                       std::int64_t requests_ahead) {
     using namespace std::chrono_literals;
-    const auto longest = 200us * (1 + std::max<std::int64_t>(requests_ahead, 0)) + elapsed / 500;
+    const auto longest = 200us * (1 + std::max<std::int64_t>(requests_ahead, 0)) + std::max(elapsed / 500, pause / 8);
     return std::clamp<std::chrono::nanoseconds>(elapsed / 2, 30us, longest);
 }
 
@@ -33,7 +37,8 @@ Task<HandoffResult> wait_until_read(PooledConnection& connection, HandoffTimeout
     while (result == HandoffResult::ready && peer.has_unread(socket.bytes_written())) {
         const auto now = base::SteadyClock::now();
         if (now < deadline) {
-            timer.expires_at(std::min(deadline, now + poll_interval(now - start, position - waits.finished)));
+            const auto pause = now - std::max(start, connection.peer().last_read());
+            timer.expires_at(std::min(deadline, now + poll_interval(now - start, pause, position - waits.finished)));
             co_await timer.async_wait(use_task);
         } else if (!peer.is_queued()) {
             // A process that is shutting down may keep idle connections open until its last request has finished.
@@ -45,6 +50,7 @@ Task<HandoffResult> wait_until_read(PooledConnection& connection, HandoffTimeout
         }
     }
     ++waits.finished;
+    if (result == HandoffResult::ready) connection.peer().record_read(base::SteadyClock::now());
     co_return result;
 }
 

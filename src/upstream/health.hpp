@@ -34,6 +34,9 @@ class Peer {
     bool is_removed() const { return removed_.load(std::memory_order_relaxed); }
     /// Returns how often the peer was marked down or ejected. Pools close their idle connections when this changes.
     std::uint64_t down_count() const { return down_count_.load(std::memory_order_relaxed); }
+    /// Returns when a handoff last found that the peer had read the first byte of a request.
+    std::chrono::steady_clock::time_point last_read() const { return last_read_.load(std::memory_order_relaxed); }
+    void record_read(std::chrono::steady_clock::time_point now) { last_read_.store(now, std::memory_order_relaxed); }
 
  private:
     friend class Health;
@@ -44,6 +47,7 @@ class Peer {
     std::atomic<std::chrono::steady_clock::rep> ejected_until_ = 0;  ///< 0 if the peer is not ejected.
     std::atomic<unsigned> failures_ = 0;                             ///< Consecutive failures.
     std::atomic<std::uint64_t> down_count_ = 0;
+    std::atomic<std::chrono::steady_clock::time_point> last_read_{};
     bool reachable_ = true;   ///< See Health::set_reachable(). Guarded by the mutex of Health.
     bool half_open_ = false;  ///< A trial request has been admitted. Guarded by the mutex of Health.
     unsigned ejections_ = 0;  ///< Ejections since the last response. Guarded by the mutex of Health.

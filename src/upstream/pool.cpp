@@ -393,6 +393,7 @@ void PooledConnection::Close::operator()(net::BufferedStream* connection) const 
 const base::Endpoint& PooledConnection::server() const { return peer_->server; }
 const std::string& PooledConnection::peer_name() const { return peer_->name; }
 HandoffWaits& PooledConnection::handoff_waits() { return peer_->handoff_waits; }
+Peer& PooledConnection::peer() { return *peer_->shared; }
 
 void PooledConnection::report_success() { pool_->state_->options.health->report_success(*peer_->shared); }
 

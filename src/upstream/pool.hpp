@@ -83,6 +83,8 @@ class PooledConnection {
     const std::string& peer_name() const;
     bool reused() const { return reused_; }
     HandoffWaits& handoff_waits();
+    /// Returns the state of the server that all threads share.
+    Peer& peer();
     /// Makes finish() close the connection. The request should not have `Connection: close`, because some servers, such
     /// as Jetty, then end the body by closing the connection, and a crash looks like the end of the response.
     void close_after_response() { closes_ = true; }

@@ -18,6 +18,7 @@ from fleet import Fleet, PlainAt, run_cases  # noqa: E402
 from harness.client import Connection, keyed  # noqa: E402
 from harness.http import request_bytes, response_bytes  # noqa: E402
 from harness.postgres import Postgres, psql  # noqa: E402
+from harness.programs import Gunicorn  # noqa: E402
 from harness.upstream import Gate, RecordingUpstream  # noqa: E402
 from harness.waiting import let_time_pass  # noqa: E402
 from open_loop import open_loop  # noqa: E402
@@ -31,6 +32,14 @@ P99_TOLERANCE_MS = 10
 RECORD_SESSIONS = "ALTER TABLE oncegate.records ADD claimed_by integer DEFAULT pg_backend_pid()"
 BUSIEST_SESSION = """SELECT mode() WITHIN GROUP (ORDER BY pid)
     FROM oncegate.records JOIN pg_stat_activity ON pid = claimed_by WHERE route = 'pay'"""
+SYNCHRONOUS_APPLICATION = """
+import random, time
+def application(request, start_response):
+    request["wsgi.input"].read()
+    time.sleep(random.uniform(0.01, 0.03))
+    start_response("200 OK", [("Content-Length", "0")])
+    return []
+"""
 
 
 class Comparison:
@@ -100,6 +109,20 @@ def latency(options, has_standby=False):
 
 def standby(options):
     return latency(options, has_standby=True)
+
+
+def synchronous(options):
+    """The only worker of the upstream is idle from its read of a request's first byte until the proxy notices it."""
+    def measure(program):
+        with Fleet(options) as fleet:
+            with open(os.path.join(fleet.directory, "slow.py"), "w", encoding="ascii") as file:
+                file.write(SYNCHRONOUS_APPLICATION)
+            fleet.service = fleet.keep(Gunicorn("slow:application", "--pythonpath", fleet.directory))
+            run = wrk(fleet.add(program, threads=DEFAULT_THREADS).port, 8, options.seconds, ["first", "key"])
+            return {"rate": run["requests"] / run["seconds"], "errors": run["failed"] + run["refused"]}
+
+    runs = Comparison(options, measure)
+    return [*runs.ratio("rate", "requests/s", at_least=0.9), *runs.total()]
 
 
 def burst(options):
@@ -209,7 +232,8 @@ def polls(options):
     return [*runs.total(), *runs.medians("p99", "p99, ms", P99_TOLERANCE_MS)]
 
 
-CASES = (throughput, saturation, latency, standby, burst, hung, locked, failover, silent_failover, large, polls)
+CASES = (throughput, saturation, latency, standby, synchronous, burst, hung, locked, failover, silent_failover, large,
+         polls)
 
 if __name__ == "__main__":
     run_cases(__doc__, CASES, need_old=CASES, seconds=5)
