@@ -262,6 +262,11 @@ http::RequestHead KeyedRequest::upstream_head() const {
 proxy::Rejection KeyedRequest::rejection(core::ProblemKind kind, const core::Record* record) const {
     using core::ProblemKind;
     auto error = proxy::rejection(kind);
+    // These errors can last until the key expires. The record's current expiry would be too late as a deadline,
+    // because it moves back to this time when a response is recorded.
+    const bool has_deadline = kind == ProblemKind::outcome_unknown || kind == ProblemKind::credentials_mismatch;
+    if (has_deadline && record != nullptr && record->ttl_ms > 0)
+        error.problem.retry_before.emplace(std::chrono::seconds((record->created_ms + record->ttl_ms) / 1000));
     if (kind != ProblemKind::in_flight && kind != ProblemKind::outcome_unknown) return error;
     const bool held = kind == ProblemKind::outcome_unknown && record != nullptr &&
                       core::sends_once(*request.route.policy, record->fingerprint);

@@ -111,7 +111,8 @@ Task<std::optional<Reply>> resolve_by_probe(const KeyedRequest& keyed, Attempt& 
         ending = GiveBack{{.kind = core::Cause::Kind::probe_failed, .note = probe.cause}};
     }
     const auto written = co_await attempt.end(request, std::move(ending));
-    if (!not_done || written != Finished::Write::applied) co_return keyed.rejection(core::ProblemKind::outcome_unknown);
+    if (!not_done || written != Finished::Write::applied)
+        co_return keyed.rejection(core::ProblemKind::outcome_unknown, &*record);
     ++request.metrics().takeovers;
     co_return std::nullopt;
 }

@@ -1,5 +1,6 @@
 #include "core/policy/problem.hpp"
 
+#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <algorithm>
 #include <array>
@@ -46,7 +47,8 @@ constexpr auto problem_table = std::to_array<Entry>({
     {ProblemKind::not_replayable, 409, "not-replayable", idempotency, "Response not replayable",
      "The request with this idempotency key was executed, but its response was not stored and cannot be replayed."},
     {ProblemKind::key_expired, 412, "key-expired", idempotency, "Idempotency key expired",
-     "This idempotency key was used before and has expired. Use a new key for each new operation."},
+     "This idempotency key was used before and has expired. The earlier request may have been executed, so check its "
+     "result before you use a new key."},
     {ProblemKind::store_unavailable, 503, "store-unavailable", api_error, "Idempotency store unavailable",
      "The idempotency key could not be checked, so the request was not forwarded. Retry with the same key."},
     {ProblemKind::route_changed, 503, "route-changed", api_error, "Route configuration changed",
@@ -80,6 +82,10 @@ static_assert(std::ranges::is_sorted(problem_table, {}, &Entry::kind));
 
 const Entry& entry(ProblemKind kind) { return problem_table.at(static_cast<std::size_t>(kind)); }
 
+std::string deadline_text(std::chrono::sys_seconds time) {
+    return fmt::format("{:%FT%T}Z", fmt::gmtime(time.time_since_epoch().count()));
+}
+
 std::string document(const Problem& problem, int status, std::string_view policy_page) {
     const auto& info = entry(problem.kind);
     const auto detail = client_message(problem);
@@ -91,6 +97,7 @@ std::string document(const Problem& problem, int status, std::string_view policy
     body["code"] = info.fragment;
     body["message"] = detail;
     if (!problem.reference.empty()) body["reference"] = problem.reference;
+    if (problem.retry_before) body["retry_before"] = deadline_text(*problem.retry_before);
     // Without the `errors` array, some SDKs report every error as an internal error with status 500.
     body["error"] = {
         {"type", info.error_type}, {"code", info.fragment}, {"message", detail}, {"errors", boost::json::array()}};
@@ -109,9 +116,12 @@ Problem make_problem(ProblemKind kind, std::string detail, std::optional<int> st
 }
 
 std::string client_message(const Problem& problem) {
-    const auto detail = problem.detail.empty() ? explanation(problem.kind) : std::string_view(problem.detail);
-    return problem.reference.empty() ? std::string(detail)
-                                     : fmt::format("{} Reference: {}.", detail, problem.reference);
+    auto message = problem.detail.empty() ? std::string(explanation(problem.kind)) : problem.detail;
+    if (problem.retry_before)
+        message += fmt::format(" Stop retrying before {}, when the key can expire; a later retry may execute again.",
+                               deadline_text(*problem.retry_before));
+    if (!problem.reference.empty()) message += fmt::format(" Reference: {}.", problem.reference);
+    return message;
 }
 
 std::string_view fragment(ProblemKind kind) { return entry(kind).fragment; }

@@ -54,9 +54,11 @@ struct Problem {
     std::optional<std::chrono::milliseconds> retry_after;  ///< Rounded up to whole seconds.
     std::string www_authenticate;                          ///< The 401 challenge (RFC 9110 §11.6.1), if any.
     std::string reference;  ///< The key_hash of the request, which the client can quote to support; may be empty.
+    std::optional<std::chrono::sys_seconds> retry_before{};  ///< The earliest time at which the key can expire.
 };
 
-/// Returns the message for the client: the detail, followed by the reference because many SDKs show only this text.
+/// Returns the message for the client: the detail, followed by the deadline and the reference, because many SDKs show
+/// only this text.
 std::string client_message(const Problem& problem);
 
 Problem make_problem(ProblemKind kind, std::string detail = {}, std::optional<int> status = std::nullopt);
