@@ -46,6 +46,8 @@ policies:
   money:
     policy: api
     ttl: 72h
+    # The label identifies payments after a crash. Use a member that your service stores.
+    record: { labels: { order: json:/order_id } }
 
 # A request that would skip the policy of an endpoint by using another host name or path spelling gets 400.
 routes:

@@ -10,7 +10,8 @@ routes:
   - name: payments  # A payment without a key gets 400.
     match: { methods: [POST], path: /v1/payments }
     upstream: app
-    idempotency: { ttl: 72h }
+    # The label identifies payments after a crash. Use a member that your service stores.
+    idempotency: { ttl: 72h, record: { labels: { order: json:/order_id } } }
   - name: api  # Other writes are protected if they have a key.
     match: { methods: [POST, PUT, PATCH, DELETE], path: /** }
     upstream: app

@@ -72,6 +72,16 @@ groups:
           summary: "A response on route {{ $labels.route }} did not confirm a receipt; retries can execute twice"
           runbook: deploy/docs/how-to/troubleshooting.md#missing-receipts
 
+      - alert: OncegateRecordedErrors
+        # The alert ends an hour after the last error was recorded, but the records remain until they expire.
+        expr: |
+          sum by (route) (increase(oncegate_recorded_errors_total[1h]) > 0
+            or (oncegate_recorded_errors_total > 0 unless oncegate_recorded_errors_total offset 1h))
+        labels: { severity: warning }
+        annotations:
+          summary: "Route {{ $labels.route }} recorded 5xx responses; retries receive them until the keys expire"
+          runbook: deploy/docs/how-to/troubleshooting.md#recorded-errors
+
       - alert: OncegateResponsesNotRecorded
         expr: sum by (route) (increase(oncegate_unrecorded_total[10m])) > 0
         labels: { severity: warning }
@@ -139,6 +149,7 @@ groups:
           runbook: deploy/docs/how-to/troubleshooting.md#unprotected-requests
 
       - alert: OncegateUpstreamServerDown
+        # Without health checks, the only server of an upstream is never marked down. The next alert covers it.
         expr: min by (upstream, server, address) (oncegate_upstream_server_up) == 0
         for: 5m
         labels: { severity: warning }

@@ -11,6 +11,7 @@
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 #include "base/text/ascii.hpp"
+#include "core/policy/grpc.hpp"
 
 namespace oncegate::admin {
 
@@ -86,6 +87,8 @@ json::array events_json(const std::vector<telemetry::RecentRequest>& requests) {
                                       {"status", event.status},
                                       {"attempt", event.attempt},
                                       {"replayed", event.replayed}});
+        if (event.grpc_status) events.back().as_object()["grpc_status"] = *event.grpc_status;
+        if (core::is_server_error(event.status, event.grpc_status)) events.back().as_object()["server_error"] = true;
         if (!event.differing_credential.empty()) events.back().as_object()["credential"] = event.differing_credential;
         if (!event.rejection.empty()) events.back().as_object()["detail"] = as_utf8(event.rejection);
     }

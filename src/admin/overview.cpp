@@ -47,10 +47,14 @@ Counts increase(const Counts& from, Counts to) {
 TrafficSample take_sample(const Metrics& metrics) {
     TrafficSample sample;
     sample.unix_ms = base::unix_time_ms();
+    add_buckets(sample.keyed_store, metrics.keyed_store_time);
+    add_buckets(sample.keyed_upstream, metrics.keyed_upstream_time);
     metrics.read([&sample](const Metrics::View& view) {
         for (const auto& [name, route] : view.routes) {
-            for (std::size_t i = 0; i < sample.outcomes.size(); ++i)
+            for (std::size_t i = 0; i < sample.outcomes.size(); ++i) {
+                sample.server_errors[i] += route.server_errors.values[i];
                 sample.outcomes[i] += add_buckets(sample.requests, route.requests.values[i]);
+            }
             sample.delivered += route.deliveries.values[static_cast<std::size_t>(Metrics::Delivery::delivered)];
         }
         add_buckets(sample.claims, view.claims);
@@ -93,7 +97,10 @@ json::object interval_json(const TrafficSample& from, const TrafficSample& to) {
     return {{"start", format_time(from.unix_ms)},
             {"end", format_time(to.unix_ms)},
             {"outcomes", outcomes_json(increase(from.outcomes, to.outcomes))},
+            {"server_errors", outcomes_json(increase(from.server_errors, to.server_errors))},
             {"latency_ms", latency_json(increase(from.requests, to.requests))},
+            {"keyed_store_ms", latency_json(increase(from.keyed_store, to.keyed_store))},
+            {"keyed_upstream_ms", latency_json(increase(from.keyed_upstream, to.keyed_upstream))},
             {"store_latency_ms", latency_json(increase(from.claims, to.claims))},
             {"store_errors", to.store_errors - from.store_errors},
             {"delivered", to.delivered - from.delivered}};
@@ -111,7 +118,11 @@ json::array route_totals_json(const Metrics::View& view, const config::Config& c
         const auto mode = exists && configured->policy ? configured->policy->mode : core::Mode::off;
         routes.push_back(json::object{{"name", name},
                                       {"mode", core::to_string(mode)},
+                                      {"configured", exists},
                                       {"outcomes", outcomes_json(totals.outcomes)},
+                                      {"server_errors", outcomes_json(route.server_errors.values)},
+                                      {"recorded_errors", route.recorded_errors.load()},
+                                      {"unrecorded", route.unrecorded.load()},
                                       {"would_be", outcomes_json(route.would_be.values)},
                                       {"unprotected", route.unprotected.load()},
                                       {"missing_receipts", route.missing_receipts.load()},
@@ -121,7 +132,7 @@ json::array route_totals_json(const Metrics::View& view, const config::Config& c
     return routes;
 }
 
-json::array upstream_health_json(const Metrics::View& view) {
+json::array upstream_health_json(const Metrics::View& view, const config::Config& config) {
     json::array upstreams;
     for (const auto& [name, upstream] : view.upstreams) {
         json::array servers;
@@ -134,10 +145,15 @@ json::array upstream_health_json(const Metrics::View& view) {
         if (servers.empty()) continue;  // A reload has removed the upstream.
         TrafficSample::Buckets durations{};
         add_buckets(durations, upstream.duration);
+        const auto configured = std::ranges::find(config.upstreams, name, &config::Upstream::name);
+        json::value last_failure;
+        if (const std::int64_t failed_ms = upstream.failed_ms; failed_ms > 0) last_failure = format_time(failed_ms);
         upstreams.push_back(
             json::object{{"name", name},
                          {"servers", std::move(servers)},
+                         {"checked", configured != config.upstreams.end() && configured->health.has_value()},
                          {"failures", sum_of(upstream.failures.values)},
+                         {"last_failure_at", std::move(last_failure)},
                          {"pool_full", base::unix_time_ms() - upstream.pool_full_ms < pool_full_period_ms},
                          {"latency_ms", latency_json(durations)}});
     }
@@ -175,7 +191,7 @@ json::object overview_json(const Services& services, std::size_t stride) {
                                     {"up", services.metrics.store_up.load()},
                                     {"records", record_counts_json(view.records)}};
         out["routes"] = route_totals_json(view, *config);
-        out["upstreams"] = upstream_health_json(view);
+        out["upstreams"] = upstream_health_json(view, *config);
     });
     out["window"] = interval_json(samples.front(), samples.back());
     out["requests"] = events_json(services.recent.latest(50, {.requires_key = true}));

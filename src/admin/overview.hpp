@@ -19,13 +19,16 @@ struct TrafficSample {
     using Buckets = std::array<std::uint64_t, telemetry::DurationHistogram::bounds.size() + 1>;
     std::int64_t unix_ms = 0;
     std::array<std::uint64_t, telemetry::outcome_names.size()> outcomes{};
+    std::array<std::uint64_t, telemetry::outcome_names.size()> server_errors{};
     Buckets requests{};
     Buckets claims{};
+    Buckets keyed_store{};
+    Buckets keyed_upstream{};
     std::uint64_t store_errors = 0;
     std::uint64_t delivered = 0;  ///< Successful background deliveries.
 };
 
-/// The samples of the last hour, about 300 KiB. Use it only on the admin listener's thread.
+/// The samples of the last hour, about 600 KiB. Use it only on the admin listener's thread.
 class TrafficHistory {
  public:
     static constexpr std::chrono::seconds interval{5};

@@ -125,8 +125,8 @@ int run_migrate(const MigrateOptions& options) {
         server::wait_for_database(*database, target.timeout, report);
         if (const auto migrated = database->migrate(); !migrated)
             return fail(exit_runtime_error, migrated.error().message);
-        if (const auto path = database->created_path(); !path.empty())
-            std::cout << "created a new database: " << path << '\n';
+        if (const auto name = database->created_name(); !name.empty())
+            std::cout << "created a new database: " << name << '\n';
         std::cout << "the store schema is up to date\n";
         if (!options.from) return exit_ok;
         const auto& schema = options.from_schema.empty() ? target.schema : options.from_schema;

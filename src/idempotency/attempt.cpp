@@ -241,6 +241,7 @@ Task<Write> Attempt::end(const proxy::RouteContext& request, Ending ending, std:
         co_return Write::deferred;
     }
     const bool is_applied = *written == store::WriteResult::applied;
+    if (is_applied) count_recorded_error(request.metrics(), ending);
     const bool is_shared = is_applied && completion != nullptr && leader_.has_followers();
     release_local_state(is_shared ? completed_record(request.route, *completion) : nullptr);
     if (is_applied) co_return Write::applied;

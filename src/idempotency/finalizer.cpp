@@ -4,6 +4,8 @@
 
 #include "async/counters.hpp"
 #include "base/clock.hpp"
+#include "base/text/ascii.hpp"
+#include "core/record/server_error.hpp"
 
 namespace oncegate::idempotency {
 
@@ -38,6 +40,12 @@ void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Ro
                                    process.log_ids.encode_record(id));
 }
 
+void count_recorded_error(telemetry::Metrics::Route& route, const Ending& ending) {
+    const auto* completion = std::get_if<Completion>(&ending);
+    if (completion == nullptr || !completion->response) return;
+    if (core::is_server_error(*completion->response)) ++route.recorded_errors;
+}
+
 Task<void> Finalizer::retry_write(Claim claim, PendingWrite pending) {
     const auto& token = claim.token();
     const auto give_up = [&](std::string_view cause) {
@@ -61,6 +69,7 @@ Task<void> Finalizer::retry_write(Claim claim, PendingWrite pending) {
         }
         if (result && *result != store::WriteResult::stale) result = co_await claim.end(pending.ending);
         if (!result) continue;
+        if (*result == store::WriteResult::applied) count_recorded_error(pending.route, pending.ending);
         if (complete != nullptr && !pending.has_operation_id && *result == store::WriteResult::stale)
             log_stale_completion(process_, pending.route, token.id);
         co_return;

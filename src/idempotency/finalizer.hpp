@@ -13,6 +13,9 @@ namespace oncegate::idempotency {
 /// key. If another attempt took over the key, the request may have been executed twice.
 void log_stale_completion(proxy::ProcessContext& process, telemetry::Metrics::Route& route, const core::RecordId& id);
 
+/// Counts `ending` if it records a 5xx response or its gRPC equivalent. Call it after the store has applied the write.
+void count_recorded_error(telemetry::Metrics::Route& route, const Ending& ending);
+
 /// The result of an attempt that the store did not accept. The key stays claimed for as long as this object exists.
 struct PendingWrite {
     Ending ending;

@@ -54,7 +54,9 @@ void log_upstream_failure(const RouteContext& request, std::size_t upstream, std
     auto label = kind ? Label::reset : Label::connect;
     if (kind == ErrorKind::timeout) label = Label::timeout;
     if (kind == ErrorKind::malformed) label = Label::malformed;
-    ++request.snapshot().upstream(upstream).counts->failures[label];
+    auto& counts = *request.snapshot().upstream(upstream).counts;
+    ++counts.failures[label];
+    counts.failed_ms = base::unix_time_ms();
     request.process.log.warn_throttled("upstream " + request.config().upstreams[upstream].name, message);
 }
 

@@ -142,7 +142,7 @@ class ActiveRequest {
                 "overload", fmt::format("ended a stalled request of {}, which held more than its share", info_.client));
         }
         proxy::log_request_end(process_, config_, head_, &client_, info_);
-        (context_ ? context_->metrics() : process_.metrics.unmatched()).requests[info_.outcome].observe(info_.total);
+        process_.metrics.count_request(context_ ? context_->metrics() : process_.metrics.unmatched(), info_);
         if (head_.method.empty()) set_request_line(info_, client_.stream().discarded_line());
         process_.recent.add(info_);
     }

@@ -151,11 +151,16 @@ Result<void, Error> StoreSupervisor::prepare_schema() {
         for (const auto& warning : database_->warnings()) log_.warning(warning);
     }
     has_used_schema_ = true;
-    if (const auto name = database_->created_path(); migrates && !name.empty())
+    if (const auto name = database_->created_name(); migrates && !name.empty())
         log_.info(fmt::format(
             "created new database {}; idempotency keys recorded in any previous database will be treated as new",
             name));
-    if (const auto secret = database_->log_secret(); !secret.empty()) log_ids_.set_shared_secret(secret);
+    const auto secret = database_->log_secret();
+    if (secret.empty()) return {};
+    log_ids_.set_shared_secret(secret);
+    // The secret is created with the schema, and a restore keeps it.
+    if (const auto previous = std::exchange(log_secret_, secret); !previous.empty() && previous != secret)
+        log_.error("the store has been replaced by another one; retries of the keys that it lacks execute again");
     return {};
 }
 

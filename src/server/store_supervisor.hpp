@@ -122,6 +122,7 @@ class StoreSupervisor {
     bool has_count_failed_ = false;                         ///< Used only by the periodic work.
     Result<void, Error> schema_status_;                     ///< Used only by monitor().
     bool has_used_schema_ = false;                          ///< Used only by prepare_schema().
+    std::string log_secret_;                                ///< Identifies the store that this instance last used.
     /// The times of the last warnings about a nearly full and a full disk. Only report_disk_space() uses them.
     std::array<std::optional<std::chrono::steady_clock::time_point>, 2> disk_warned_at_;
     std::set<core::OwnerToken> previous_owners_;  ///< Constant after the workers have started.

@@ -129,9 +129,9 @@ class Database {
     /// Returns the reason if the database is refused. The batcher then passes no new call to a backend.
     std::optional<StoreError> refusal() const;
 
-    /// Returns the absolute path of the database file if migrate() created the schema, or an empty string otherwise.
+    /// Returns the file's absolute path or `schema "NAME"` if migrate() created the store, or else an empty string.
     /// Callers report this because a new database cannot detect retries of requests that were recorded in another one.
-    virtual std::string created_path() const { return {}; }
+    virtual std::string created_name() const { return {}; }
 
     /// Returns the secret from which record IDs in logs are derived (core/record/log_id), or an empty string on error.
     /// The secret is created with the schema, so log IDs are stable across instances and restarts. Blocks.

@@ -157,6 +157,8 @@ struct ListRecords {
     struct Page {
         std::vector<Record> records;
         std::string next;  ///< The cursor for the next page, or empty on the last page.
+        /// The creation time at `next`, or 0 if it is not known. It has no meaning with `id_prefix` or without `next`.
+        std::int64_t reached_ms = 0;
     };
     Partition partition{};
     using Output = Page;

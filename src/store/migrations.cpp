@@ -23,7 +23,10 @@ StoreResult<void> check_schema_version(FoundSchema found, std::span<const Migrat
     };
     const int known = migrations.back().version;
     if (found.version == known || found.version == known + 1) return {};
-    if (!found.has_tables) return refuse("the store has no schema yet: run `oncegate migrate`");
+    if (!found.has_tables) {
+        return refuse(fmt::format(
+            "the store has no schema: if it had one, {}; only for a new store, run `oncegate migrate`", restore_hint));
+    }
     if (found.version == moved_schema_version) {
         return refuse(
             "`oncegate migrate --from` has moved the records of this store: set store.url to the new store, but first "

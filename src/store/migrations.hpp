@@ -23,6 +23,11 @@ struct Migration {
 /// The row in `schema_migrations` that makes every release refuse a store that import_store() has moved.
 inline constexpr int moved_schema_version = 1'000'000;
 
+/// The advice for a store that has lost its schema or a part of it.
+inline constexpr std::string_view restore_hint =
+    "restore it from a backup, because `oncegate migrate` or a restart with `migrate: auto` replaces a lost schema "
+    "with an empty one and forgets all keys";
+
 std::span<const Migration> postgres_migrations();
 std::span<const Migration> sqlite_migrations();
 

@@ -8,6 +8,8 @@
 #include <numeric>
 #include <vector>
 
+#include "core/policy/grpc.hpp"
+
 namespace oncegate::telemetry {
 
 constexpr std::array delivery_names{"delivered", "rescheduled", "superseded", "undelivered"};
@@ -78,6 +80,14 @@ Metrics::Upstream& Metrics::upstream(const std::string& name) {
     return upstreams_[name];
 }
 
+void Metrics::count_request(Route& route, const RequestInfo& info) {
+    route.requests[info.outcome].observe(info.total);
+    if (core::is_server_error(info.status, info.grpc_status)) ++route.server_errors[info.outcome];
+    if (info.key_hash.empty()) return;
+    if (info.store.count() > 0) keyed_store_time.observe(info.store.total);
+    if (info.upstream.count() > 0) keyed_upstream_time.observe(info.upstream.total);
+}
+
 void Metrics::set_records(const std::optional<store::RecordCounts>& counts) {
     const std::lock_guard lock(mutex_);
     records_ = counts;
@@ -134,6 +144,8 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
         const Scrape::Labels labels{{"route", name}};
         scrape.gauge("requests_in_flight", "Requests in progress", route.in_flight, labels);
         scrape.counter("unrecorded_total", "Responses sent before they could be recorded", route.unrecorded, labels);
+        scrape.counter("recorded_errors_total", "5xx responses that were recorded, and that retries therefore receive",
+                       route.recorded_errors, labels);
         scrape.counter("expired_key_retries_total", "Keys reused after their TTL", route.expired_key_retries, labels);
         scrape.counter("takeovers_total", "Keys claimed again after an earlier attempt ended with an unknown outcome",
                        route.takeovers, labels);
@@ -166,7 +178,8 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
                         upstream.failures.values, labels);
     }
     for (const auto& [peer, up] : servers_up_) {
-        scrape.gauge("upstream_server_up", "1 if the server receives requests, 0 if it is down or ejected", up,
+        scrape.gauge("upstream_server_up",
+                     "0 if the server is marked down or ejected, otherwise 1, even if it is not checked", up,
                      {{"upstream", peer.upstream}, {"server", peer.server}, {"address", peer.address}});
     }
 }

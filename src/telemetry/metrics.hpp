@@ -58,9 +58,10 @@ class Metrics final : public store::StoreObserver {
     struct Route {
         ByLabel<Outcome::rejected, DurationHistogram> requests;
         ByLabel<Outcome::rejected> would_be;
+        ByLabel<Outcome::rejected> server_errors;  ///< The part of `requests` with a 5xx response, for the console.
         ByLabel<Delivery::undelivered> deliveries;
         std::atomic<int> in_flight;
-        Counter unrecorded, expired_key_retries, takeovers, stale_completions;
+        Counter unrecorded, expired_key_retries, takeovers, stale_completions, recorded_errors;
         Counter keyless, unprotected, repeated_writes, event_mismatches;
         Counter missing_receipts, redirects_without_receipt, refused_retries;
         /// Whether outcomes with a count of 0 are exported. Prometheus sees no increase in a series that starts at 1,
@@ -71,6 +72,7 @@ class Metrics final : public store::StoreObserver {
         DurationHistogram duration;
         ByLabel<Failure::pool_full> failures;
         std::atomic<std::int64_t> pool_full_ms;  ///< The Unix time of the latest `pool_full` failure.
+        std::atomic<std::int64_t> failed_ms;     ///< The Unix time of the latest other failure, or 0.
     };
 
     struct PeerLabels {
@@ -98,6 +100,12 @@ class Metrics final : public store::StoreObserver {
     Upstream& upstream(const std::string& name);
     /// Returns the metrics of requests that matched no route.
     Route& unmatched() { return unmatched_; }
+    /// Counts a client request that has ended. Takes no lock.
+    void count_request(Route& route, const RequestInfo& info);
+
+    /// The total time that each keyed request spent in calls to the store and to the upstream, for the console. A
+    /// request that made no such call is not counted.
+    DurationHistogram keyed_store_time, keyed_upstream_time;
 
     ByLabel<HandshakeStage::proxy_header> handshake_errors;
     Counter reload_successes, reload_failures, spans_sent, spans_dropped, reaped;

@@ -28,6 +28,7 @@ void RecentRequests::add(const RequestInfo& info) {
                           info.differing_credential, {},           info.key_digest};
     request.rejection = info.rejection.substr(0, 400);
     request.duration = info.total;
+    request.grpc_status = info.grpc_status;
     request.method = info.method.substr(0, 32);
     // A path parameter such as ";jsessionid=" can be a credential.
     request.path = info.path.substr(0, std::min<std::size_t>(info.path.find(';'), 256));

@@ -28,6 +28,7 @@ struct RecentRequest {
     std::string rejection;  ///< At most 400 bytes of RequestInfo::rejection. It may be invalid UTF-8.
     std::size_t key_digest = 0;
     std::chrono::nanoseconds duration{0};
+    std::optional<unsigned> grpc_status{};
     std::string method{};
     std::string path{};  ///< At most 256 bytes, up to any semicolon or query. It may be invalid UTF-8.
     std::array<char, 32> key_hash_digits{};  ///< Not a string, which would need an allocation for each request.

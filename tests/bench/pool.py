@@ -18,7 +18,7 @@ from fleet import Fleet, PlainAt, run_cases  # noqa: E402
 from harness.client import Connection, keyed  # noqa: E402
 from harness.http import request_bytes, response_bytes  # noqa: E402
 from harness.postgres import Postgres, psql  # noqa: E402
-from harness.programs import Gunicorn  # noqa: E402
+from harness.programs import APPS, Gunicorn  # noqa: E402
 from harness.upstream import Gate, RecordingUpstream  # noqa: E402
 from harness.waiting import let_time_pass  # noqa: E402
 from open_loop import open_loop  # noqa: E402
@@ -33,10 +33,11 @@ RECORD_SESSIONS = "ALTER TABLE oncegate.records ADD claimed_by integer DEFAULT p
 BUSIEST_SESSION = """SELECT mode() WITHIN GROUP (ORDER BY pid)
     FROM oncegate.records JOIN pg_stat_activity ON pid = claimed_by WHERE route = 'pay'"""
 SYNCHRONOUS_APPLICATION = """
-import random, time
+import random
+from harness.waiting import let_time_pass
 def application(request, start_response):
     request["wsgi.input"].read()
-    time.sleep(random.uniform(0.01, 0.03))
+    let_time_pass(random.uniform(0.01, 0.03), "the handler works")
     start_response("200 OK", [("Content-Length", "0")])
     return []
 """
@@ -117,7 +118,8 @@ def synchronous(options):
         with Fleet(options) as fleet:
             with open(os.path.join(fleet.directory, "slow.py"), "w", encoding="ascii") as file:
                 file.write(SYNCHRONOUS_APPLICATION)
-            fleet.service = fleet.keep(Gunicorn("slow:application", "--pythonpath", fleet.directory))
+            modules = f"{fleet.directory},{os.path.dirname(APPS)}"
+            fleet.service = fleet.keep(Gunicorn("slow:application", "--pythonpath", modules))
             run = wrk(fleet.add(program, threads=DEFAULT_THREADS).port, 8, options.seconds, ["first", "key"])
             return {"rate": run["requests"] / run["seconds"], "errors": run["failed"] + run["refused"]}
 

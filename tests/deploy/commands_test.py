@@ -26,7 +26,7 @@ pytestmark = pytest.mark.ci
 
 PAGES = ["README.md", *sorted(glob.glob("deploy/docs/**/*.md", root_dir=ROOT, recursive=True))]
 TUTORIAL = "deploy/docs/tutorial.md"  # pages_test.py runs its commands.
-RUNNABLE_PREFIXES = ("oncegate", "curl", "journalctl", "echo", "PASSWORD=")
+RUNNABLE_PREFIXES = ("oncegate", "curl", "journalctl", "echo", "awk", "PASSWORD=")
 # manual_test.py runs the backup commands.
 BACKUP_PREFIXES = ("pg_dump", "pg_restore", "sqlite3", "rm -f /var/lib/oncegate/", "install -o oncegate")
 EXTERNAL_PREFIXES = ("docker", "kubectl", "helm", "apt-get", "systemctl", "cmake", "micromamba", "(cd", "deploy/",

@@ -40,6 +40,7 @@ ALERT_SERIES = {
                                'oncegate_records{state="unknown"}': ("9x30", "9x30")},
     "OncegateReceiptsMissing": {f"oncegate_missing_receipts_total{{{LABELS}}}": ("0x30", "0x27 1x2"),
                                 f"oncegate_redirects_without_receipt_total{{{LABELS}}}": ("0+1x30", "0x30")},
+    "OncegateRecordedErrors": {f"oncegate_recorded_errors_total{{{LABELS}}}": ("0x30", "0x27 1x2")},
     "OncegateResponsesNotRecorded": {f"oncegate_unrecorded_total{{{LABELS}}}": ("5x30", "0x25 1x5")},
     "OncegateKeysStuck": {f'oncegate_requests_total{{outcome="in_flight",{LABELS}}}': ("0+1x30", "0+50x30"),
                           f'oncegate_requests_total{{outcome="forwarded",{LABELS}}}': ("0+100x30", "0+100x30")},
@@ -77,9 +78,11 @@ ORPHANED_QUEUE = {"oncegate_queued_requests": ("0x25 1x5", "1x30")}
 STALLED_ROUTE = {"oncegate_queued_requests": ("5x30", "5x30"),
                  f'oncegate_deliveries_total{{result="delivered",{LABELS}}}': ("0+9x30", "0+9x30"),
                  'oncegate_deliveries_total{result="rescheduled",route="old"}': ("5x30", "0+5x30")}
-# A receipt was missing over an hour ago or just now. The second series does not start at 0.
-LATER_RECEIPTS = [{f"oncegate_missing_receipts_total{{{LABELS}}}": values}
-                  for values in (("0x9 1x80", "0x89 1"), ("1x90", "_x90 1"))]
+# The event occurred over an hour ago or just now. The second series does not start at 0.
+LATER_EVENTS = [(name, {f"oncegate_{counter}_total{{{LABELS}}}": values})
+                for name, counter in (("OncegateReceiptsMissing", "missing_receipts"),
+                                      ("OncegateRecordedErrors", "recorded_errors"))
+                for values in (("0x9 1x80", "0x89 1"), ("1x90", "_x90 1"))]
 
 
 def alerts():
@@ -104,7 +107,7 @@ class Rules(unittest.TestCase):
                   ("OncegateOutcomesUnknown", DEAD_LETTER), ("OncegateOutcomesUnknown", UNCOUNTED),
                   ("OncegateRetriesRefused", REFUSED_RETRY)]
         tests = [self.case(name, series, firing) for name, series in [*ALERT_SERIES.items(), *others] for firing in (0, 1)]
-        tests += [self.case("OncegateReceiptsMissing", series, firing, "90m") for series in LATER_RECEIPTS for firing in (0, 1)]
+        tests += [self.case(name, series, firing, "90m") for name, series in LATER_EVENTS for firing in (0, 1)]
         with tempfile.TemporaryDirectory() as directory:
             path = os.path.join(directory, "tests.yaml")
             # On a busy machine, one run with all cases exceeds the timeout of a command.
@@ -126,6 +129,15 @@ class Rules(unittest.TestCase):
             path, _, anchor = rule["annotations"]["runbook"].partition("#")
             titles = re.findall(r"^#+ (.+)$", read_text(path), re.M)
             self.assertIn(anchor, [re.sub(r"[^\w -]", "", title).lower().replace(" ", "-") for title in titles], rule["alert"])
+
+    def test_no_panel_shows_a_missing_metric_as_healthy(self):
+        """The store's gauges are absent during an outage, and a range query would show their last value."""
+        panels = json.loads(read_text("deploy/monitoring/grafana/oncegate.json"))["panels"]
+        for panel in (panel for panel in panels if panel["type"] == "stat"):
+            defaults = panel["fieldConfig"]["defaults"]
+            self.assertEqual(defaults["noValue"], "No data", panel["title"])
+            self.assertNotEqual(defaults["thresholds"]["steps"][0]["color"], "green", panel["title"])
+            self.assertTrue(all(target["instant"] for target in panel["targets"]), panel["title"])
 
     def test_label_values_are_documented(self):
         """A query with a misspelled label value would silently match no series."""

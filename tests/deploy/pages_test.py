@@ -233,6 +233,7 @@ class Readme(OnPostgres, PageCase):
         self.start_demo()
         self.start(self.command("oncegate serve"))
         self.run_transcripts()
+        self.assertIn("order=1042", self.run_shell("oncegate keys list"))
         self.run_shell(self.replace_addresses(self.command("oncegate verify")))
         self.assertEqual(self.request("POST", "/v1/payments").status, 400)
         self.assertEqual(self.request("POST", "/other").status, 404)  # This status comes from the demo API.

@@ -6,6 +6,9 @@ import pathlib
 import re
 import shlex
 import uuid
+from datetime import datetime
+
+import pytest
 
 from documents import read_text, yaml
 from manual_examples import DEFAULT_ROUTE
@@ -15,6 +18,7 @@ from harness.cases import SystemCase, merge_config
 from harness.http import response_bytes
 from harness.tokens import HmacSigner, bearer
 from harness.upstream import CLOSE
+from harness.waiting import wait_until
 
 EXECUTED, REPLAYED = (201, "executed"), (201, "replayed")
 KEY_MISSING, KEY_REUSED = (400, "key-missing"), (422, "key-reused")
@@ -112,6 +116,41 @@ class JwtScope(RecipeCase):
         self.start(self.routes(scope=["jwt:tenant_id"]))
         self.expect(EXECUTED, "k", token=self.token())
         self.expect(REPLAYED, "k", token=self.token(sub="bob"))
+
+
+class LateRetries(RecipeCase):
+    title = "Support job queues and offline clients"
+
+    def test_new_token_receives_the_replay_for_30_days(self):
+        self.start(self.routes())
+        self.expect(EXECUTED, "k", token=self.token())
+        self.expect(REPLAYED, "k", token=self.token())
+        record, = json.loads(self.keys("list", "--json"))["records"]
+        lifetime = datetime.fromisoformat(record["expires_at"]) - datetime.fromisoformat(record["created_at"])
+        self.assertEqual(lifetime.days, 30)
+
+    @pytest.mark.full
+    def test_longer_ttl_applies_only_to_new_keys(self):
+        def retry(key):
+            return self.instance.post(key, target="/v1/payments", fields=bearer(self.token()))
+
+        responses = iter([response_bytes(201), CLOSE, CLOSE])
+        self.app = self.upstream(lambda _: next(responses, response_bytes(201)))
+        self.start(self.routes(ttl="3s", lease="3s"))
+        self.assertEqual([retry("completed").status, retry("unknown").status], [201, 502])
+        self.reload(self.routes())
+        self.assertEqual(retry("new").status, 502)
+        wait_until(lambda: not retry("completed").replayed, "the completed key executes again")
+        wait_until(lambda: retry("unknown").status == 201, "the blocked key executes again")
+        self.assert_problem(retry("new"), "outcome-unknown")
+
+    def test_new_scope_abandons_existing_keys(self):
+        key, token = str(uuid.uuid4()), self.token()
+        self.start([merge_config(route, {"jwt": None}) for route in self.routes(scope=None)])
+        self.expect(EXECUTED, key, token=token)
+        self.expect((409, "credentials-mismatch"), key, token=self.token())
+        self.instance.reload_abandoning_keys({**self.config(self.app), "routes": self.routes()})
+        self.expect(EXECUTED, key, token=token)
 
 
 class BodyKey(RecipeCase):

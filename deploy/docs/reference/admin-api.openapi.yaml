@@ -142,6 +142,9 @@ paths:
         - {name: until, in: query, schema: {type: string}}
         - {name: reason, in: query, schema: {type: string}}
         - {name: label, in: query, schema: {$ref: "#/components/schemas/Strings"}}
+        - {name: status, in: query, schema: {$ref: "#/components/schemas/Strings"}}
+        - {name: path, in: query, schema: {type: string}}
+        - {name: q, in: query, schema: {type: string}}
         - {name: search, in: query, schema: {type: string}}
         - {name: request_id, in: query, schema: {type: string}}
       responses:
@@ -159,6 +162,7 @@ paths:
                     description: >-
                       False if the scan reached its limit of one second. Groups may then be missing, and a filter may
                       select more records than its group counts.
+                  unreadable: {$ref: "#/components/schemas/Unreadable"}
         default: {$ref: "#/components/responses/Problem"}
   /v1/records:
     get:
@@ -185,6 +189,15 @@ paths:
           in: query
           description: NAME=VALUE. All labels must match exactly.
           schema: {type: array, items: {type: string}}
+        - name: status
+          in: query
+          description: Matches any of these recorded statuses, such as 500 or 5xx. The class 5xx includes gRPC errors.
+          schema: {$ref: "#/components/schemas/Strings"}
+        - {name: path, in: query, description: Whole consecutive path segments., schema: {type: string}}
+        - name: q
+          in: query
+          description: A value of search or path, or an id, key_hash or trace_id. Do not select a change with it.
+          schema: {type: string}
         - {name: search, in: query, description: "A key, label value or request ID.", schema: {type: string}}
         - {name: request_id, in: query, schema: {type: string}}
         - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
@@ -196,10 +209,15 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [records, next]
+                required: [records, next, searched_until]
                 properties:
                   records: {type: array, items: {$ref: "#/components/schemas/Record"}}
                   next: {type: [string, "null"]}
+                  searched_until:
+                    type: [string, "null"]
+                    format: date-time
+                    description: The creation time that the scan has reached. Null on the last page or if not known.
+                  unreadable: {$ref: "#/components/schemas/Unreadable"}
                   unknown_route: {const: true, description: Present if no configured route matches the route filter.}
         default: {$ref: "#/components/responses/Problem"}
   /v1/records/lookup:
@@ -416,6 +434,7 @@ components:
       enum: [in_flight, unknown, blocked, undelivered, completed, not_replayable, tombstone]
     Reason: {type: string, minLength: 1, maxLength: 1000, description: The reason for the audit log.}
     Actor: {type: string, maxLength: 200, description: The operator's name for the audit log.}
+    Unreadable: {type: integer, minimum: 1, description: The number of omitted records that a filter could not test.}
     Strings: {type: array, items: {type: string}}
     Scope:
       type: object
@@ -443,18 +462,22 @@ components:
     OutcomeCounts: {type: object, additionalProperties: {type: integer}, description: Counts of 0 are omitted.}
     Latency:
       type: [object, "null"]
-      description: Percentiles in milliseconds, or null if nothing was measured.
+      description: Percentiles in milliseconds, or null if nothing was measured. 30000 means that or more.
       required: [p50, p95, p99]
       properties: {p50: {type: number}, p95: {type: number}, p99: {type: number}}
     Interval:
       type: object
-      required: [start, end, outcomes, latency_ms, store_latency_ms, store_errors, delivered]
+      required: [start, end, outcomes, latency_ms, store_latency_ms, store_errors, delivered, server_errors,
+                 keyed_store_ms, keyed_upstream_ms]
       properties:
         start: {type: string, format: date-time}
         end: {type: string, format: date-time}
         outcomes: {$ref: "#/components/schemas/OutcomeCounts"}
         latency_ms: {$ref: "#/components/schemas/Latency"}
         store_latency_ms: {$ref: "#/components/schemas/Latency"}
+        server_errors: {$ref: "#/components/schemas/OutcomeCounts", description: The part of outcomes with a 5xx.}
+        keyed_store_ms: {$ref: "#/components/schemas/Latency", description: All store calls of a keyed request.}
+        keyed_upstream_ms: {$ref: "#/components/schemas/Latency", description: Its wait for the response headers.}
         store_errors: {type: integer}
         delivered: {type: integer, description: Successful background deliveries.}
     WriteCounts:
@@ -543,12 +566,16 @@ components:
           items:
             type: object
             required: [name, mode, outcomes, would_be, unprotected, missing_receipts, redirects_without_receipt,
-              latency_ms]
+              latency_ms, configured, server_errors, recorded_errors, unrecorded]
             properties:
               name: {type: string}
               mode: {enum: [enforce, observe, "off"]}
               outcomes: {$ref: "#/components/schemas/OutcomeCounts"}
               would_be: {$ref: "#/components/schemas/OutcomeCounts"}
+              server_errors: {$ref: "#/components/schemas/OutcomeCounts"}
+              recorded_errors: {type: integer}
+              unrecorded: {type: integer}
+              configured: {type: boolean, description: The active configuration has this route.}
               unprotected: {type: integer}
               missing_receipts: {type: integer, description: Successful responses that did not confirm a receipt.}
               redirects_without_receipt: {type: integer}
@@ -557,7 +584,7 @@ components:
           type: array
           items:
             type: object
-            required: [name, servers, failures, pool_full, latency_ms]
+            required: [name, servers, checked, failures, last_failure_at, pool_full, latency_ms]
             properties:
               name: {type: string}
               servers:
@@ -567,6 +594,8 @@ components:
                   required: [address, up]
                   properties: {address: {type: string}, ip: {type: string}, up: {type: boolean}}
               failures: {type: integer}
+              last_failure_at: {type: [string, "null"], format: date-time, description: Excludes a full pool.}
+              checked: {type: boolean, description: "Health checks are configured. Otherwise, up means not ejected."}
               pool_full: {type: boolean, description: The pool had no room for a request in the last minute.}
               latency_ms: {$ref: "#/components/schemas/Latency"}
         window: {$ref: "#/components/schemas/Interval"}
@@ -577,11 +606,12 @@ components:
         history: {type: array, maxItems: 60, items: {$ref: "#/components/schemas/Interval"}}
     Incident:
       type: object
-      required: [count, summary, remedy, filter]
+      required: [count, summary, remedy, expires_at, filter]
       properties:
         count: {type: integer}
         summary: {type: string, description: The cause and the median duration. The wording may change.}
         remedy: {type: string}
+        expires_at: {type: string, format: date-time, description: When the first record of the group expires.}
         filter:
           type: object
           description: The parameters of listRecords that select the records of this group.
@@ -594,6 +624,8 @@ components:
             until: {type: string}
             label: {$ref: "#/components/schemas/Strings"}
             search: {type: string}
+            path: {type: string}
+            q: {type: string}
             request_id: {type: string}
     Event:
       type: object
@@ -607,6 +639,8 @@ components:
         status: {type: integer}
         attempt: {type: integer}
         replayed: {type: boolean}
+        grpc_status: {type: integer}
+        server_error: {type: boolean, description: Present for a 5xx status or its gRPC equivalent.}
         key_hash: {type: string, description: Empty if no key was read.}
         detail: {type: string, description: Why Oncegate refused or failed the request.}
         credential: {type: string}
@@ -639,7 +673,7 @@ components:
             host: {type: string}
             path: {type: string}
             upstream: {type: string}
-            request_id: {type: string}
+            request_id: {type: string, description: "X-Request-Id, or else the trace ID of the first attempt."}
         labels: {type: object, additionalProperties: {type: string}}
         created_at: {type: string, format: date-time}
         lease_until: {type: [string, "null"], format: date-time}
@@ -657,6 +691,7 @@ components:
             reason: {type: [string, "null"]}
             maybe_executed: {type: boolean}
         status: {type: [integer, "null"]}
+        server_error: {const: true, description: Present if the status is a 5xx or an equivalent gRPC status.}
         body_bytes: {type: [integer, "null"]}
         headers: {oneOf: [{$ref: "#/components/schemas/FieldPairs"}, {type: "null"}]}
         trailers: {$ref: "#/components/schemas/FieldPairs"}

@@ -33,6 +33,7 @@ routes:
     idempotency:
       policy: api
       scope: [route, caller]
+      record: { labels: { order: json:/order_id } }
 
   - name: other-payment-requests
     match: { path: /v1/payments/** }

@@ -34,20 +34,24 @@ export async function call_api(path, payload) {
 }
 
 /**
- * Lists up to `limit` records that match `filter`, a URLSearchParams, and returns `{ records, next }`. A page can be
- * empty in a large store, so this function reads further pages for as long as `keep_going(count)` returns true.
+ * Lists up to `limit` records that match `filter`, which has the parameters of GET /v1/records. Returns the last page,
+ * with the `records` and the `unreadable` count of all pages. To extend an earlier result, pass it as `after`.
+ * A page can be empty in a large store, so this function reads further pages for as long as `keep_going`, which
+ * receives the result so far, returns true.
  */
-export async function list_records(filter, { limit, cursor = null, keep_going = () => false }) {
-  const records = new Map();
+export async function list_records(filter, { limit, after = null, keep_going = () => false }) {
+  let result = after ?? { records: [], unreadable: 0 };
+  const records = new Map(result.records.map((record) => [record.id, record]));
+  const wanted = records.size + limit;
   do {
     const query = new URLSearchParams(filter);
-    query.set('limit', Math.min(limit - records.size, 200));
-    if (cursor) query.set('cursor', cursor);
+    query.set('limit', Math.min(wanted - records.size, 200));
+    if (result.next) query.set('cursor', result.next);
     const page = await call_api(`/v1/records?${query}`);
     for (const record of page.records) records.set(record.id, record);
-    cursor = page.next;
-  } while (cursor && records.size < limit && keep_going(records.size));
-  return { records: [...records.values()], next: cursor };
+    result = { ...page, records: [...records.values()], unreadable: result.unreadable + (page.unreadable ?? 0) };
+  } while (result.next && records.size < wanted && keep_going(result));
+  return result;
 }
 
 /** Releases, resolves or redelivers a record, unless it has changed since `record` was read. */

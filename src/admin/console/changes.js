@@ -1,14 +1,17 @@
 // The dialogs that change records. A change applies only if the record is still as the operator saw it.
 import { change_record, list_records } from './api.js';
 import { $, $$, fill, format_count, make, plural, words } from './dom.js';
-import { make_identifiers, make_record_table, request_line } from './record_table.js';
+import {
+  describe_progress, describe_unreadable, has_recorded_error, make_identifiers, make_record_table, request_line,
+} from './record_table.js';
 
 const bulk_max = 2000;
 const actions = {
   release: {
     verb: 'Release', noun: 'key', done: 'released',
     warning: 'After a release, the next request with the same key is forwarded. If the upstream has executed the '
-      + 'request or is still processing it, the operation is executed twice.',
+      + 'request or is still processing it, the operation is executed twice. Only the data of your service can show '
+      + 'that a request did not execute. A missing log entry does not show it.',
   },
   resolve: {
     verb: 'Resolve', noun: 'record', done: 'resolved',
@@ -27,13 +30,15 @@ const release_warnings = {
   undelivered: 'The stored request of an undelivered record is discarded and can no longer be redelivered.',
   in_flight: 'A queued request is discarded and will not be delivered.',
 };
+const recorded_error_warning = 'A request with a recorded 5xx response may have executed before it failed.';
 const receipt_warning = 'A release does not delete a receipt. While the receipt exists, an identical retry receives '
   + 'the saved result, but a retry with other credentials or content executes again.';
 
 function warnings_for(action, record) {
   if (action !== 'release') return [actions[action].warning];
-  if (record.operation_id) return [receipt_warning, record.delivery && release_warnings[record.state]];
-  return [actions.release.warning, release_warnings[record.state]];
+  const error_warning = has_recorded_error(record) && recorded_error_warning;
+  if (record.operation_id) return [receipt_warning, error_warning, record.delivery && release_warnings[record.state]];
+  return [actions.release.warning, error_warning || release_warnings[record.state]];
 }
 
 function show_warning(dialog, action, records) {
@@ -63,6 +68,9 @@ function read_members(action, record, values) {
       if (!name) throw new Error('Each header must have the form Name: value.');
       if (values.type && name.toLowerCase() === 'content-type') throw new Error('Content-Type is set twice.');
       headers.push([name, value]);
+    }
+    if (values.body && !headers.some(([name, value]) => name.toLowerCase() === 'content-type' && value.trim())) {
+      throw new Error('A response with a body needs a Content-Type, so that the client can parse it.');
     }
     Object.assign(members, { status: Number(values.status), headers, body_text: values.body });
   }
@@ -120,19 +128,26 @@ function show_stage(dialog, stage) {
 
 /** Lists and shows the records of a bulk change. Returns an empty list if `run.stopped` is set in the meantime. */
 async function show_preview(dialog, action, filter, run) {
-  const keep_going = (count) => {
-    fill($('.result', dialog), `Searching: ${plural(count, 'record')} so far`);
-    return !run.stopped;
+  const keep_going = (result) => {
+    if (run.stopped) return false;
+    const count = plural(result.records.length, 'record');
+    fill($('.result', dialog), [`Searching: ${count} so far.`, describe_progress(result)]);
+    return true;
   };
-  const { records, next } = await list_records(filter, { limit: bulk_max, keep_going });
+  const result = await list_records(filter, { limit: bulk_max, keep_going });
+  const { records, next } = result;
   if (run.stopped) return [];
   const selected = records.filter((record) => is_eligible(action, record, filter));
   const rule = action === 'redeliver' ? 'Only a stored request can be redelivered.'
-    : 'A running request is never released, and one that needs no attention only if the filter selects its state.';
+    : 'A running request is never released. To release a finished or queued request, select its state in the State '
+      + 'filter. A recorded error has the state Completed.';
   fill($('.result', dialog), [
     `Selected ${plural(selected.length, 'record')}. Nothing has been changed yet.`,
     selected.length < records.length && ` Left out ${plural(records.length - selected.length, 'record')}. ${rule}`,
     next && ` The preview ends after ${format_count(bulk_max)} matches. Repeat the operation for the rest.`,
+    describe_unreadable(result),
+    filter.has('search') && ' Here, the search text matches only a key, a label value or a request ID. To select '
+      + 'records by their path, use the Path filter instead.',
   ]);
   if (selected.length === 0) return selected;
   const Result = ({ delivery }) =>
@@ -175,8 +190,10 @@ async function apply_all(dialog, action, records, values, run) {
   fill($('.result', dialog), `Finished: ${parts.map(([name, count]) => `${format_count(count)} ${name}`).join(', ')}.`);
 }
 
-/** Previews a change of the records that match `filter`, and applies it on confirmation. Returns when it has ended. */
-export async function start_bulk_change(action, filter) {
+/** Previews a change of the records in a list, and applies it on confirmation. Returns when the change has ended. */
+export async function start_bulk_change(action, list_filter) {
+  // `q` also matches path segments, so a text such as "payments" could select every record. `search` does not.
+  const filter = new URLSearchParams([...list_filter].map(([name, value]) => [name === 'q' ? 'search' : name, value]));
   const dialog = $('#bulk');
   const run = { stopped: false, finished: null };
   const conditions = [...filter].map(([name, value]) => make('span.label', [make('span', `${words(name)}: `), value]));
@@ -197,7 +214,9 @@ export async function start_bulk_change(action, filter) {
   try {
     records = await show_preview(dialog, action, filter, run);
   } catch (error) {
-    if (!run.stopped) fill($('.error', dialog), error.message);
+    if (run.stopped) return;
+    fill($('.result', dialog), 'The search failed. Nothing has been changed.');
+    fill($('.error', dialog), error.message);
   }
   if (run.stopped) return;
   show_stage(dialog, records.length > 0 ? 'preview' : 'finished');

@@ -3,6 +3,7 @@ import { $, fill, format_clock, format_count, format_ms, make } from './dom.js';
 
 const slots = 60;
 const slots_per_tick = 12;
+const last_bound_ms = 30_000;
 
 /** The series of the outcome chart. `color` names a custom property in style.css. */
 export const outcome_groups = {
@@ -18,12 +19,35 @@ export const outcome_groups = {
   failed: { label: 'Failed', color: 'red', outcomes: ['store_unavailable', 'route_changed', 'bad_gateway', 'timeout'] },
   passthrough: { label: 'Pass-through', color: 'grey', outcomes: ['passthrough'] },
 };
-const percentiles = [
-  { label: 'p50', color: 'blue' }, { label: 'p95', color: 'purple' }, { label: 'p99', color: 'grey' },
+const latency_series = [
+  { label: 'p50', color: 'blue', member: 'latency_ms', percentile: 'p50' },
+  { label: 'p95', color: 'purple', member: 'latency_ms', percentile: 'p95' },
+  { label: 'p99', color: 'grey', member: 'latency_ms', percentile: 'p99' },
+  { label: 'Store p95', color: 'amber', member: 'keyed_store_ms', percentile: 'p95', dashed: true },
+  { label: 'Upstream p95', color: 'green', member: 'keyed_upstream_ms', percentile: 'p95', dashed: true },
 ];
 
-/** Returns the number of requests in a group. `counts` maps outcomes to numbers. */
-export const count_group = (counts, group) => group.outcomes.reduce((sum, name) => sum + (counts[name] ?? 0), 0);
+/**
+ * Returns the name of a request's group. A 5xx response is a failure, even if it was forwarded or replayed. The
+ * exception is `in_flight`, whose status can be a 5xx only in order to make the client retry.
+ */
+export const group_of = (outcome, server_error) => (server_error && outcome !== 'in_flight' ? 'failed'
+  : Object.keys(outcome_groups).find((name) => outcome_groups[name].outcomes.includes(outcome)));
+
+/** Returns how many requests of an interval or a route belong to `group`, a value of `outcome_groups`. */
+export function count_group({ outcomes, server_errors = {} }, group) {
+  let total = 0;
+  for (const [outcome, count] of Object.entries(outcomes)) {
+    // The two counters are not read atomically.
+    const errors = Math.min(count, server_errors[outcome] ?? 0);
+    if (outcome_groups[group_of(outcome, true)] === group) total += errors;
+    if (outcome_groups[group_of(outcome, false)] === group) total += count - errors;
+  }
+  return total;
+}
+
+/** Formats a percentile. The API reports any value above the last bound of its histograms as that bound. */
+export const format_percentile = (ms) => `${ms === last_bound_ms ? '≥ ' : ''}${format_ms(ms)}`;
 
 const theme = (name) => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
 
@@ -78,7 +102,7 @@ export function draw(panel, { type, series, value_of, format_value }, { history,
   series.forEach((item, index) => {
     const data = [...earlier.map(() => null), ...history.map((interval) => value_of(interval, item) ?? null)];
     const color = theme(item.color);
-    chart.data.datasets[index] ??= { label: item.label };
+    chart.data.datasets[index] ??= { label: item.label, ...(item.dashed && { borderDash: [4, 3], order: -1 }) };
     Object.assign(chart.data.datasets[index], { data, backgroundColor: color, borderColor: color });
   });
   const { x, y } = chart.options.scales;
@@ -97,13 +121,13 @@ export function draw_charts(overview) {
   draw($('#outcomes'), {
     type: 'bar',
     series: Object.values(outcome_groups),
-    value_of: (interval, group) => count_group(interval.outcomes, group),
+    value_of: count_group,
     format_value: format_count,
   }, overview);
   draw($('#latency'), {
     type: 'line',
-    series: percentiles,
-    value_of: (interval, { label }) => interval.latency_ms?.[label],
-    format_value: format_ms,
+    series: latency_series,
+    value_of: (interval, { member, percentile }) => interval[member]?.[percentile],
+    format_value: format_percentile,
   }, overview);
 }

@@ -1,7 +1,7 @@
 // The overview page. It shows GET /v1/overview and the newest records that need attention.
 import { call_api, list_records } from './api.js';
-import { count_group, draw_charts, outcome_groups } from './charts.js';
-import { $, $$, fill, format_count, format_ms, make, make_table, make_time, plural, words } from './dom.js';
+import { count_group, draw_charts, format_percentile, outcome_groups } from './charts.js';
+import { $, $$, fill, format_count, make, make_table, make_time, plural, words } from './dom.js';
 import { attention_states, make_record_table, no_owner, records_url } from './record_table.js';
 import { show_request_panels } from './requests.js';
 
@@ -9,7 +9,10 @@ const { replayed, failed } = outcome_groups;
 export const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 const count_all = (counts) => sum(Object.values(counts));
 // A client that receives 409 polls its key, so only the replay at the end counts.
-const count_duplicates = (counts) => count_group(counts, replayed);
+const count_duplicates = (figures) => count_group(figures, replayed);
+/** The store does not count more open records than this exactly. See store::max_exact_count. */
+const max_exact_count = 50_000;
+const is_in_last_minute = (time, window) => Date.parse(time) > Date.parse(window.end) - 60_000;
 
 /** Returns the number of keys that need attention in the whole store, or undefined if it is not known. */
 export const count_attention = ({ store: { records } }) =>
@@ -31,7 +34,7 @@ function format_age(seconds) {
 /** Returns this instance's deliveries per second in the intervals that overlap the last minute. */
 function recent_delivery_rate({ history, window }) {
   const end = Date.parse(window.end);
-  const recent = history.filter((interval) => Date.parse(interval.end) > end - 60_000);
+  const recent = history.filter((interval) => is_in_last_minute(interval.end, window));
   const seconds = (end - Date.parse(recent[0]?.start ?? window.end)) / 1000;
   return sum(recent.map((interval) => interval.delivered)) / Math.max(1, seconds);
 }
@@ -47,9 +50,20 @@ function make_backlog_note(overview) {
   ];
 }
 
+function describe_counts({ up, records }) {
+  if (!records) return 'No recent count';
+  if (!up) return 'Last known values';
+  const open = records.unknown + records.undelivered + records.running + records.queued;
+  return open >= max_exact_count ? 'Too many records for exact counts' : 'All instances, up to 15 s old';
+}
+
+// The store does not count records by status, and the counters of one instance cannot show that there are none.
+const make_errors_link = () =>
+  make('a', 'Find recorded 5xx responses', { href: records_url({ state: 'completed', status: '5xx' }) });
+
 function show_store_tiles(overview) {
-  const { up, records } = overview.store;
-  fill($('#store-note'), up ? 'Current records of all instances' : 'Last known values');
+  const { records } = overview.store;
+  fill($('#store-note'), [describe_counts(overview.store), ' · ', make_errors_link()]);
   const in_flight = { href: records_url({ state: 'in_flight' }) };
   fill($('#store-tiles'), [
     make_tile('Keys that need attention', count_attention(overview),
@@ -65,39 +79,55 @@ function show_instance_tiles({ instance, window, routes, keyless_repeats }) {
   $('#instance-title').title = `${instance.host}, version ${instance.version}`;
   const requests = count_all(window.outcomes);
   const seconds = Math.max(1, (Date.parse(window.end) - Date.parse(window.start)) / 1000);
-  const duplicates = sum(routes.map((route) => count_duplicates(route.outcomes)));
+  const duplicates = sum(routes.map(count_duplicates));
   fill($('#instance-tiles'), [
     make_tile('Requests', requests, `${(requests / seconds).toFixed(1)} per second`),
-    make_tile('Duplicates prevented', count_duplicates(window.outcomes), `${format_count(duplicates)} since startup`),
-    make_tile('Unprotected requests', sum(routes.map((route) => route.unprotected)), 'with a key, since startup',
-      { warn: true }),
-    make_tile('Repeats executed', keyless_repeats, 'without a key, since startup', { href: '#/report', warn: true }),
+    make_tile('Duplicates prevented', count_duplicates(window), `${format_count(duplicates)} since startup`),
+    make_tile('Unprotected requests', sum(routes.map((route) => route.unprotected)),
+      'with a key but no policy, since startup', { warn: true }),
+    make_tile('Repeats forwarded', keyless_repeats, 'without a key, since startup', { href: '#/report', warn: true }),
   ]);
 }
 
 const make_entry = (name, status, ...lines) =>
   make('li', [make('div', [make('b', name), status]), lines.flat().map((line) => line && make('p.muted', line))]);
 
-const describe_p95 = (subject, latency) => (latency ? `, ${subject} p95 of ${format_ms(latency.p95)}` : '');
+const describe_p95 = (subject, latency) => (latency ? `, ${subject} p95 of about ${format_percentile(latency.p95)}` : '');
 
 const describe_server = ({ address, ip }) => (ip ? `${address} (${ip})` : address);
 
-function show_health({ instance, store, window, upstreams }) {
+/** A server's `up` means only that it is in rotation. Without health checks, that is no evidence that it works. */
+function make_upstream_state({ servers, checked, pool_full, last_failure_at }, window) {
+  const up = servers.filter((server) => server.up).length;
+  if (pool_full) return make('span.pill.bad', 'pool full');
+  if (up < servers.length) {
+    return make(`span.pill.${up > 0 ? 'warn' : 'bad'}`, `${servers.length - up} of ${servers.length} down`);
+  }
+  if (last_failure_at && is_in_last_minute(last_failure_at, window)) return make('span.pill.bad', 'recent failures');
+  return checked ? make('span.pill.good', `${up} of ${up} up`) : make('span.pill.plain', 'not checked');
+}
+
+function make_store_state({ store, history, window }) {
+  if (!store.up) return make('span.pill.bad', 'unavailable');
+  const has_errors = history.some(({ end, store_errors }) => store_errors > 0 && is_in_last_minute(end, window));
+  return has_errors ? make('span.pill.warn', 'recent errors') : make('span.pill.good', 'available');
+}
+
+function show_health(overview) {
+  const { instance, store, window, upstreams } = overview;
   const ready = instance.not_ready.length === 0;
-  const entries = upstreams.map(({ name, servers, failures, pool_full, latency_ms }) => {
+  const entries = upstreams.map((upstream) => {
+    const { name, servers, checked, failures, last_failure_at, pool_full, latency_ms } = upstream;
     const down = servers.filter((server) => !server.up).map(describe_server);
-    const color = down.length === 0 ? 'good' : down.length < servers.length ? 'warn' : 'bad';
-    return make_entry(`Upstream ${name}`,
-      pool_full ? make('span.pill.bad', 'pool full')
-        : make(`span.pill.${color}`, `${servers.length - down.length} of ${servers.length} up`),
-      servers.map(describe_server).join(', '),
-      `Since startup: ${plural(failures, 'failure')}${describe_p95('response', latency_ms)}`,
+    return make_entry(`Upstream ${name}`, make_upstream_state(upstream, window),
+      `${servers.map(describe_server).join(', ')}${checked ? '' : '; no health checks are configured'}`,
+      `Since startup: ${plural(failures, 'attempt')} without a valid response${describe_p95('response', latency_ms)}`,
+      last_failure_at && make('span', ['Last failure: ', make_time(last_failure_at)]),
       pool_full && 'Requests were refused in the last minute; see pool.max_connections',
       down.length > 0 && `Down: ${down.join(', ')}`);
   });
   fill($('#health'), [
-    make_entry(`Store (${store.type === 'sqlite' ? 'SQLite' : 'PostgreSQL'})`,
-      store.up ? make('span.pill.good', 'available') : make('span.pill.bad', 'unavailable'),
+    make_entry(`Store (${store.type === 'sqlite' ? 'SQLite' : 'PostgreSQL'})`, make_store_state(overview),
       `This period: ${plural(window.store_errors, 'error')}${describe_p95('claim', window.store_latency_ms)}`),
     entries,
     make_entry(`Oncegate ${instance.version}`,
@@ -111,16 +141,28 @@ function show_routes({ routes }) {
   fill($('#routes'), make_table({
     Route: ({ name, mode }) =>
       make('td', mode === 'off' ? name || '(no route)' : make('a', name, { href: records_url({ route: name }) })),
-    Mode: ({ mode }) => make('td.muted', mode === 'off' ? 'pass-through' : mode),
+    Mode: ({ name, mode, configured }) =>
+      make('td.muted', configured ? mode.replace('off', 'pass-through') : name && 'removed'),
     Requests: (route) => number(count_all(route.outcomes)),
-    Duplicates: (route) => number(count_duplicates(route.outcomes)),
-    Failed: (route) => number(count_group(route.outcomes, failed), 'bad'),
+    Duplicates: (route) => number(count_duplicates(route)),
+    Failed: (route) => number(count_group(route, failed), 'bad'),
     Unprotected: (route) => number(route.unprotected, 'warn'),
-    p95: (route) => make('td.number', format_ms(route.latency_ms?.p95)),
+    p95: (route) => make('td.number', format_percentile(route.latency_ms?.p95)),
   }, routes));
 }
 
-function show_missing_receipts({ routes }) {
+function show_recorded_errors({ routes }) {
+  const counts = routes.flatMap(({ name, recorded_errors, server_errors: { replayed: replays = 0 } }) =>
+    (recorded_errors + replays === 0 ? []
+      : `${format_count(recorded_errors)} recorded and ${format_count(replays)} replayed on route ${name}`));
+  fill($('#recorded-errors'), counts.length > 0 && [
+    `5xx responses on this instance since startup: ${counts.join(', ')}. Retries receive a recorded error until its `,
+    "key expires. The request may have executed, so check the service's data before you release a key. ",
+    make_errors_link(),
+  ]);
+}
+
+function show_route_warnings({ routes }) {
   const show = (selector, counter, title, advice) => {
     const counts = routes.filter((route) => route[counter] > 0)
       .map((route) => `${format_count(route[counter])} on route ${route.name}`);
@@ -130,12 +172,14 @@ function show_missing_receipts({ routes }) {
     'A retry can execute twice. Check that the handlers of these endpoints call once().');
   show('#redirects-without-receipt', 'redirects_without_receipt', 'Redirects without a receipt',
     'This is expected for a login page or a corrected path. If a handler sent them, a retry can execute twice.');
+  show('#unrecorded', 'unrecorded', 'Responses sent without being recorded first',
+    'The store failed. With store_down: pass, a retry can execute twice.');
 }
 
 function show_observed({ routes }) {
   const observed = routes.filter((route) => route.mode === 'observe' || count_all(route.would_be) > 0);
   const entries = observed.map(({ name, outcomes, would_be }) => {
-    const replays = count_group(would_be, replayed);
+    const replays = count_group({ outcomes: would_be }, replayed);
     const rejections = Object.entries(would_be).filter(([outcome]) => !replayed.outcomes.includes(outcome));
     return make_entry(name, make('span.muted', plural(count_all(outcomes), 'request')),
       `Would have replayed ${format_count(replays)}`,
@@ -146,7 +190,8 @@ function show_observed({ routes }) {
 
 export function show_overview(overview, window) {
   for (const link of $$('#windows a')) link.ariaCurrent = link.hash.endsWith(`=${window}`) ? 'true' : null;
-  show_missing_receipts(overview);
+  show_recorded_errors(overview);
+  show_route_warnings(overview);
   show_store_tiles(overview);
   show_instance_tiles(overview);
   draw_charts(overview);
@@ -156,19 +201,29 @@ export function show_overview(overview, window) {
   show_request_panels(overview);
 }
 
+/** States when the first key of `incidents` expires. If the scan is not `complete`, another key can expire earlier. */
+function make_deadline(incidents, complete) {
+  const [earliest] = incidents.map((incident) => incident.expires_at).filter(Boolean).sort();
+  return earliest && make('p.banner.warn', [
+    complete ? 'The first blocked key expires on ' : 'A blocked key expires on ', make_time(earliest),
+    !complete && ', and keys that were not scanned may expire earlier',
+    '. After a key expires, a retry can execute its request again.']);
+}
+
 /** Returns the largest groups of unknown outcomes. Each links to its records, where the bulk actions are. */
 async function make_incidents() {
   const max_shown = 5;
   const { incidents, complete } = await call_api('/v1/incidents?state=blocked');
   const entries = incidents.slice(0, max_shown).map(({ summary, remedy, filter: { label, ...filter } }) => make_entry(
     make('a', summary, { href: records_url(filter) }), make('span.muted', make_time(filter.since)),
-    `Route ${filter.route}. These requests may have executed. Resolve those that did, and release the others.`,
+    `Route ${filter.route}. These requests may have executed. Check each one in the data of your service, then `
+      + 'resolve those that did and release the others.',
     remedy));
-  return make('ul.entries', [
+  return [make_deadline(incidents, complete), make('ul.entries', [
     entries,
     incidents.length > max_shown && make('li.muted', `${plural(incidents.length - max_shown, 'more group')} not shown`),
     !complete && make('li.muted', 'The scan reached its time limit, so the groups are incomplete.'),
-  ]);
+  ])];
 }
 
 /** Lists the groups of unknown outcomes and the first few records that need attention. */
@@ -178,15 +233,15 @@ export async function show_attention() {
     const { records, next } = await list_records(filter, { limit: 5 });
     const abandoned = await list_records(no_owner, { limit: 5 });
     const incidents = records.length > 0 && await make_incidents()
-      .catch((error) => make('p.muted', `The unknown outcomes cannot be grouped. ${error.message}`));
+      .catch((error) => make('p.muted', `The groups and the earliest deadline are not available. ${error.message}`));
     records.unshift(...abandoned.records);
     fill($('#attention'), [
       incidents,
       records.length > 0 && make_record_table(records, ['Request', 'Labels', 'State', 'Created']),
+      records.length === 0 && make('p.empty', next || abandoned.next
+        ? 'The scan reached its time limit, so keys may be waiting.' : 'No key is blocked or undelivered.'),
       next && make('footer', make('a', 'Show all', { href: records_url(filter) })),
-      abandoned.records.length === 5
-        && make('footer', make('a', 'Show all without an owner', { href: records_url(no_owner) })),
-      !next && records.length === 0 && make('p.empty', 'No key is waiting for an operator.'),
+      abandoned.next && make('footer', make('a', 'Show all without an owner', { href: records_url(no_owner) })),
     ]);
   } catch (error) {
     fill($('#attention'), make('p.empty', `The records cannot be listed. ${error.message}`));

@@ -1,6 +1,6 @@
 // The entry point of the web console. It selects the page for the URL, polls the admin API and handles signing in.
 import { ApiError, call_api, forget_token, has_token, set_token } from './api.js';
-import { $, $$, fill, format_clock, format_count } from './dom.js';
+import { $, $$, fill, format_clock, format_count, make } from './dom.js';
 import { count_attention, show_attention, show_overview } from './overview.js';
 import { open_record, refresh_record, set_up_record } from './record.js';
 import { open_records, refresh_records, set_up_records, show_attention_link, show_route_names } from './records.js';
@@ -25,6 +25,7 @@ const pages = {
 let connected = false;  // Whether the admin API has accepted the token, if it needs one.
 let observing = false;  // Whether the instance has no store, so that only the report and the requests apply.
 let page_failed = false;  // Whether the page must be loaded again after an outage.
+let refreshing = false;  // Whether refresh_page() is running.
 let latest = null;  // The last overview and the time at which it arrived.
 let listed = { counts: '', at: 0 };
 let poll_timer = 0;
@@ -79,16 +80,20 @@ function show_state(text, color, outage = '') {
 function show_status(overview) {
   const { instance, store } = overview;
   const reasons = instance.not_ready.join('; ');
-  if (!reasons) show_state('Ready', 'good');
-  else show_state(store.up ? 'Not ready' : 'Store unavailable', 'bad', `This instance is not ready (${reasons}).`);
+  const outage = `This instance is not ready (${reasons}).`;
+  if (!reasons) show_state(observing ? 'Observing only' : 'Ready', observing ? 'plain' : 'good');
+  else if (store.up) show_state('Not ready', 'bad', outage);
+  else show_state('Store unavailable', 'bad', `${outage} Any records on this page may be outdated.`);
   if (latest && latest.overview.instance.started_at !== instance.started_at) {
     fill($('#notice'), 'The instance has restarted, or another one has responded. Its figures start at '
       + `${format_clock(instance.started_at)}.`);
   }
   const attention = count_attention(overview);
-  fill($('#badge'), attention ? format_count(attention) : '');
-  $('#badge').hidden = !attention;
-  document.title = `${attention ? `(${attention}) ` : ''}${pages[read_url().name].title} · Oncegate`;
+  const is_known = observing || (store.up && attention !== undefined);
+  const badge = is_known ? attention && format_count(attention) : '?';
+  fill($('#badge'), badge || '');
+  $('#badge').hidden = !badge;
+  document.title = `${badge ? `(${badge}) ` : ''}${pages[read_url().name].title} · Oncegate`;
 }
 
 async function refresh_page({ instance, store }) {
@@ -98,8 +103,10 @@ async function refresh_page({ instance, store }) {
   if (!connected || (page_failed && store.up)) {
     set_connected(true);
     await open_page();
-  } else if (store.up || read_url().name === 'requests') {
+  } else if (store.up || ['requests', 'report'].includes(read_url().name)) {
     await pages[read_url().name].refresh(stale);
+  } else {
+    fill($('#attention'), make('p.empty', 'The records cannot be listed while the store is unavailable.'));
   }
 }
 
@@ -119,13 +126,16 @@ async function poll() {
   } else {
     // The operator can restart the instance with or without --observe while the page is open.
     if (observing !== (overview.store.type === 'none')) [observing, connected] = [!observing, false];
-    const refreshed = refresh_page(overview).catch(show_error);
+    // The next poll does not wait for the page, because a slow store or a long search would freeze all figures.
+    if (!refreshing || !connected) {
+      refreshing = true;
+      refresh_page(overview).catch(show_error).finally(() => { refreshing = false; });
+    }
     show_status(overview);
     show_route_names(overview);
     show_attention_link(count_attention(overview));
     if (name === 'overview' && !observing) show_overview(overview, window);
     latest = { overview, at: Date.now() };
-    await refreshed;
   }
   if (number === poll_number) poll_timer = setTimeout(poll, poll_ms);
 }

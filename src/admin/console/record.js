@@ -2,12 +2,16 @@
 import { ApiError, call_api } from './api.js';
 import { confirm_change } from './changes.js';
 import { $, $$, fill, make, make_time, words } from './dom.js';
-import { attention_states, display_state, make_labels, make_state, records_url, request_line } from './record_table.js';
+import {
+  attention_states, display_state, has_recorded_error, make_labels, make_state, records_url, request_id_name,
+  request_line,
+} from './record_table.js';
 
 const displayed_body_bytes = 65536;
 const advice = {
-  unknown: 'The upstream may have executed this request. If it did, resolve the record with the response that the '
-    + 'client should receive. If it did not, release the key so that the next retry executes.',
+  unknown: 'The upstream may have executed this request, and only the data of your service can show that it did not. '
+    + 'If it did, resolve the record with the response that the client should receive. If it did not, release the key '
+    + 'so that the next retry executes.',
   undelivered: 'Background delivery has stopped. Fix the cause, then redeliver the request.',
   in_flight: 'The request is running or queued. If its instance has crashed, the outcome becomes unknown when the '
     + 'lease expires.',
@@ -20,6 +24,8 @@ const advice = {
 const receipt_advice = 'This request uses receipts, so a retry resolves it: the upstream returns the saved result or '
   + 'executes the request once. If no retry arrives, search the receipts for the operation ID. A release does not '
   + 'delete the receipt.';
+const recorded_error_advice = 'Retries receive this error until the key expires. The request may have executed before '
+  + 'it failed, so release the key only if the data of your service shows that it did not.';
 
 let wanted_id = null;
 let displayed = null;
@@ -83,16 +89,30 @@ function format_response(record) {
   return `${record.status}\n${lines(record.headers)}\n${body}${omitted}\n${lines(record.trailers)}`;
 }
 
+function advice_for(record) {
+  if (has_recorded_error(record)) return recorded_error_advice;
+  return record.operation_id && has_unknown_outcome(record) ? receipt_advice : advice[display_state(record)];
+}
+
+function describe_labels(record) {
+  if (!record.request) return make('span.muted', 'The labels and the other details of the request are not available.');
+  const labels = make_labels(record);
+  return labels.length > 0 ? labels : make('span.muted', [
+    "None. To match future records with the data of your service, add a label to the route's ",
+    make('code', 'idempotency'), ' settings, for example ',
+    make('code', 'record: { labels: { order: "json:/order_id" } }'), '.']);
+}
+
 function show_record(record, requests) {
   const { request, delivery } = record;
   fill($('#record h1'), request_line(record));
   fill($('#record-state'), make_state(record));
-  const needs_retry = record.operation_id && has_unknown_outcome(record);
-  fill($('#advice'), needs_retry ? receipt_advice : advice[display_state(record)]);
+  fill($('#advice'), advice_for(record));
   fill($('#request'), make_terms({
-    Labels: make_labels(record), Method: request?.method, Host: request?.host, Path: request?.path,
+    Labels: describe_labels(record), Method: request?.method, Host: request?.host, Path: request?.path,
     Route: make('a', record.route, { href: records_url({ route: record.route }) }), Upstream: request?.upstream,
-    'Request ID': request?.request_id,
+    'Request ID': request_id_name(record) === 'request ID' && request?.request_id,
+    'Request or trace ID': request_id_name(record) === 'request or trace ID' && request.request_id,
   }));
   fill($('#details'), make_terms({
     Reason: record.reason, Attempt: record.attempt,
@@ -119,7 +139,8 @@ async function load(id) {
     if (error.status !== 404) throw error;
     displayed = null;
     throw new ApiError(404, 'No record exists for this request. The key may have been released or may have expired. '
-      + 'A response that allows a retry, such as 429, also leaves no record.');
+      + 'A response that allows a retry, such as 429, also leaves no record. Only the data of your service can show '
+      + 'that the request did not execute.');
   } finally {
     $('#record').classList.toggle('unloaded', !displayed);
   }

@@ -1,5 +1,5 @@
 // The table of records and its parts, which several pages and dialogs show.
-import { make, make_table, make_time, words } from './dom.js';
+import { make, make_table, make_time, plural, words } from './dom.js';
 
 /** The states in which a record waits for an operator, as a value of the `state` filter. */
 export const attention_states = 'blocked,undelivered';
@@ -14,10 +14,26 @@ export const no_owner = { state: 'in_flight', reason: 'no_owner' };
 
 export const display_state = ({ state, cause }) => (cause === 'no_owner' ? cause : state);
 
+export const has_recorded_error = (record) => record.server_error === true;
+
 export function make_state(record) {
+  if (has_recorded_error(record)) {
+    return make('span.pill.bad', record.status < 500 ? 'recorded gRPC error' : `recorded error ${record.status}`);
+  }
   const state = display_state(record);
-  return make(`span.pill.${state_colors[state] ?? 'plain'}`, state === 'unknown' ? 'outcome unknown' : words(state));
+  // A refusal, such as a declined payment, is also completed, but it must not look like a success.
+  const color = record.status >= 400 ? 'plain' : state_colors[state] ?? 'plain';
+  const name = state === 'unknown' ? 'outcome unknown' : words(state);
+  return make(`span.pill.${color}`, record.status ? `${name} ${record.status}` : name);
 }
+
+/** Returns a sentence that says how far back an unfinished result of list_records() reaches, if that is known. */
+export const describe_progress = ({ next, searched_until }) =>
+  next && searched_until && [' The search has reached records from about ', make_time(searched_until), '.'];
+
+/** Returns a sentence about the records that list_records() could not compare with its filter, if there are any. */
+export const describe_unreadable = ({ unreadable }) =>
+  unreadable > 0 && ` ${plural(unreadable, 'record')} could not be compared with the filter and may also match.`;
 
 /** Returns the method and path. A record without a summary, such as a tombstone, has only a reference. */
 export const request_line = ({ request, key_hash }) => (request ? `${request.method} ${request.path}` : key_hash);
@@ -25,11 +41,17 @@ export const request_line = ({ request, key_hash }) => (request ? `${request.met
 export const make_labels = ({ labels }) => Object.entries(labels).map(([name, value]) =>
   make('a.label', [make('span', `${name}=`), value], { href: records_url({ label: `${name}=${value}` }) }));
 
-/** Returns the labels or, if there are none, the request ID, so that requests to one path can be told apart. */
+/** Returns what `request_id` contains. If the client sent no request ID, it is the trace ID of the first attempt. */
+export function request_id_name({ request, trace_id, attempt }) {
+  if (request?.request_id === trace_id) return 'trace ID';
+  return attempt > 1 && /^[0-9a-f]{32}$/.test(request?.request_id) ? 'request or trace ID' : 'request ID';
+}
+
+/** Returns the labels or, if there are none, the request or trace ID, so that similar requests can be told apart. */
 export function make_identifiers(record) {
   const labels = make_labels(record);
   if (labels.length > 0 || !record.request?.request_id) return labels;
-  return make('span.label', [make('span', 'request '), record.request.request_id]);
+  return make('span.label', [make('span', `${request_id_name(record)} `), record.request.request_id]);
 }
 
 const record_columns = {

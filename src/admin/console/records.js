@@ -2,14 +2,17 @@
 import { list_records } from './api.js';
 import { start_bulk_change } from './changes.js';
 import { $, $$, fill, make, plural } from './dom.js';
-import { make_record_table, records_url } from './record_table.js';
+import { describe_progress, describe_unreadable, make_record_table, records_url } from './record_table.js';
 
 const page_size = 50;
 const search_time_ms = 5000;
-const field_names = ['state', 'route', 'since', 'until', 'reason', 'request_id', 'search'];
+const field_names = ['q', 'state', 'status', 'path', 'route', 'since', 'until', 'reason', 'request_id'];
 const form = $('#filter');
 
-/** The displayed list. It is replaced when the filter changes, so that late responses can be ignored. */
+/**
+ * The displayed list: its `filter`, the `result` of list_records(), and its `phase`, which is 'searching', 'idle' or
+ * 'failed'. Each load replaces this object, so that the responses to an earlier load can be ignored.
+ */
 let list = null;
 
 /** Shows the URL's filter in the form. Returns the part of it that the form can show, so no condition is invisible. */
@@ -17,46 +20,93 @@ function show_filter(query) {
   const state = query.getAll('state').join(',');
   if (![...form.state.options].some((option) => option.value === state)) form.state.add(new Option(state, state));
   for (const name of field_names) form[name].value = name === 'state' ? state : query.get(name) ?? '';
+  form.q.value ||= query.get('search') ?? '';
+  form.request_id.parentElement.hidden = !form.request_id.value;  // Only a link sets this filter.
   $('#label-filters').replaceChildren(...[...query.getAll('label'), ''].map((value) => make('label',
     ['Label ', make('input', '', { name: 'label', value, placeholder: 'name=value', autocomplete: 'off' })])));
   return read_filter();
 }
 
-const read_filter = () => new URLSearchParams([...new FormData(form)].filter(([, value]) => value));
+const read_filter = () => new URLSearchParams(
+  [...new FormData(form)].map(([name, value]) => [name, value.trim() || value]).filter(([, value]) => value));
 
 const is_filtered = ({ filter }) => String(filter) !== '';
 
-async function load(current, cursor) {
-  const deadline = Date.now() + search_time_ms;
-  const keep_going = () => current === list && Date.now() < deadline;
-  const { records, next } = await list_records(current.filter, { limit: page_size, cursor, keep_going });
-  if (current !== list) return;
-  Object.assign(list, { records: cursor ? [...list.records, ...records] : records, next, extended: Boolean(cursor) });
-  const none = is_filtered(current) ? 'No matching records.' : 'The store has no records.';
-  const empty = next ? 'No matching records so far.' : none;
-  const hint = current.filter.has('search') && ' If a key depends on its caller, use the lookup on the Policies page.';
-  fill($('#results'), list.records.length > 0 ? make_record_table(list.records) : make('p.empty', [empty, hint]));
-  fill($('#result-count'), `${plural(list.records.length, 'record')}${next ? '; more may match' : ''}`);
+/** Explains a finished search that found nothing. */
+function make_empty_result({ filter, result }) {
+  if (!is_filtered({ filter })) return make('p.empty', 'The store has no records.');
+  return make('div.empty.stack', [
+    make('b', 'No matching record was found.'),
+    result.unknown_route && make('p', `This instance has no route ${filter.get('route')} with an idempotency policy.`),
+    make('p', 'Expired and released records are gone, so only the data of your service can show that a request did '
+      + 'not execute.'),
+    filter.has('q') && make('p', ['The search compares whole values, and the request ID of a retry is not stored. '
+      + "A key that needs its caller's scope may not be found here: ",
+      make('a', 'look it up with its route and scope', { href: '#/policies' }), '.']),
+  ]);
+}
+
+function show_list() {
+  const { result, phase } = list;
+  const { records, next } = result;
+  const finished = phase === 'idle' && !next;
+  const status = {
+    searching: ' Searching…',
+    failed: ' The search failed, so this result is incomplete.',
+    idle: next && ' The search is not finished.',
+  }[phase];
+  fill($('#results'), records.length > 0 ? make_record_table(records) : finished && make_empty_result(list));
+  fill($('#result-count'), [
+    records.length > 0 && `${plural(records.length, 'record')}${finished ? '' : ' so far'}.`,
+    status, describe_progress(result), describe_unreadable(result),
+  ]);
+  $('#result-count').classList.toggle('warn', phase === 'failed' || is_interrupted(result) || result.unreadable > 0);
+  fill($('#more'), phase === 'searching' ? 'Stop' : is_interrupted(result) ? 'Continue search' : 'Load more');
   $('#more').hidden = !next;
-  for (const button of $$('#records [data-action]')) button.disabled = list.records.length === 0 && !next;
+  for (const button of $$('#records [data-action]')) button.disabled = records.length === 0 && !next;
+}
+
+/** Returns whether a search has neither filled a page nor reached the oldest record. */
+const is_interrupted = ({ records, next }) => Boolean(next) && records.length < page_size;
+
+/**
+ * Loads the first page, or the page that follows the result `after`. A search can read the whole store, so it has a
+ * time limit unless the operator has asked to continue it. If `quiet` is set, only the final result is displayed.
+ */
+async function load({ after = null, quiet = false } = {}) {
+  const current = { ...list, phase: quiet ? list.phase : 'searching', extended: Boolean(after) };
+  list = current;
+  const deadline = after ? Infinity : Date.now() + search_time_ms;
+  const update = (members) => {
+    Object.assign(current, members);
+    if (current === list) show_list();
+  };
+  const keep_going = (result) => {
+    if (!quiet) update({ result });
+    return current === list && !$('#records').hidden && Date.now() < deadline;
+  };
+  if (!quiet) show_list();
+  try {
+    update({ result: await list_records(current.filter, { limit: page_size, after, keep_going }), phase: 'idle' });
+  } catch (error) {
+    update({ phase: 'failed' });
+    if (current === list) throw error;
+  }
 }
 
 export async function open_records({ query }) {
-  list = { filter: show_filter(query), records: [] };
-  fill($('#results'), '');
-  fill($('#result-count'), '');
-  $('#more').hidden = true;
-  for (const button of $$('#records [data-action]')) button.disabled = true;
-  await load(list);
+  list = { filter: show_filter(query), result: { records: [] } };
+  await load();
 }
 
 /**
- * Reloads a stale list, unless that would discard the further pages that the operator has loaded. An empty store is
- * read after every poll, so that the first record appears at once.
+ * Reloads a stale list, unless that would repeat a long search or discard the further pages that the operator has
+ * loaded. An empty store is read after every poll, so that the first record appears at once.
  */
 export async function refresh_records(stale) {
-  const is_empty_store = !is_filtered(list) && list.records.length === 0;
-  if ((stale || is_empty_store) && !list.extended) await load(list);
+  if (list.phase === 'searching' || list.extended || is_interrupted(list.result)) return;
+  const is_empty_store = !is_filtered(list) && list.result.records.length === 0;
+  if (stale || is_empty_store) await load({ quiet: true });
 }
 
 /** Links to the records that need attention, if there are any and the list has no filter. */
@@ -75,18 +125,20 @@ export function set_up_records({ navigate, report_errors }) {
     navigate(records_url(read_filter()));
   });
   form.state.addEventListener('change', () => form.requestSubmit());
-  $('#more').addEventListener('click', async () => {
-    if (list.loading) return;
-    const current = Object.assign(list, { loading: true });
-    await report_errors(() => load(current, current.next));
-    current.loading = false;
+  $('#more').addEventListener('click', () => {
+    if (list.phase === 'searching') {
+      list = { ...list, phase: 'idle' };
+      show_list();
+    } else {
+      report_errors(() => load({ after: list.result }));
+    }
   });
   for (const button of $$('#records [data-action]')) {
     button.addEventListener('click', () => report_errors(async () => {
       // The change must respect a condition that the operator has entered but not yet applied.
       if (String(read_filter()) !== String(list.filter)) await navigate(records_url(read_filter()));
       await start_bulk_change(button.dataset.action, list.filter);
-      await load(list);
+      await load();
     }));
   }
 }

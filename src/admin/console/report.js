@@ -13,7 +13,8 @@ const causes = {
   succeeded: 'first succeeded',
 };
 const series = [{ name: 'repeats', label: 'Repeats', color: 'amber' }];
-const key_share = ({ keyed, writes }) => `${Math.floor(100 * keyed / Math.max(1, writes))}%`;
+const key_share = ({ keyed, writes }) =>
+  (keyed > 0 && 100 * keyed < writes ? '<1%' : `${Math.floor(100 * keyed / Math.max(1, writes))}%`);
 
 /** On a phone, the table has no headings, and each number shows its `unit` instead. */
 const number_cell = (text, unit, color = 'plain') =>
@@ -58,10 +59,11 @@ export async function show_report() {
     { history, step_seconds: 60, window });
   const table = (columns, rows, empty) => (rows.length > 0 ? make_table(columns, rows) : make('p.empty', empty));
   fill($('#endpoints'), [
-    table(endpoint_columns, endpoints.slice(0, endpoints_max), 'No write has arrived yet.'),
+    table(endpoint_columns, endpoints.slice(0, endpoints_max),
+      total.writes > 0 ? 'No endpoint is listed; see the notes.' : 'No write has arrived yet.'),
     endpoints.length > endpoints_max && make('footer', 'The command oncegate report lists all endpoints.'),
   ]);
-  fill($('#examples'), table(example_columns, examples, 'No write has been repeated.'));
+  fill($('#examples'), table(example_columns, examples, 'This instance has detected no repeat.'));
   const interval_text = describe_intervals(intervals);
   fill($('#report-notes'), [
     interval_text && make('p', interval_text),

@@ -1,6 +1,6 @@
 // The lists of recent requests and rejected retries. They show the events of GET /v1/overview and /v1/requests.
 import { call_api } from './api.js';
-import { outcome_groups } from './charts.js';
+import { group_of, outcome_groups } from './charts.js';
 import { $, fill, format_ms, make, make_table, make_time, words } from './dom.js';
 
 const overview_rows = 8;
@@ -29,21 +29,23 @@ function make_request({ method, path, outcome, key_hash }) {
 
 const outcome_text = (outcome) => (outcome === 'passthrough' ? 'pass-through' : words(outcome));
 
-function make_outcome({ outcome }) {
-  const group = Object.keys(outcome_groups).find((name) => outcome_groups[name].outcomes.includes(outcome));
+function make_outcome({ outcome, server_error }) {
+  const group = group_of(outcome, server_error);
   return make(`span.pill.${outcome_colors[group] ?? 'plain'}`, outcome_text(outcome));
 }
 
+const status_text = ({ status, grpc_status }) => (grpc_status ? `gRPC ${grpc_status}` : status || 'none');
+
 const request_columns = {
   Request: (event) => make('td.request', make_request(event)),
-  Status: (event) => make('td', event.status || 'none'),
+  Status: (event) => make('td', status_text(event)),
   Outcome: (event) => make('td', make_outcome(event)),
   Latency: (event) => make('td.number', format_ms(event.duration_ms)),
   Time: (event) => make('td.number', make_time(event.time)),
 };
 
-const make_request_table = (requests) =>
-  (requests.length > 0 ? make_table(request_columns, requests) : make('p.empty', 'No request with a key has arrived.'));
+const make_request_table = (requests) => (requests.length > 0 ? make_table(request_columns, requests)
+  : make('p.empty', 'This instance has handled no keyed request since it started.'));
 
 function make_rejection(event) {
   let reason = event.credential ? `The credential ${event.credential} differed.` : short_reasons[event.outcome];
@@ -51,7 +53,7 @@ function make_rejection(event) {
   if (event.detail?.includes('fingerprint.ignore')) reason = event.detail;
   return make('li', [
     make('div', [make('span.request', make_request(event)), make('span.muted', make_time(event.time))]),
-    make('p.muted', `${event.status}: ${reason}`),
+    make('p.muted', `${status_text(event)}: ${reason}`),
   ]);
 }
 
@@ -61,8 +63,8 @@ export function show_request_panels({ requests, rejections }) {
     make_request_table(requests.slice(0, overview_rows)),
     make('footer', make('a', 'Show more, including refused requests', { href: '#/requests' })),
   ]);
-  fill($('#rejections'),
-    rejections.length > 0 ? rejections.map(make_rejection) : make('li.muted', 'No retry has been rejected.'));
+  fill($('#rejections'), rejections.length > 0 ? rejections.map(make_rejection)
+    : make('li.muted', 'No retry has been rejected since this instance started.'));
 }
 
 const read_filter = () => new URLSearchParams([...new FormData(form)].filter(([, value]) => value));
@@ -74,7 +76,8 @@ export async function refresh_requests() {
   if (current !== filter || $('#pause').checked) return;
   const columns = { ...request_columns, Reason: (event) => make('td.reason', event.detail) };
   fill($('#request-list'), requests.length > 0 ? make_table(columns, requests)
-    : make('p.empty', 'No matching requests. Only the access log has the requests that passed through without a key.'));
+    : make('p.empty', 'No recent request on this instance matches. The access logs also have older requests, those '
+      + 'of other instances, and those that passed through without a key.'));
 }
 
 export async function open_requests({ query }) {

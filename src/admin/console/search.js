@@ -1,34 +1,26 @@
 // The search box, and the policy page with its lookup by idempotency key.
-import { call_api } from './api.js';
+import { call_api, list_records } from './api.js';
 import { $, $$, fill, make } from './dom.js';
 import { record_url, records_url } from './record_table.js';
 
-/** Returns a page with at most one record that has `search` as its key or as a label value. */
-const search_once = (search) => call_api(`/v1/records?${new URLSearchParams({ search, limit: 1 })}`);
-
 /** Returns the URL of the page that shows what `text` identifies. */
 async function find(text) {
-  // A Base64 key can end with equals signs.
+  // The text has the form of a displayed label, but a key or a label value can also contain an equals sign.
   if (/^[a-z][a-z0-9_]*=[^=]/.test(text)) {
-    const { records } = await search_once(text);
-    return records_url(records.length > 0 ? { search: text } : { label: text });
+    const { records } = await list_records({ q: text }, { limit: 1 });
+    return records_url(records.length > 0 ? { q: text } : { label: text });
   }
   // This matches the JSON member, the end of `detail` and the Idempotency-Reference header, even if they are escaped.
   const quoted = /reference\W+([0-9a-f]{32})\b/i.exec(text)?.[1];
   const id = quoted ?? /^\W*((?:[0-9a-f]{32}){1,2})\W*$/i.exec(text)?.[1];
-  if (id) {
-    try {
-      return record_url(await call_api(`/v1/records/${id.toLowerCase()}`));
-    } catch (error) {
-      // A key, a label or a trace ID can look like a reference.
-      if (quoted || error.status !== 404) throw error;
-      if (text !== id && (await search_once(text)).records.length > 0) return records_url({ search: text });
-      const { records, next } = await search_once(id);
-      if (records.length === 0 && !next) throw error;
-      return records_url({ search: id });
-    }
+  try {
+    if (id) return record_url(await call_api(`/v1/records/${id.toLowerCase()}`));
+  } catch (error) {
+    // A key, a label or a trace ID can look like a reference.
+    if (error.status !== 404) throw error;
   }
-  return records_url({ search: text });
+  // An ID that was copied from a JSON log often includes its quotes and a comma.
+  return records_url({ q: quoted ?? (id && text.includes('"') ? id : text) });
 }
 
 export async function open_policies() {
@@ -49,7 +41,7 @@ export function set_up_search({ navigate, report_errors }) {
   const input = $('#search input');
   $('#search').addEventListener('submit', (event) => {
     event.preventDefault();
-    input.select();  // If nothing is found, the next paste replaces the text.
+    input.select();  // If the search fails, the next paste replaces the text.
     report_errors(async () => {
       const url = await find(input.value.trim());
       input.value = '';

@@ -33,11 +33,13 @@ std::vector<Incident> group_incidents(std::vector<UnknownOutcome> outcomes) {
     std::vector<Incident> incidents;
     for (auto item = outcomes.begin(); item != outcomes.end();) {
         Incident incident{item->route, item->cause, item->created_ms};
+        incident.expires_ms = item->expires_ms;
         std::vector<std::int64_t> durations;
         do {
             ++incident.count;
             incident.has_receipts = incident.has_receipts && item->has_operation_id;
             incident.until_ms = item->created_ms + 1;
+            incident.expires_ms = std::min(incident.expires_ms, item->expires_ms);
             if (has_duration(*item))
                 durations.push_back(std::max<std::int64_t>(item->lease_until_ms - item->created_ms, 0));
             ++item;
@@ -70,8 +72,8 @@ std::string_view incident_remedy(const core::Cause& cause) {
                "timeouts.response and the timeout of any gateway.";
     if (cause.status == 503)
         return "If the upstream sends 503 only before it does any work, add Retry-After to it, or set "
-               "record.free_statuses "
-               "to [add 503]. If a gateway reached no server, make it send Proxy-Status with attempts=0.";
+               "record.free_statuses to [add 503]. If a gateway reached no server, make it send Proxy-Status with "
+               "attempts=0.";
     if (cause.status == 529)
         return "If the upstream sends 529 only before it does any work, add Retry-After to it, or set "
                "record.free_statuses to [add 529].";

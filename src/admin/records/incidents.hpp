@@ -20,6 +20,7 @@ struct UnknownOutcome {
     std::int64_t lease_until_ms = 0;
     std::uint32_t attempt = 1;
     bool has_operation_id = false;
+    std::int64_t expires_ms = 0;
 };
 
 struct Incident {
@@ -30,7 +31,8 @@ struct Incident {
     std::size_t count = 0;
     /// The median time from the claim to the failure of first attempts, or nullopt if no record shows it.
     std::optional<std::int64_t> median_ms{};
-    bool has_receipts = true;  ///< Every record has an operation ID.
+    bool has_receipts = true;     ///< Every record has an operation ID.
+    std::int64_t expires_ms = 0;  ///< The earliest expiry time.
 };
 
 /// Groups outcomes that have the same route and cause. A gap of more than a minute between creation times starts a new

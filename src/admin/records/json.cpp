@@ -9,6 +9,7 @@
 #include "base/text/encoding.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/record/ordering.hpp"
+#include "core/record/server_error.hpp"
 #include "core/record/summary.hpp"
 
 namespace oncegate::admin {
@@ -150,6 +151,7 @@ std::string record_json(const Record& record, std::string_view route, const Reco
                      {"delivery", delivery_json(details)},
                      {"status", response != nullptr ? json::value(response->status) : json::value()},
                      {"body_bytes", response != nullptr ? json::value(response->body_bytes) : json::value()}};
+    if (response != nullptr && core::is_server_error(*response)) out["server_error"] = true;
     if (detail == Detail::full) {
         out["headers"] = response != nullptr ? json::value(headers_json(response->fields)) : json::value();
         if (response != nullptr && !response->trailers.empty()) out["trailers"] = headers_json(response->trailers);

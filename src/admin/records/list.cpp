@@ -9,7 +9,6 @@
 #include <boost/json/serialize.hpp>
 #include <chrono>
 #include <cstdint>
-#include <limits>
 #include <map>
 #include <span>
 #include <string>
@@ -19,6 +18,7 @@
 
 #include "admin/api/json_body.hpp"
 #include "admin/endpoints.hpp"
+#include "admin/records/filter.hpp"
 #include "admin/records/incidents.hpp"
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
@@ -27,7 +27,6 @@
 #include "base/result.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
-#include "config/units.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/record/record.hpp"
@@ -37,92 +36,6 @@
 namespace oncegate::admin {
 
 namespace {
-
-std::optional<std::int64_t> parse_time_or_age(std::string_view text, std::int64_t now_ms) {
-    if (const auto age = config::parse_duration(text)) return now_ms - age->count();
-    return parse_time(text);
-}
-
-/// A record must satisfy every condition. An empty member matches all records.
-struct RecordFilter {
-    std::vector<std::string> states;  ///< The record must have one of them. See has_state().
-    std::string route;                ///< A route name or ID.
-    std::int64_t since_ms = 0;        ///< The earliest creation time, inclusive.
-    std::int64_t until_ms = std::numeric_limits<std::int64_t>::max();  ///< The end of the range, exclusive.
-    std::string reason;  ///< In lower case; a substring, the whole reason in double quotes, or the name of a cause.
-    std::string request_id;
-    std::vector<core::Label> labels;
-    std::string search;             ///< A key, the value of any label, or a request ID.
-    std::vector<IdPrefix> key_ids;  ///< The IDs that a record can have if `search` is its key.
-
-    /// Adds the condition of a decoded query parameter. A duration is relative to `now_ms`. Returns an error if the
-    /// name is unknown or the value is invalid.
-    Result<void, Error> add(std::string_view name, std::string_view value, std::int64_t now_ms) {
-        if (name == "state") {
-            while (!value.empty()) {
-                states.emplace_back(base::take_until(value, ','));
-                if (stored_states(states.back()).empty())
-                    return Error{fmt::format("The state parameter must be {}.", state_names)};
-            }
-        } else if (name == "route") {
-            route = value;
-        } else if (name == "since" || name == "until") {
-            if (value.empty()) return {};
-            const auto time = parse_time_or_age(value, now_ms);
-            if (!time) {
-                return Error{fmt::format(
-                    "The {} parameter must be a time such as 2026-01-31T12:00:00Z, or a duration such as 15m.", name)};
-            }
-            (name == "since" ? since_ms : until_ms) = *time;
-        } else if (name == "reason") {
-            reason = base::to_lower(value);
-        } else if (name == "request_id") {
-            request_id = value;
-        } else if (name == "search") {
-            search = value;
-        } else if (name == "label") {
-            const auto equals = value.find('=');
-            if (equals == 0 || equals == std::string_view::npos)
-                return Error{"The label parameter must be NAME=VALUE."};
-            labels.push_back({std::string(value.substr(0, equals)), std::string(value.substr(equals + 1))});
-        } else {
-            return Error{
-                "The query has an unknown parameter. The valid parameters are state, route, since, until, reason, "
-                "label, request_id, search, limit and cursor."};
-        }
-        return {};
-    }
-
-    /// Tests the conditions that need no RecordDetails, so that the caller can avoid loading them.
-    bool matches_request(const core::Record& record, const RecordRoutes& routes) const {
-        if (record.created_ms < since_ms || record.created_ms >= until_ms) return false;
-        if (!route.empty() && !routes.belongs_to(record, route)) return false;
-        const auto has_prefix = [&](const IdPrefix& id) { return std::equal(id.begin(), id.end(), record.id.begin()); };
-        const bool searches_summary = !search.empty() && std::ranges::none_of(key_ids, has_prefix);
-        if (labels.empty() && request_id.empty() && !searches_summary) return true;
-        const auto summary = core::decode_summary(record.summary);
-        if (!summary || (!request_id.empty() && summary->request_id != request_id)) return false;
-        if (searches_summary && summary->request_id != search &&
-            std::ranges::count(summary->labels, search, &core::Label::value) == 0)
-            return false;
-        return std::ranges::all_of(labels,
-                                   [&](const auto& label) { return std::ranges::count(summary->labels, label) > 0; });
-    }
-
-    /// Tests the state and the reason.
-    bool matches_outcome(const core::Record& record, const RecordDetails& details) const {
-        const auto is_selected = [&](std::string_view state) { return has_state(record, details, state); };
-        if (!states.empty() && std::ranges::none_of(states, is_selected)) return false;
-        const bool is_quoted = reason.size() >= 2 && reason.starts_with('"') && reason.ends_with('"');
-        const auto has_reason = [&](const core::Cause& cause) {
-            if (reason == core::cause_name(cause.kind)) return true;
-            const auto text = core::cause_text(cause);
-            if (is_quoted) return base::iequals(text, std::string_view(reason).substr(1, reason.size() - 2));
-            return base::to_lower(text).find(reason) != std::string::npos;
-        };
-        return has_reason(record.cause) || (details.request && has_reason(details.request->cause));
-    }
-};
 
 constexpr std::size_t page_default = 100;
 constexpr std::size_t max_page = 1000;
@@ -157,7 +70,7 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
             return problem(400, added.error().message);
         }
     }
-    if (!query.filter.search.empty()) query.filter.key_ids = ids_of_key(request.services, query.filter.search);
+    query.filter.find_ids(request.services);
     if (query.filter.route.empty()) return query;
     const auto* route = find_keyed_route(*config, query.filter.route);
     query.route_id = route != nullptr ? route->id() : query.filter.route;
@@ -167,8 +80,7 @@ Result<ListQuery, Response> read_list_query(const Request& request) {
 
 std::size_t batch_size(const ListQuery& query) {
     const auto& filter = query.filter;
-    const bool is_search =
-        !filter.reason.empty() || !filter.labels.empty() || !filter.request_id.empty() || !filter.search.empty();
+    const bool is_search = !filter.reason.empty() || !filter.statuses.empty() || filter.reads_summary();
     return is_search ? std::max(query.limit, search_batch) : query.limit;
 }
 
@@ -218,31 +130,42 @@ Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& que
     co_return page;
 }
 
-/// Reads up to `size` records at the cursor, and returns the JSON of those that match. Sets `next` to the next cursor.
-Task<Result<std::vector<std::string>, Response>> read_matches(const Services& services, const ListQuery& query,
-                                                              std::size_t size, std::string& next) {
+struct MatchedBatch {
+    std::vector<std::string> records{};  ///< The JSON of the records that match.
+    std::size_t unreadable = 0;          ///< The number of records with FilterMatch::unreadable.
+    std::string next;
+    std::int64_t reached_ms = 0;  ///< See store::ListRecords::Page.
+};
+
+/// Reads up to `size` records at the cursor, and applies the filter.
+Task<Result<MatchedBatch, Response>> read_matches(const Services& services, const ListQuery& query, std::size_t size) {
     const auto& filter = query.filter;
     const bool only_dead_letters = filter.states.size() == 1 && filter.states.front() == undelivered;
     // GCC 14 crashes if the coroutine stores this function pointer in a local variable.
     auto read = (only_dead_letters ? read_dead_letter_page : read_page)(services.store, query, size);
     auto page = co_await std::move(read);
     if (page.has_error()) co_return page.error();
-    std::vector<std::string> matches;
+    MatchedBatch batch{.next = page->next, .reached_ms = page->reached_ms};
     for (auto& record : page->records) {
-        if (!filter.matches_request(record, query.routes)) continue;
+        const auto match = filter.match_record(record, query.routes);
+        if (match == FilterMatch::no) continue;
         note_missing_owner(services, record);
         const auto details = co_await load_details(services.store, record, Detail::summary);
         if (details.has_error()) co_return problem(details.error());
-        if (filter.matches_outcome(record, *details))
-            matches.push_back(
-                record_json(record, query.routes.name_of(record), *details, services.log_ids, Detail::summary));
-        if (matches.size() > query.limit) break;
+        if (!filter.matches_outcome(record, *details)) continue;
+        if (match == FilterMatch::unreadable) {
+            ++batch.unreadable;
+            continue;
+        }
+        batch.records.push_back(
+            record_json(record, query.routes.name_of(record), *details, services.log_ids, Detail::summary));
+        if (batch.records.size() > query.limit) break;
     }
-    next = page->next;
-    co_return matches;
+    co_return batch;
 }
 
 /// `filter` is that of the request. The group's own filter keeps the conditions that the group does not replace.
+/// It needs no `status`, because no unknown outcome matches that condition.
 boost::json::object incident_json(const Incident& incident, const RecordFilter& filter, const config::Config& config) {
     const auto* route = find_keyed_route(config, incident.route);
     const bool only_blocked = !filter.states.empty() && std::ranges::count(filter.states, "unknown") == 0;
@@ -256,11 +179,14 @@ boost::json::object incident_json(const Incident& incident, const RecordFilter& 
     for (const auto& label : filter.labels) labels.emplace_back(label.name + '=' + label.value);
     selection["label"] = std::move(labels);
     if (!filter.request_id.empty()) selection["request_id"] = filter.request_id;
-    if (!filter.search.empty()) selection["search"] = filter.search;
+    if (!filter.path.empty()) selection["path"] = filter.path;
+    if (!filter.search.text.empty()) selection["search"] = filter.search.text;
+    if (!filter.wide_search.text.empty()) selection["q"] = filter.wide_search.text;
     const auto upstream = route != nullptr ? config.upstreams[route->upstream].name : std::string();
     return {{"count", incident.count},
             {"summary", incident_summary(incident, upstream)},
             {"remedy", incident.has_receipts ? receipts_remedy : incident_remedy(incident.cause)},
+            {"expires_at", format_time(incident.expires_ms)},
             {"filter", std::move(selection)}};
 }
 
@@ -295,23 +221,30 @@ Task<Response> list_records(const Request& request) {
     if (query.has_error()) co_return std::move(query).error();
     const auto deadline = base::SteadyClock::now() + search_time_limit;
     std::vector<std::string> records;
+    std::size_t unreadable = 0;
+    std::int64_t reached_ms = 0;
     for (auto size = batch_size(*query);;) {
-        std::string next;
-        const auto matches = co_await read_matches(request.services, *query, size, next);
-        if (matches.has_error()) co_return matches.error();
-        if (matches->size() > query->limit) {
+        const auto batch = co_await read_matches(request.services, *query, size);
+        if (batch.has_error()) co_return batch.error();
+        if (batch->records.size() > query->limit) {
             // A cursor cannot point into the middle of a batch, so read a smaller one.
             size = std::max(query->limit, size / 4);
             continue;
         }
-        records.insert(records.end(), matches->begin(), matches->end());
-        query->limit -= matches->size();
-        query->cursor = std::move(next);
+        records.insert(records.end(), batch->records.begin(), batch->records.end());
+        unreadable += batch->unreadable;
+        reached_ms = batch->next.empty() ? 0 : batch->reached_ms;
+        query->limit -= batch->records.size();
+        query->cursor = batch->next;
         if (query->cursor.empty() || query->limit == 0 || base::SteadyClock::now() >= deadline) break;
     }
     const auto next = query->cursor.empty() ? "null" : boost::json::serialize(boost::json::string_view(query->cursor));
-    co_return json_text_response(fmt::format(R"({{"records":[{}],"next":{}{}}})", fmt::join(records, ","), next,
-                                             query->unknown_route ? R"(,"unknown_route":true)" : ""));
+    const auto reached = reached_ms == 0 ? "null" : fmt::format("\"{}\"", format_time(reached_ms));
+    auto body =
+        fmt::format(R"({{"records":[{}],"next":{},"searched_until":{})", fmt::join(records, ","), next, reached);
+    if (unreadable > 0) body += fmt::format(R"(,"unreadable":{})", unreadable);
+    if (query->unknown_route) body += R"(,"unknown_route":true)";
+    co_return json_text_response(std::move(body) + '}');
 }
 
 Task<Response> list_incidents(const Request& request) {
@@ -322,6 +255,7 @@ Task<Response> list_incidents(const Request& request) {
     auto& store = request.services.store;
     const auto deadline = base::SteadyClock::now() + search_time_limit;
     std::map<core::RecordId, UnknownOutcome> found;  // A listing can repeat a record.
+    std::size_t unreadable = 0;
     bool complete = false;
     while (!complete && base::SteadyClock::now() < deadline) {
         const auto page = co_await read_page(store, *query, search_batch);
@@ -329,7 +263,8 @@ Task<Response> list_incidents(const Request& request) {
         query->cursor = page->next;
         complete = page->next.empty();
         for (const auto& record : page->records) {
-            if (!filter.matches_request(record, query->routes)) continue;
+            const auto match = filter.match_record(record, query->routes);
+            if (match == FilterMatch::no) continue;
             if (!found.empty() && base::SteadyClock::now() >= deadline) {
                 complete = false;
                 break;
@@ -338,8 +273,17 @@ Task<Response> list_incidents(const Request& request) {
             if (details.has_error()) co_return problem(details.error());
             // A record with a stored request is reported as `in_flight` or `undelivered`.
             if (details->request || !filter.matches_outcome(record, *details)) continue;
-            found[record.id] = {query->routes.name_of(record), record.cause,   record.created_ms,
-                                record.lease_until_ms,         record.attempt, core::is_resolved_by_retry(record)};
+            if (match == FilterMatch::unreadable) {
+                ++unreadable;
+                continue;
+            }
+            found[record.id] = {query->routes.name_of(record),
+                                record.cause,
+                                record.created_ms,
+                                record.lease_until_ms,
+                                record.attempt,
+                                core::is_resolved_by_retry(record),
+                                record.expires_ms};
         }
     }
     std::vector<UnknownOutcome> outcomes;
@@ -348,7 +292,8 @@ Task<Response> list_incidents(const Request& request) {
     boost::json::array incidents;
     for (const auto& incident : group_incidents(std::move(outcomes)))
         incidents.push_back(incident_json(incident, filter, *config));
-    const boost::json::object body{{"incidents", std::move(incidents)}, {"complete", complete}};
+    boost::json::object body{{"incidents", std::move(incidents)}, {"complete", complete}};
+    if (unreadable > 0) body["unreadable"] = unreadable;
     co_return json_response(body);
 }
 

@@ -9,7 +9,10 @@
 #include <boost/url/encode.hpp>
 #include <boost/url/rfc/unreserved_chars.hpp>
 #include <cstdlib>
+#include <iostream>
 #include <utility>
+
+#include "cli/keys/output.hpp"
 
 namespace oncegate::cli {
 
@@ -28,6 +31,8 @@ std::string user_name() {
 std::string filter_query(const KeysFilter& filter) {
     std::string query;
     const auto add = [&](std::string_view name, const std::string& value) {
+        // An older instance rejects a parameter that it does not know, even if the value is empty.
+        if (value.empty()) return;
         query += fmt::format("{}{}={}", query.empty() ? "" : "&", name, url_encode(value));
     };
     for (const auto& state : filter.states) add("state", state);
@@ -37,6 +42,9 @@ std::string filter_query(const KeysFilter& filter) {
     add("until", filter.until);
     add("reason", filter.reason);
     add("request_id", filter.request_id);
+    for (const auto& status : filter.statuses) add("status", status);
+    add("path", filter.path);
+    add("q", filter.search);
     return query;
 }
 
@@ -44,6 +52,30 @@ std::string page_target(const KeysFilter& filter, std::size_t limit, const std::
     constexpr std::size_t max_page = 1000;
     return fmt::format("/v1/records?limit={}&cursor={}&{}", std::min(limit, max_page), url_encode(cursor),
                        filter_query(filter));
+}
+
+/// Shows a line on standard error while the object exists, if that is a terminal.
+class SearchProgress {
+ public:
+    explicit SearchProgress(const std::string& text) : width_(::isatty(STDERR_FILENO) != 0 ? text.size() : 0) {
+        if (width_ > 0) std::cerr << text;
+    }
+    SearchProgress(const SearchProgress&) = delete;
+    SearchProgress& operator=(const SearchProgress&) = delete;
+    ~SearchProgress() {
+        if (width_ > 0) std::cerr << '\r' << std::string(width_, ' ') << '\r';
+    }
+
+ private:
+    std::size_t width_;
+};
+
+json::object fetch_page(const AdminClient& admin, const std::string& target, const std::string& progress) {
+    const SearchProgress line(progress);
+    const auto reply = admin.get(target);
+    if (reply.status == 400 && reply.body.find("unknown parameter") != std::string::npos)
+        throw BadInput("the instance is too old for this search or filter; upgrade it, or select another with --admin");
+    return parse_response(reply);
 }
 
 }  // namespace
@@ -83,17 +115,23 @@ json::object fetch_incidents(const AdminClient& admin, const KeysFilter& filter)
 }
 
 RecordListing fetch_records(const AdminClient& admin, const KeysFilter& filter, std::size_t limit,
-                            const std::string& cursor) {
+                            const std::string& cursor, const PageHandler& on_page) {
     RecordListing listing;
     listing.next = cursor;
     bool unknown_route = false;
+    std::string progress;
     do {
-        const auto reply = admin.get(page_target(filter, limit - listing.records.size(), listing.next));
-        auto page = parse_response(reply);
+        auto page = fetch_page(admin, page_target(filter, limit - listing.records.size(), listing.next), progress);
         auto& records = page.at("records").as_array();
+        if (on_page && !records.empty()) on_page(records);
         for (auto& record : records) listing.records.push_back(std::move(record));
         listing.next = string_at(page, "next");
         unknown_route = page.contains("unknown_route");
+        if (const auto* count = page.if_contains("unreadable")) listing.unreadable += count->to_number<std::size_t>();
+        const auto reached = display_time(string_at(page, "searched_until"));
+        progress =
+            fmt::format("{}, {} found...", reached.empty() ? "Searching" : "Searched back to " + reached + " UTC",
+                        listing.records.size());
     } while (!listing.next.empty() && listing.records.size() < limit);
     if (!unknown_route || !listing.records.empty()) return listing;
 

@@ -4,6 +4,7 @@
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
 #include <cstddef>
+#include <functional>
 #include <stdexcept>
 #include <string>
 #include <string_view>
@@ -25,6 +26,9 @@ struct KeysFilter {
     std::string reason;
     std::string request_id;
     std::vector<std::string> labels;  ///< Each in the form NAME=VALUE.
+    std::vector<std::string> statuses;
+    std::string path;
+    std::string search;  ///< The parameter `q`. Only `keys list` sets it, because it is too wide for a change.
 
     friend bool operator==(const KeysFilter&, const KeysFilter&) = default;
 };
@@ -82,12 +86,16 @@ boost::json::object fetch_incidents(const AdminClient& admin, const KeysFilter& 
 
 struct RecordListing {
     boost::json::array records;
-    std::string next;  ///< The cursor from which to continue, or empty at the end.
+    std::string next;            ///< The cursor from which to continue, or empty at the end.
+    std::size_t unreadable = 0;  ///< The number of records that the filter could not test.
 };
 
+using PageHandler = std::function<void(const boost::json::array& records)>;
+
 /// Fetches pages, starting at `cursor`, until it has `limit` matching records or reaches the end. Throws BadInput if
-/// the filter is invalid, or names a route that is not configured and has no records.
+/// the filter is invalid, or names a route that is not configured and has no records. Passes each page
+/// that has matches to `on_page`. If standard error is a terminal, it shows how far back the search has come.
 RecordListing fetch_records(const AdminClient& admin, const KeysFilter& filter, std::size_t limit,
-                            const std::string& cursor = {});
+                            const std::string& cursor = {}, const PageHandler& on_page = {});
 
 }  // namespace oncegate::cli

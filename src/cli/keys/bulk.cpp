@@ -35,8 +35,14 @@ json::object precondition_of(const json::object& record) {
 /// confirmation with --state, and a redelivery selects dead letters and pending retries.
 json::array preview_records(const AdminClient& admin, KeysFilter filter, BulkAction action) {
     const bool is_release = action == BulkAction::release;
+    if (!filter.statuses.empty() && (!is_release || std::ranges::count(filter.states, "completed") == 0)) {
+        throw BadInput(fmt::format("--status matches only completed records; {}",
+                                   is_release ? "add --state completed to release them"
+                                              : "use --reason-contains to select failed deliveries"));
+    }
     if (filter.states.empty()) filter.states = {is_release ? "unknown" : "in_flight", "undelivered"};
     auto listing = fetch_records(admin, filter, std::numeric_limits<std::size_t>::max());
+    std::cerr << unreadable_warning(listing.unreadable);
     json::array preview;
     std::set<std::string> ids;
     for (auto& value : listing.records) {
@@ -80,6 +86,8 @@ std::string keys_command(const KeysOptions& options, std::string_view subcommand
     add("--route", options.filter.route);
     for (const auto& state : options.filter.states) add("--state", state);
     for (const auto& label : options.filter.labels) add("--label", label);
+    for (const auto& status : options.filter.statuses) add("--status", status);
+    add("--path", options.filter.path);
     add("--reason-contains", options.filter.reason);
     add("--request-id", options.filter.request_id);
     add("--since", options.filter.since);
@@ -104,7 +112,7 @@ std::string confirming_command(KeysOptions options, const json::array& preview, 
     return keys_command(options, action_name(action));
 }
 
-/// Returns the command that previews the release of a group. `options` supplies the labels and the request ID.
+/// Returns the command that previews the release of a group. `options` supplies the other conditions.
 std::string incident_command(KeysOptions options, const json::object& filter) {
     options.filter.states = {string_at(filter, "state")};
     options.filter.route = string_at(filter, "route");
@@ -115,23 +123,47 @@ std::string incident_command(KeysOptions options, const json::object& filter) {
     return keys_command(options, "release");
 }
 
-/// Returns the command that resolves one record, with placeholders in capitals.
-std::string resolve_command(KeysOptions options) {
+/// Returns a command for one record. `arguments` has placeholders in capitals.
+std::string single_record_command(KeysOptions options, std::string_view arguments) {
     options.filter = {};
-    return keys_command(options, "resolve REFERENCE --status STATUS --body BODY --reason REASON");
+    return keys_command(options, arguments);
 }
 
+constexpr std::string_view resolve_arguments =
+    "resolve REFERENCE --status STATUS --header 'Content-Type: application/json' --body BODY --reason REASON";
+
+/// Returns the advice on releasing a group. A release accepts no search, and would select more records without it.
+std::string release_advice(const KeysOptions& options, const json::object& filter) {
+    if (options.filter.search.empty())
+        return "If none of the others executed, let their retries execute:\n    " + incident_command(options, filter);
+    return "For each request that did not execute, let its retry execute:\n    " +
+           single_record_command(options, "release REFERENCE --reason REASON");
+}
+
+constexpr std::string_view evidence_advice =
+    "Only the service's data can show that a request did not execute. A missing log line does not show it.\n";
+
 void print_preview(std::ostream& out, const json::array& preview) {
-    out << format_table(preview) << '\n' << records_count(preview.size()) << " selected.\n";
+    // Version 1.1.0 does not send `server_error`, which also covers gRPC errors.
+    const auto has_server_error = [](const json::value& record) {
+        const auto* status = record.at("status").if_int64();
+        return record.as_object().contains("server_error") || (status != nullptr && *status / 100 == 5);
+    };
+    out << RecordTable().format(preview) << '\n' << records_count(preview.size()) << " selected.\n";
     const auto uncertain = std::ranges::count_if(preview, [](const json::value& record) {
         const auto& delivery = record.at("delivery");
         const auto& state = record.at("state").as_string();
         return state == "unknown" || (!delivery.is_null() && delivery.at("maybe_executed").as_bool());
     });
     if (uncertain > 0) out << "The upstream may already have executed " << uncertain << " of them.\n";
-    const auto executed = std::ranges::count_if(preview, [](const json::value& record) {
+    const auto errors = std::ranges::count_if(preview, has_server_error);
+    if (errors > 0)
+        out << "A 5xx response is recorded for " << errors
+            << " of them. Such a request may have executed, and a retry will execute it again.\n";
+    if (uncertain > 0 || errors > 0) out << evidence_advice;
+    const auto executed = std::ranges::count_if(preview, [&](const json::value& record) {
         const auto& state = record.at("state").as_string();
-        return state == "completed" || state == "not_replayable" || state == "tombstone";
+        return (state == "completed" && !has_server_error(record)) || state == "not_replayable" || state == "tombstone";
     });
     if (executed > 0) out << "The upstream has executed " << executed << " of them. A retry will execute again.\n";
     const auto receipts =
@@ -235,21 +267,32 @@ ExitCode change_all_previewed(const AdminClient& admin, const KeysOptions& optio
 
 }  // namespace
 
+json::object require_match(const AdminClient& admin, const json::object& record, KeysFilter filter) {
+    filter.since = string_at(record, "created_at");
+    filter.until = admin::format_time(admin::parse_time(filter.since).value_or(0) + 1);
+    for (const auto& match : preview_records(admin, filter, BulkAction::release)) {
+        if (match.at("id") == record.at("id")) return precondition_of(match.as_object());
+    }
+    throw BadInput(
+        fmt::format("{} was not changed, because it has another state or status", string_at(record, "key_hash")));
+}
+
 void print_incidents(const AdminClient& admin, const KeysOptions& options) {
     constexpr std::size_t max_shown = 10;
     try {
         const auto result = fetch_incidents(admin, options.filter);
         if (result.empty()) return;
         const auto& incidents = result.at("incidents").as_array();
-        std::cerr << "\nUnknown outcomes by cause and period. These requests may have executed.\n";
+        std::cerr << "\nUnknown outcomes by cause and period. These requests may have executed.\n" << evidence_advice;
         for (std::size_t i = 0; i < std::min(incidents.size(), max_shown); ++i) {
             const auto& incident = incidents[i].as_object();
             std::cerr << fmt::format(
-                "\n{}\n  {}\n"
-                "  For each request that executed, record its response:\n    {}\n"
-                "  If none of the others executed, let their retries execute:\n    {}\n",
-                string_at(incident, "summary"), string_at(incident, "remedy"), resolve_command(options),
-                incident_command(options, incident.at("filter").as_object()));
+                "\n{}\n  {}\n  For each request that executed, record its response:\n    {}\n  {}\n",
+                string_at(incident, "summary"), string_at(incident, "remedy"),
+                single_record_command(options, resolve_arguments),
+                release_advice(options, incident.at("filter").as_object()));
+            if (const auto deadline = string_at(incident, "expires_at"); !deadline.empty())
+                std::cerr << "  Decide before " << display_time(deadline) << " UTC, when the first key expires.\n";
         }
         if (incidents.size() > max_shown)
             std::cerr << fmt::format("\nThese are the {} largest of {} groups.\n", max_shown, incidents.size());

@@ -17,6 +17,10 @@ enum class BulkAction : std::uint8_t { release, redeliver };
 /// changed. Throws BadInput or AdminUnreachable only before the first change.
 ExitCode change_matching_records(const AdminClient& admin, const KeysOptions& options, BulkAction action);
 
+/// Returns the `if` member that restricts a change to `record`, which is a response of the admin API. Throws BadInput
+/// if the record does not match `filter`.
+boost::json::object require_match(const AdminClient& admin, const boost::json::object& record, KeysFilter filter);
+
 /// Prints the largest groups of unknown outcomes that match the filter to standard error, each with the command that
 /// previews its release. A failure of the admin API is printed instead of thrown.
 void print_incidents(const AdminClient& admin, const KeysOptions& options);

@@ -103,19 +103,47 @@ ExitCode print_json(const AdminReply& reply) {
     return exit_ok;
 }
 
+void explain_empty_listing(const KeysFilter& filter) {
+    std::cerr << "No records match. Expired and released records are gone, so a request may still have executed.\n";
+    if (!filter.search.empty() || !filter.path.empty())
+        std::cerr << "Only whole values and whole path segments match, and case matters.\n";
+    if (!filter.search.empty()) {
+        std::cerr << "The request ID of a retry is not stored.\n";
+        std::cerr << "A key that needs its caller's scope is found only if this instance has recently handled it. "
+                     "Look it up with:\n  oncegate keys show --route NAME --scope PART=VALUE --key KEY\n";
+    }
+    if (!filter.statuses.empty())
+        std::cerr << "--status matches only recorded responses. For unknown outcomes, use --reason-contains.\n";
+}
+
 ExitCode list_records(const AdminClient& admin, const KeysOptions& options) {
     if (options.limit == 0) throw BadInput("--limit must be at least 1");
-    const auto listing = fetch_records(admin, options.filter, options.limit, options.cursor);
+    RecordTable table;
+    const auto print_rows = [&](const json::array& records) {
+        // JSON is printed at the end, so that a failed search leaves no incomplete document.
+        if (!options.json) std::cout << table.format(records) << std::flush;
+    };
+    const auto listing = fetch_records(admin, options.filter, options.limit, options.cursor, print_rows);
+    std::cerr << unreadable_warning(listing.unreadable);
     if (options.json) {
         const auto next = listing.next.empty() ? json::value() : json::value(listing.next);
-        std::cout << json::serialize(json::object{{"records", listing.records}, {"next", next}}) << '\n';
+        json::object result{{"records", listing.records}, {"next", next}};
+        if (listing.unreadable > 0) result["unreadable"] = listing.unreadable;
+        std::cout << json::serialize(result) << '\n';
         return exit_ok;
     }
-    std::cout << format_table(listing.records);
-    if (listing.records.empty()) std::cerr << "No records match.\n";
+    if (listing.records.empty()) {
+        print_rows(listing.records);
+        explain_empty_listing(options.filter);
+    }
     if (!listing.next.empty())
         std::cerr << "There may be more records. Increase --limit or continue with --cursor '" << listing.next << "'\n";
     const auto is_unknown = [](const json::value& record) { return record.at("state").as_string() == "unknown"; };
+    const auto needs_label = [&](const json::value& record) {
+        return is_unknown(record) && lacks_label(record.as_object());
+    };
+    if (std::ranges::any_of(listing.records, needs_label))
+        std::cerr << "\nAn unknown outcome has no label. " << label_advice << '\n';
     if (std::ranges::any_of(listing.records, is_unknown)) print_incidents(admin, options);
     return exit_ok;
 }
@@ -152,10 +180,14 @@ ExitCode change_records(BulkAction action, const AdminClient& admin, const KeysO
     KeysFilter allowed;
     allowed.route = filter.route;
     if (is_release && filter.states.size() == 1) allowed.states = filter.states;
+    if (is_release) allowed.statuses = filter.statuses;
     if (filter != allowed || options.all || options.dry_run || !options.confirm.empty())
         throw BadInput("filters, --all, --dry-run and --confirm cannot be combined with a record ID or --key");
     json::object body;
     if (!filter.states.empty()) body["state"] = filter.states.front();
+    // A reference identifies the key, so it also selects the record of a retry that has succeeded since a release.
+    if (!filter.statuses.empty())
+        body["if"] = require_match(admin, parse_response(admin.get(record_path(admin, options))), filter);
     return update_record(admin, options, is_release ? "/release" : "/redeliver", std::move(body));
 }
 
@@ -239,14 +271,13 @@ void add_audit_options(CLI::App& command, KeysOptions& options) {
     command.add_option("--actor", options.actor, "Operator name, for the audit log (default: the current user)");
 }
 
+/// An empty value, such as an unset shell variable, would select every record.
+std::string reject_empty_filter(const std::string& text) { return text.empty() ? "the value is empty" : ""; }
+
 void add_filter_options(CLI::App& command, KeysFilter& filter) {
     const auto add = [&](const char* name, auto& value, const char* type, const char* help) {
-        // An empty value, such as an unset shell variable, would select every record.
-        const auto not_empty = [](const std::string& text) {
-            return std::string(text.empty() ? "the value is empty" : "");
-        };
         return command.add_option(name, value, help)
-            ->check(not_empty)
+            ->check(reject_empty_filter)
             ->type_name(type)
             ->allow_extra_args(false)
             ->group("Filters");
@@ -261,6 +292,9 @@ void add_filter_options(CLI::App& command, KeysFilter& filter) {
     add("--reason-contains", filter.reason, "TEXT",
         "The record's reason contains this text, or equals it if it is in double quotes; ignores case");
     add("--request-id", filter.request_id, "ID", "Has this request ID");
+    add("--status", filter.statuses, "STATUS",
+        "The recorded response has this status, such as 500 or 5xx (repeatable)");
+    add("--path", filter.path, "SEGMENTS", "The path contains these whole segments, such as payments/pay_17");
 }
 
 void add_bulk_options(CLI::App& command, KeysOptions& options) {
@@ -320,18 +354,23 @@ void add_keys_command(CLI::App& program, int& exit_code) {
     };
 
     auto& list = add(list_records, "list", "List records, approximately newest first",
-                     {"--state unknown,undelivered", "--route create-payment --since 15m", "--label order=1042"});
+                     {"pay_17", "--state unknown,undelivered", "--route create-payment --status 5xx --since 15m",
+                      "--label order=1042"});
+    list.add_option("SEARCH", options.filter.search,
+                    "A key, reference, label value, request ID, trace ID or whole path segment")
+        ->check(reject_empty_filter);
     list.add_option("--limit", options.limit, "Maximum number of records")->capture_default_str();
     list.add_option("--cursor", options.cursor, "Continue from the cursor returned with the previous page");
 
     auto& show = add(show_record, "show", "Show a record with its request and response",
                      {"ID", "--route create-payment --scope 'caller=Bearer a' --key order-7"});
 
-    auto& release = add(std::bind_front(change_records, BulkAction::release), "release",
-                        "Delete records so that retries are executed; finished and queued records "
-                        "require --state",
-                        {"ID --reason 'not in the ledger'", "ID --state completed --reason 'no payment made'",
-                         "--route create-payment --since 1h --reason 'not in the ledger' --dry-run"});
+    auto& release =
+        add(std::bind_front(change_records, BulkAction::release), "release",
+            "Delete records so that retries are executed; finished and queued records "
+            "require --state",
+            {"ID --reason 'not in the ledger'", "ID --state completed --status 5xx --reason 'no payment made'",
+             "--route create-payment --since 1h --reason 'not in the ledger' --dry-run"});
 
     auto& resolve = add(resolve_record, "resolve", "Set the response to replay for a record with an unknown outcome",
                         {"ID --status 204 --reason 'found in the ledger'",

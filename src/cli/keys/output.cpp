@@ -52,13 +52,6 @@ std::string text_at(const json::object& record, std::string_view name) {
     return record.contains(name) ? display_text(record.at(name)) : "";
 }
 
-/// Converts "2026-01-31T12:00:00.250Z" to "2026-01-31 12:00:00".
-std::string display_time(std::string text) {
-    if (const auto fraction = text.find('.'); fraction != std::string::npos) text.resize(fraction);
-    std::replace(text.begin(), text.end(), 'T', ' ');
-    return text;
-}
-
 /// Returns a member of the record's request summary as display text, or an empty string if there is no summary.
 std::string request_text(const json::object& record, std::string_view name) {
     const auto* request = record.if_contains("request");
@@ -86,15 +79,26 @@ std::vector<std::string> label_pairs(const json::object& record) {
     return pairs;
 }
 
+/// Returns the name under which `request_id` is displayed. Without an X-Request-Id header, it is the trace ID of the
+/// first attempt, which the service may not have logged. The record has only the trace ID of the latest attempt.
+std::string_view request_id_name(const json::object& record) {
+    const auto id = request_text(record, "request_id");
+    const auto trace_id = text_at(record, "trace_id");
+    if (id == trace_id) return "trace_id";
+    const bool has_first_trace = !trace_id.empty() && text_at(record, "attempt") == "1";
+    const bool has_trace_syntax = id.size() == 32 && id.find_first_not_of("0123456789abcdef") == std::string::npos;
+    return has_trace_syntax && !has_first_trace ? "request_or_trace_id" : "request_id";
+}
+
 /// Returns the labels. Without labels, only the request ID distinguishes requests to the same path.
 std::string labels_cell(const json::object& record) {
     const auto pairs = label_pairs(record);
     if (!pairs.empty() || request_text(record, "request_id").empty()) return fmt::format("{}", fmt::join(pairs, " "));
-    return format_pair("request_id", record.at("request").at("request_id"));
+    return format_pair(request_id_name(record), record.at("request").at("request_id"));
 }
 
 void append_line(std::string& out, std::string_view name, const std::string& value) {
-    if (!value.empty()) out += fmt::format("{:16}{}\n", name, value);
+    if (!value.empty()) out += fmt::format("{:15} {}\n", name, value);
 }
 
 void append_response(std::string& out, const json::object& record) {
@@ -115,9 +119,10 @@ void append_response(std::string& out, const json::object& record) {
     }
 }
 
+/// Increases `widths` to fit the rows.
 template <std::size_t columns>
-std::string align_columns(const std::vector<std::array<std::string, columns>>& rows) {
-    std::array<std::size_t, columns> widths{};
+std::string align_columns(const std::vector<std::array<std::string, columns>>& rows,
+                          std::array<std::size_t, columns>& widths) {
     for (const auto& row : rows) {
         for (std::size_t i = 0; i < columns; ++i) widths[i] = std::max(widths[i], row[i].size());
     }
@@ -131,22 +136,41 @@ std::string align_columns(const std::vector<std::array<std::string, columns>>& r
 
 }  // namespace
 
-std::string format_table(const json::array& records) {
-    std::set<std::string> hosts;
-    for (const auto& record : records) hosts.insert(request_text(record.as_object(), "host"));
-    hosts.erase("");
-    using Row = std::array<std::string, 8>;
-    std::vector<Row> rows{{"REFERENCE", "STATE", "ATTEMPT", "CREATED (UTC)", "ROUTE", "STATUS", "REQUEST", "LABELS"}};
+std::string display_time(std::string text) {
+    if (const auto fraction = text.find('.'); fraction != std::string::npos) text.resize(fraction);
+    std::replace(text.begin(), text.end(), 'T', ' ');
+    return text;
+}
+
+std::string unreadable_warning(std::size_t count) {
+    if (count == 0) return {};
+    return fmt::format(
+        "{} record{} could not be searched and may also match. The searched values have expired, are truncated or "
+        "corrupt, or need an encryption key that this instance lacks.\n",
+        count, count == 1 ? "" : "s");
+}
+
+bool lacks_label(const json::object& record) {
+    return !request_text(record, "method").empty() && label_pairs(record).empty();
+}
+
+std::string RecordTable::format(const json::array& records) {
+    for (const auto& record : records) hosts_.insert(request_text(record.as_object(), "host"));
+    hosts_.erase("");
+    std::vector<std::array<std::string, columns>> rows;
+    if (!has_heading_)
+        rows.push_back({"REFERENCE", "STATE", "ATTEMPT", "CREATED (UTC)", "ROUTE", "STATUS", "REQUEST", "LABELS"});
+    has_heading_ = true;
     for (const auto& value : records) {
         const auto& record = value.as_object();
         auto state = text_at(record, "state");
         if (text_at(record, "cause") == "no_owner") state += " (no owner)";
         rows.push_back({text_at(record, "key_hash"), state, text_at(record, "attempt"),
                         display_time(text_at(record, "created_at")), text_at(record, "route"),
-                        text_at(record, "status"), request_line(record, hosts.size() > 1), labels_cell(record)});
+                        text_at(record, "status"), request_line(record, hosts_.size() > 1), labels_cell(record)});
         std::ranges::replace(rows.back(), std::string(), std::string("-"));
     }
-    return align_columns(rows);
+    return align_columns(rows, widths_);
 }
 
 std::string format_report(const json::object& report) {
@@ -164,8 +188,9 @@ std::string format_report(const json::object& report) {
     for (const auto& row : report.at("endpoints").as_array())
         add_row(display_text(row.at("endpoint")), row.as_object());
     add_row("Total", report.at("total").as_object());
+    std::array<std::size_t, 5> widths{};
     auto out = fmt::format("Writes on this instance since {} UTC\n\n{}\n", display_time(text_at(report, "since")),
-                           align_columns(rows));
+                           align_columns(rows, widths));
     const auto add_list = [&](const char* name, std::string_view title, const auto& format) {
         const auto& list = report.at(name).as_array();
         if (list.empty()) return;
@@ -192,8 +217,10 @@ std::string format_record(const json::object& record) {
         append_line(out, name, text_at(record, name));
     append_line(out, "request", request_line(record, true));
     for (const auto& pair : label_pairs(record)) append_line(out, "label", pair);
+    if (lacks_label(record)) append_line(out, "label", fmt::format("None. {}", label_advice));
     append_line(out, "upstream", request_text(record, "upstream"));
-    append_line(out, "request_id", request_text(record, "request_id"));
+    if (const auto name = request_id_name(record); name != "trace_id")
+        append_line(out, name, request_text(record, "request_id"));
     append_line(out, "created", display_time(text_at(record, "created_at")));
     append_line(out, "lease until", display_time(text_at(record, "lease_until")));
     append_line(out, "completed", display_time(text_at(record, "completed_at")));

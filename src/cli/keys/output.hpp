@@ -2,14 +2,40 @@
 // Formats records for a terminal. Clients choose paths and labels, so control characters are escaped. They could
 // otherwise inject terminal commands, forge rows or reorder the text.
 
+#include <array>
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
+#include <cstddef>
+#include <set>
 #include <string>
 
 namespace oncegate::cli {
 
-/// Formats a table with a heading row and one row per record.
-std::string format_table(const boost::json::array& records);
+/// Formats a table of records in parts, so that a search can print its matches as it finds them.
+class RecordTable {
+ public:
+    /// Returns one row per record, after a heading row in the first call. A column never becomes narrower.
+    std::string format(const boost::json::array& records);
+
+ private:
+    static constexpr std::size_t columns = 8;
+    std::array<std::size_t, columns> widths_{};
+    std::set<std::string> hosts_;
+    bool has_heading_ = false;
+};
+
+/// Converts "2026-01-31T12:00:00.250Z" to "2026-01-31 12:00:00".
+std::string display_time(std::string text);
+
+/// Returns a warning that a filter could not test `count` records, or an empty string if `count` is 0.
+std::string unreadable_warning(std::size_t count);
+
+/// Returns true if the record's request is readable and has no label.
+bool lacks_label(const boost::json::object& record);
+
+inline constexpr const char* label_advice =
+    "To identify future requests, add a label to the route's idempotency section, such as "
+    "record: { labels: { order: json:/order_id } }";
 
 /// Formats the details of one record, followed by its response.
 std::string format_record(const boost::json::object& record);

@@ -97,6 +97,11 @@ GrpcResult grpc_result(const RecordRule& rule, int http_status, const http::Fiel
     return grpc_results.at(*code < grpc_results.size() ? *code : static_cast<std::size_t>(GrpcCode::unknown));
 }
 
+bool is_server_error(int http_status, std::optional<unsigned> grpc_status) {
+    const auto code = http_status == 200 ? grpc_status.value_or(0) : 0;
+    return http_status / 100 == 5 || code >= grpc_results.size() || grpc_results.at(code).http_status >= 500;
+}
+
 int grpc_status_code(std::string_view name) {
     const auto* found = std::ranges::find(grpc_results, name, &GrpcResult::name);
     return found == grpc_results.end() ? -1 : static_cast<int>(found - grpc_results.begin());

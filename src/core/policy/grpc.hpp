@@ -2,6 +2,7 @@
 // The rules for gRPC calls: how a status affects the record, and how proxy errors are reported.
 // See "gRPC over HTTP2" (doc/PROTOCOL-HTTP2.md) and doc/statuscodes.md in the gRPC repository.
 
+#include <optional>
 #include <string_view>
 
 #include "core/policy/policy.hpp"
@@ -23,6 +24,9 @@ struct GrpcResult {
 /// they do not prove that the call had no effect. A response without a valid status also maps to 502, unless `rule`
 /// lists its `http_status` as free.
 GrpcResult grpc_result(const RecordRule& rule, int http_status, const http::Fields& status_fields);
+
+/// Returns true if a response has a 5xx status, or a `grpc-status` that grpc_result() maps to one.
+bool is_server_error(int http_status, std::optional<unsigned> grpc_status);
 
 /// Returns the gRPC status code for a GrpcResult::name, or -1 if the response had no valid status.
 int grpc_status_code(std::string_view name);

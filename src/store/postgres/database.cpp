@@ -132,8 +132,8 @@ AccessError to_access_error(const std::string& message) {
     return {lacks_password ? AccessError::Kind::no_password : AccessError::Kind::refused, message};
 }
 
-/// Applies the missing migrations in one transaction, under the migration lock.
-StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema) {
+/// Applies the missing migrations in one transaction, under the migration lock. Returns what it found before.
+StoreResult<FoundSchema> run_migrations(BlockingPg& database, const std::string& schema) {
     database.run("BEGIN ISOLATION LEVEL READ COMMITTED");
     database.run(lock_timeout_sql);
     database.run(migration_lock_sql);
@@ -151,7 +151,7 @@ StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema
         database.run(versions_sql);
         if (const auto status = database.status(); !status) return with_remedy(status.error());
     } else if (auto usable = check_version(*found); !usable) {
-        return usable;
+        return usable.error();
     }
     for (const auto& migration : postgres_migrations()) {
         if (migration.version <= found->version) continue;
@@ -161,7 +161,8 @@ StoreResult<void> run_migrations(BlockingPg& database, const std::string& schema
                 not_applied(status.error().kind, fmt::format("{}: {}", migration.name, status.error().detail)));
     }
     database.run("COMMIT", migration_timeout);
-    return database.status();
+    if (const auto status = database.status(); !status) return status.error();
+    return found;
 }
 
 class PgDatabase final : public Database {
@@ -207,8 +208,9 @@ class PgDatabase final : public Database {
         BlockingPg database(connector_.connect(*setup_), setup_->timeout);
         for (int tries = 1;; ++tries) {
             auto result = run_migrations(database, setup_->schema);
+            if (result && !result->has_tables) has_created_ = true;
             if (result) return read_placement(database);
-            if (!database.is_lock_error()) return result;  // Closing the connection rolls the transaction back.
+            if (!database.is_lock_error()) return result.error();  // Closing the connection rolls the transaction back.
             if (tries == max_tries)
                 return not_applied(
                     StoreError::Kind::timeout,
@@ -219,6 +221,8 @@ class PgDatabase final : public Database {
             database.run(pause_sql, setup_->timeout + std::chrono::seconds(1));
         }
     }
+
+    std::string created_name() const override { return has_created_ ? "schema " + pg_identifier(setup_->schema) : ""; }
 
     std::string migration_sql() const override {
         std::string sql =
@@ -250,6 +254,7 @@ class PgDatabase final : public Database {
 
     std::shared_ptr<PgSetup> setup_;
     BlockingConnector connector_;
+    std::atomic<bool> has_created_ = false;
 };
 
 }  // namespace

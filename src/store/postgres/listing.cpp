@@ -30,8 +30,9 @@ struct ListPosition {
     friend auto operator<=>(const ListPosition&, const ListPosition&) = default;
 };
 
-std::string encode_position(const ListPosition& position) {
-    return fmt::format("{}/{}", position.created_ms, base::to_hex(position.id));
+void set_next(ListRecords::Page& page, const ListRecords& command, const ListPosition& position) {
+    page.next = fmt::format("{}/{}", position.created_ms, base::to_hex(position.id));
+    if (position.created_ms < command.created_until_ms) page.reached_ms = position.created_ms;
 }
 
 /// Returns the position in `cursor`, or the start of the listing if the cursor is empty or malformed.
@@ -155,7 +156,7 @@ Task<StoreResult<ListRecords::Page>> list_records(QueryRunner& database, const L
     } while (has_more && ids.size() < command.limit && base::SteadyClock::now() < deadline);
 
     ListRecords::Page page;
-    if (has_more) page.next = encode_position(position);
+    if (has_more) set_next(page, command, position);
     if (ids.empty()) co_return page;
     const auto found = co_await database.query(Sql::lookup_batch, ids, false);
     if (!found) co_return found.error();
@@ -183,7 +184,7 @@ ListRecords::Page merge_partitions(const ListRecords& command, std::vector<ListR
         all.records.resize(command.limit);
         end = position_of(all.records.back());
     }
-    if (end) all.next = encode_position(*end);
+    if (end) set_next(all, command, *end);
     return all;
 }
 

@@ -255,6 +255,7 @@ class SqliteCall {
         const auto collect = [&](RowReader& reader) {
             auto row = read_sqlite_record(reader);
             page.next = call.id_prefix.empty() ? std::to_string(row.number) : base::to_hex(row.id);
+            page.reached_ms = row.stored.created_ms;
             const auto state =
                 call.listed_state(effective_state(row.stored, now_ms_), row.stored.route, row.stored.created_ms);
             if (state) matches.emplace_back(std::move(row), *state);

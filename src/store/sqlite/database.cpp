@@ -57,11 +57,11 @@ class SqliteDatabase final : public Database {
         // Avoid the write lock if the schema is up to date, because a backup might be holding it.
         if (!needs_migration(*found, sqlite_migrations())) return {};
         if (auto result = run_migrations(*connection, file_->path()); !result) return result;
-        if (!found->has_tables) created_path_ = file_->path();
+        if (!found->has_tables) created_name_ = file_->path();
         return {};
     }
 
-    std::string created_path() const override { return created_path_; }
+    std::string created_name() const override { return created_name_; }
 
     std::string migration_sql() const override { return sqlite_migration_sql(); }
 
@@ -82,7 +82,7 @@ class SqliteDatabase final : public Database {
     std::shared_ptr<SqliteFile> file_;
     milliseconds timeout_;
     std::shared_ptr<Writer> writer_;
-    std::string created_path_;
+    std::string created_name_;
 };
 
 /// Begins a read transaction that lasts as long as the connection, and returns the schema. With a read-only WAL index,

@@ -54,7 +54,7 @@ TEST_CASE("SQL syntax in a schema name is quoted safely") {
     auto& server = PostgresServer::shared();
     const std::string schema = "odd \"name\"; DROP TABLE x; --";
     const auto database = open(schema);
-    CHECK(test::error_message(database->check()) == "the store has no schema yet: run `oncegate migrate`");
+    CHECK(test::error_message(database->check()).starts_with("the store has no schema: if it had one, restore it"));
     CHECK(database->migrate().has_value());
     CHECK(database->migrate().has_value());
     CHECK(database->check().has_value());

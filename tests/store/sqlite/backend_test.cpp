@@ -74,7 +74,7 @@ TEST_CASE("the error for a missing directory includes its path") {
 TEST_CASE("a new SQLite database requires a migration, which is safe to repeat") {
     const TemporaryDirectory directory;
     const auto database = open(directory.path() / "a.db");
-    CHECK(test::error_message(database->check()) == "the store has no schema yet: run `oncegate migrate`");
+    CHECK(test::error_message(database->check()).starts_with("the store has no schema: if it had one, restore it"));
     Client client(*database);
     CHECK(client.claim(make_claim(make_id(1))).has_error());
     CHECK(database->migrate().has_value());

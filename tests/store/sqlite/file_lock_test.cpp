@@ -34,18 +34,18 @@ bool check_contains(const std::string& error, const std::string& expected) {
     return error.find(expected) != std::string::npos;
 }
 
-TEST_CASE("created_path returns the absolute path only for a new database") {
+TEST_CASE("created_name returns the absolute path only for a new database") {
     const TemporaryDirectory directory;
     const auto original_path = fs::current_path();
     fs::current_path(directory.path());
     auto database = open("a.db");
     fs::current_path(original_path);
     REQUIRE(database->migrate().has_value());
-    CHECK(database->created_path() == (fs::canonical(directory.path()) / "a.db").string());
+    CHECK(database->created_name() == (fs::canonical(directory.path()) / "a.db").string());
     database.reset();
     database = open(directory.path() / "a.db");
     REQUIRE(database->migrate().has_value());
-    CHECK(database->created_path().empty());
+    CHECK(database->created_name().empty());
 }
 
 TEST_CASE("opening a locked database fails with an error that identifies the lock holder") {

@@ -77,9 +77,9 @@ class DeliveryRaceCase(RaceCase):
         self.first, self.second = instances
         self.earlier_attempts = 0
 
-    def start_with_dead_letter(self, **sections_of_second):
+    def start_with_dead_letter(self, policy=None, **sections_of_second):
         """Starts both instances, and returns the record of an event that the receiver has rejected."""
-        self.start(**sections_of_second)
+        self.start(policy, **sections_of_second)
         self.first.receiver.respond_once(response_bytes(400))
         self.assertEqual(self.send(self.first), 202)
         self.assert_metric(self.first, 1, "oncegate_deliveries_total", route="pay", result="undelivered")
@@ -148,6 +148,24 @@ class Races(DeliveryRaceCase):
         self.assertEqual(redelivery.result(), 200)
         expiry.finish()
         self.assert_sent_once()
+
+    @race
+    def test_redelivery_that_commits_during_the_release_of_its_tombstone_is_not_lost(self):
+        record = self.start_with_dead_letter({"tombstone": "1h"})
+        self.set_store_clock(TTL_SECONDS - 120)
+        commit = self.first.link.pause("lock_record", before_commit=True)
+        redelivery = self.start_change(self.first, record, "redeliver", commit)
+        self.wait_for_sql(UNCOMMITTED_SCHEDULE)
+        self.set_store_clock(TTL_SECONDS + 1)
+        deletion = self.second.link.pause("delete_record")
+        release = self.background.submit(self.change, self.second, record, "release", state="tombstone")
+        deletion.wait()
+        commit.resume()
+        self.assertEqual(redelivery.result(), 200)
+        deletion.resume()
+        status = release.result().status
+        self.assert_sent_once()
+        self.assertEqual(status, 409)
 
     @race
     def test_redelivery_during_an_erasure_is_not_lost(self):

@@ -60,6 +60,8 @@ class KeyedCalls(GrpcCase):
                         self.assert_error(retry, StatusCode.FAILED_PRECONDITION, "outcome-unknown")
                     elif not released:
                         self.assert_replayed(first, retry)
+        # UNKNOWN, RESOURCE_EXHAUSTED, UNIMPLEMENTED, INTERNAL and DATA_LOSS count, each in both forms.
+        self.assert_metric(self.oncegate, 10, "oncegate_recorded_errors_total", route="pay")
 
     def test_key_is_not_released_after_evidence_of_execution(self):
         def deny(requests, context):

@@ -160,6 +160,6 @@ class UnknownSessionCookie(BrowserCase):
         total = self.submit_twice()
         self.assertEqual((total["repeats"], total["no_caller"]), (1, 1))
         self.assertIn("Repeats without a qualifying credential: 1", self.oncegate.run("report").stdout)
-        self.assertRegex(self.console_text("#instance-tiles .tile", "#/"), r"(?i)Repeats executed\s+1\s")
+        self.assertRegex(self.console_text("#instance-tiles .tile", "#/"), r"(?i)Repeats forwarded\s+1\s")
         total = self.submit_twice("--set", "routes[0].idempotency.credentials.include[0]=cookie:Redmine")
         self.assertEqual((total["repeats"], total["no_caller"]), (1, 0))

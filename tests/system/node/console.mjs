@@ -72,6 +72,7 @@ async function previewGroup() {
   const link = page.locator('#attention').getByRole('link', { name: '3 keys: lease expired' });
   await link.waitFor();
   observed.groups = await page.locator('#attention li').allInnerTexts();
+  observed.deadline = await page.locator('#attention .banner time').getAttribute('datetime');
   await link.click();
   await button('Release matching…').click();
   await button('Release 3 keys').waitFor();
@@ -91,7 +92,8 @@ async function resolveFromErrorBody() {
   await page.getByRole('searchbox').blur();
   await page.keyboard.press('/');
   await search('0'.repeat(32));
-  observed.not_found = await filled('#error');
+  observed.not_found = await filled('#results .empty');
+  await page.getByRole('searchbox').focus();
   await search(await step('retry'));
   await page.locator('#timeline li').first().waitFor();
   await page.reload();
@@ -107,6 +109,10 @@ async function resolveFromErrorBody() {
   await page.keyboard.press('Enter');
   observed.malformed = await filled('#change .error');
   await change.getByLabel('Body').fill('{"id":"pay_1"}');
+  await change.getByLabel('Content-Type').fill('');
+  await button('Resolve record').click();
+  await change.getByText('needs a Content-Type').waitFor();
+  await change.getByLabel('Content-Type').fill('application/json');
   await change.getByLabel('Other headers').fill('no colon');
   await button('Resolve record').click();
   await change.getByText('Name: value').waitFor();
@@ -171,6 +177,8 @@ try {
   await page.setViewportSize({ width: 360, height: 740 });
   await page.getByRole('link', { name: 'Overview' }).click();
   await page.locator('#routes table').waitFor();
+  const top = async (selector) => (await page.locator(selector).boundingBox()).y;
+  observed.attention_first = await top('#attention') < await top('#store-tiles');
   observed.phone_overflow = [await overflow()];
   for (const [name, content] of [['Requests', '#request-list table'], ['Records', '#results table'],
     ['Repeats', '#endpoints table'], ['Policies', '#policy-list details']]) {

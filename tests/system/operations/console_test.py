@@ -266,7 +266,7 @@ class Console(SystemCase):
         self.assertEqual(self.pay("k").status, 502)
         wait_until(lambda: self.overview()["store"]["records"]["unknown"] == 1, "the record is counted")
         self.open_console()
-        self.assertEqual(self.wait_for_texts("#attention .empty", 1), ["No key is waiting for an operator."])
+        self.assertEqual(self.wait_for_texts("#attention .empty", 1), ["No key is blocked or undelivered."])
         self.assertTrue(self.browser.evaluate("document.querySelector('#badge').hidden"))
         self.browser.evaluate("location.hash = '#/records?state=unknown'")
         self.click("#results td.request a")
@@ -322,6 +322,69 @@ class Console(SystemCase):
                              f"^PUT {path} 502 bad gateway .* did not return a complete")
         self.assertEqual(self.browser.evaluate("document.querySelectorAll('#request-list :is(a, img)').length"), 0)
 
+    def wait_for_text(self, selector, text):
+        wait_until(lambda: text in self.wait_for_texts(selector, 1)[0], f"{selector} says {text!r}")
+
+    @pytest.mark.full
+    @pytest.mark.needs("chromium", "node")
+    def test_a_search_finds_a_path_segment_but_a_release_needs_the_path_filter(self):
+        for status, fields in ((500, []), (201, [("X-Request-Id", "req-1")])):
+            self.app.respond_once(response_bytes(status, b""))
+            self.instance.request("POST", "/pay/pay_17/capture", keyed(f"k{status}", fields), b"{}")
+        self.open_console()
+        self.wait_for_texts("#search", 1)
+        self.browser.evaluate("document.forms.search.text.value = 'pay_17'; document.forms.search.requestSubmit()")
+        succeeded, failed = sorted(self.wait_for_texts("#results tbody tr", 2))
+        self.assertRegex(succeeded, "request ID req-1 .* completed 201")
+        self.assertRegex(failed, "trace ID [0-9a-f]{32} .* recorded error 500")
+
+        self.browser.evaluate("document.forms.filter.state.value = 'completed'")
+        self.click("#records [data-action=release]")
+        self.wait_for_text("#bulk .result", "Selected 0 records")
+        self.wait_for_text("#bulk .result", "use the Path filter")
+        self.browser.evaluate("location.hash = '#/records?state=completed&status=5xx&path=pay_17'")
+        self.wait_for_texts("#results tbody tr", 1)
+        self.click("#records [data-action=release]")
+        self.assertIn("recorded error 500", self.wait_for_texts("#bulk tbody tr", 1)[0])
+        self.wait_for_text("#bulk .warning", "5xx response may have executed")
+
+        self.click("#bulk td.request a")
+        self.wait_for_text("#record-state .bad", "500")
+        self.wait_for_text("#advice", "may have executed")
+        self.wait_for_text("#request", "add a label")
+        self.assertNotIn("Request ID", self.wait_for_texts("#request", 1)[0])
+
+    @pytest.mark.full
+    @pytest.mark.needs("chromium", "node")
+    def test_an_unfinished_search_shows_its_matches_and_its_progress(self):
+        for key in "xyz":
+            self.pay(key)
+        self.open_console()
+        self.wait_for_texts("#attention .empty", 1)
+        # Each page has one record, as in a large store, and `hold` delays the pages that follow the first.
+        self.browser.evaluate("""{
+            const send = fetch;
+            window.hold = Promise.withResolvers();
+            window.fetch = async (url, options) => {
+              if (url.includes('cursor=')) await hold.promise;
+              return send(url.replace(/limit=[0-9]+/, 'limit=1'), options);
+            };
+            location.hash = '#/records?q=acme';
+        }""")
+        self.wait_for_texts("#results tbody tr", 1)
+        self.wait_for_text("#result-count", "1 record so far. Searching… The search has reached")
+        self.click("#more")
+        self.wait_for_text("#result-count", "not finished")
+        self.click("#more")
+        self.browser.evaluate("hold.reject(new TypeError())")
+        self.wait_for_text("#result-count", "The search failed")
+        self.browser.evaluate("hold = {}")
+        self.wait_for_text("#result-count", "3 records.")
+
+        self.browser.evaluate("location.hash = '#/records?status=invalid'")
+        self.wait_for_text("#records div.panel", "The search failed")
+        self.assertNotIn("No match", self.wait_for_texts("#records div.panel", 1)[0])
+
     def crash(self):
         """Kills the proxy while three payments are running."""
         for key in "bcd":
@@ -363,6 +426,7 @@ class Console(SystemCase):
         self.assertEqual([self.pay("a").status for _ in range(3)], [502, 409, 409])
         self.assertEqual([self.pay("paid").replayed for _ in range(2)], [False, True])
         self.wait_for_requests(5)
+        oldest, = self.instance.admin_request("GET", "/v1/records?search=a", fields=AUTHORIZATION).json()["records"]
         observed = self.run_browser({
             "crash": self.crash, "restart": self.restart, "retry": lambda: self.pay("a").body.decode(),
             "change after the preview": self.change_after_the_preview, "dead letter": self.create_dead_letter})
@@ -383,11 +447,14 @@ class Console(SystemCase):
         self.assertRegex(truncated, r"^1 key: connection failure after .* from app")
         self.assertCountEqual([row.split()[1] for row in observed["group_preview"]], [f"/pay/{key}" for key in "bcd"])
         self.assertIn("may have executed", observed["group_warning"])
+        self.assertIn("Only the data of your service", observed["group_warning"])
+        self.assertEqual(observed["deadline"], oldest["expires_at"])
+        self.assertTrue(observed["attention_first"])
 
         rejection, = observed["rejections"]
         self.assertRegex(rejection, r"^POST /pay/a\n.* GMT\+9\n+409: The outcome of the first request is unknown\.$")
         self.assertEqual(observed["found"], [1, 1])
-        self.assertIn("No record", observed["not_found"])
+        self.assertRegex(observed["not_found"], "(?s)No matching record.*Expired and released.*caller's scope")
         for text in ("POST /pay/a", "pay <b>all</b>", r"order=<img src=x onerror=alert(1)>\u{202e}", "account=acme",
                      "The record was created.", "status 409 (outcome unknown)"):
             self.assertIn(text, observed["record"])

@@ -344,7 +344,7 @@ class Command(IncidentCase):
 
     def test_unknown_route_is_an_error_unless_it_has_records(self):
         upstream, proxy = self.setup_pair(CLOSE, policy=LABELS)
-        self.assertEqual(proxy.keys("list", "--route", "pay").stderr, "No records match.\n")
+        self.assertRegex(proxy.keys("list", "--route", "pay").stderr, r"^No records match\. .*\n$")
         self.send(proxy, "1")
         renamed = self.config(upstream, LABELS)
         renamed["routes"][0]["name"] = "charge"
@@ -417,7 +417,7 @@ class Command(IncidentCase):
     def test_empty_filter_does_not_select_every_record(self):
         _, proxy = self.setup_pair(policy=LABELS)
         self.send(proxy, "1")
-        for option in ("--route", "--since", "--until", "--request-id", "--reason-contains"):
+        for option in ("--route", "--since", "--until", "--request-id", "--reason-contains", "--status", "--path"):
             result = proxy.keys("release", "--state", "completed", option, "", "--dry-run")
             self.assertEqual(result.returncode, 1, result)
         self.assertIn("has executed 1 of them", proxy.keys("release", "--state", "completed", "--dry-run").stdout)

@@ -40,9 +40,9 @@ class OperatorActions(RecordsCase):
         self.assertIn("1 key: connection failure", listed.stderr)
         heading, line = listed.stdout.splitlines()
         self.assertEqual(heading.split()[:3], ["REFERENCE", "STATE", "ATTEMPT"])
-        reference, state, attempt, _, _, route, _, method, path, request_id = line.split()
+        reference, state, attempt, _, _, route, _, method, path, trace_id = line.split()
         self.assertEqual((state, attempt, route, method, path), ("unknown", "1", "pay", "POST", "/pay"))
-        self.assertRegex(request_id, r"^request_id=\w{32}$")
+        self.assertRegex(trace_id, r"^trace_id=\w{32}$")
 
         details = proxy.keys("show", reference)
         shown = dict(line.split(maxsplit=1) for line in details.stdout.splitlines()[:2])

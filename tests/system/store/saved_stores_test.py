@@ -148,6 +148,7 @@ class SavedStores(Saving):
         self.check_routes()
         self.gate = self.start(self.app)
         self.check_listing(observed["records"])
+        self.check_search()
         self.check_replays()
         if version == CONVERTED:  # An upstream transaction of 0.5.0 stored this response.
             self.assert_replayed(send(self.gate, "/committed", "committed"), 201, b"saved")
@@ -165,6 +166,12 @@ class SavedStores(Saving):
         wait_until(lambda: "route 'pay' has unexpired keys" in proxy.stderr_text(), "the new scope is refused")
         self.assert_problem(send(proxy, PAY, "binary"), "route-changed")
         self.assertIsNone(proxy.stop())
+
+    def check_search(self):
+        self.assertEqual(self.single_record(self.gate, q="old")["status"], 307)
+        self.assertEqual(self.single_record(self.gate, q="encrypted", path="pay", status="2xx")["status"], 200)
+        tombstones = self.gate.admin_request("GET", "/v1/records?q=brief&state=tombstone").json()
+        self.assertEqual(tombstones["unreadable"], 1)
 
     def check_listing(self, saved):
         listed = {record["id"]: record for record in self.records(self.gate)}

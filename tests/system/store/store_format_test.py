@@ -262,7 +262,18 @@ class Postgres(Formats, OnPostgres, SystemCase):
     def test_a_dropped_schema_is_not_created_again(self):
         proxy = self.proxy(self.config(self.app, PASS))
         drop_store(self.store_url(), self.schema)
-        self.assert_refuses(proxy, "no schema yet")
+        self.assert_refuses(proxy, "no schema: if it had one, restore it .*migrate.* restart .* forgets all keys")
+
+    def test_both_instances_report_that_a_restart_has_replaced_a_lost_schema(self):
+        created, replaced = "created new database schema", "the store has been replaced"
+        self.migrate()
+        running = self.proxy(self.config(self.app, PASS))
+        drop_store(self.store_url(), self.schema)
+        self.assert_refuses(running, "no schema")
+        restarted = self.proxy(self.config(self.app, PASS))
+        wait_until(lambda: created in restarted.stderr_text(), "the new instance logs the creation")
+        wait_until(lambda: replaced in running.stderr_text(), "the other instance logs the replacement")
+        self.assertNotIn(created, running.stderr_text())
 
     def test_a_restore_under_a_running_instance_is_not_an_outage_for_store_down_pass(self):
         self.require_own_server()
@@ -273,6 +284,7 @@ class Postgres(Formats, OnPostgres, SystemCase):
         run(f"{bin_directory()}/pg_restore", "--clean", "--if-exists", f"--dbname={self.store_url()}", stdin=dump)
         wait_until(lambda: proxy.post('"k"', BODY).status != 503, "the proxy uses the database again")
         self.assertEqual(self.app.hits(), 1)
+        self.assertNotIn("has been replaced", proxy.stderr_text())
 
     def test_a_database_that_was_down_at_startup_is_refused_even_during_later_outages(self):
         self.addCleanup(self.postgres.ensure_running)

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <array>
 
+#include "store/migrations.hpp"
+
 namespace oncegate::store {
 namespace {
 
@@ -73,7 +75,7 @@ StoreError to_store_error(const PgError& error) {
         result.kind = error.maybe_committed ? StoreError::Kind::unreachable : StoreError::Kind::locked;
     } else if (is_one_of(error.sqlstate, format_states)) {
         result.kind = StoreError::Kind::incompatible;
-        result.detail += "; run `oncegate migrate` to create the schema, or restore it if it is incomplete";
+        result.detail += fmt::format("; if the schema is lost or incomplete, {}", restore_hint);
     } else if (action == RecoveryAction::find_locked || action == RecoveryAction::retry) {
         // A conflict with another session is not an outage, however often it recurs.
         result.kind = StoreError::Kind::locked;

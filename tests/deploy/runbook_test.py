@@ -1,0 +1,130 @@
+"""Follows the procedures in how-to/troubleshooting.md, and counts how often each request executes."""
+
+import hmac
+import json
+import os
+import pathlib
+import re
+import subprocess
+
+import pytest
+
+from documents import read_text
+from snippets import read_commands
+
+from harness.cases import OnPostgres, SystemCase
+from harness.http import response_bytes
+from harness.proxy import binary
+from harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
+
+pytestmark = pytest.mark.ci
+
+PAGE = "deploy/docs/how-to/troubleshooting.md"
+
+
+class RunbookCase(SystemCase):
+    def run_documented(self, proxy, part, page=PAGE):
+        """Runs the only command on `page` that contains `part`, and returns its output."""
+        command, = (each for each in read_commands(page) if part in each)
+        if not os.path.exists(link := f"{self.directory}/oncegate"):
+            os.symlink(binary(), link)
+        environment = {**os.environ, "PATH": f"{self.directory}:{os.environ['PATH']}", "STORE_URL": self.store_url(),
+                       "ONCEGATE_ADMIN": f"http://127.0.0.1:{proxy.admin_port}"}
+        return subprocess.check_output(["bash", "-euo", "pipefail", "-c", command], cwd=self.directory, text=True,
+                                       env=environment, stdin=subprocess.DEVNULL, timeout=DEFAULT_TIMEOUT)
+
+
+class Records(RunbookCase):
+    def test_search_finds_a_payment_by_its_path(self):
+        _, proxy = self.setup_pair(response_bytes(201))
+        for payment in ("pay_17", "pay_170"):
+            proxy.post(payment.replace("pay", "key"), target=f"/pay/{payment}/capture")
+        self.assertEqual(re.findall(r"/pay/(\w+)", self.run_documented(proxy, "pay_17")), ["pay_17"])
+
+    def test_each_payment_executes_once_after_recorded_errors(self):
+        def handle(request):
+            order = json.loads(request.body)["order_id"]
+            if is_repaired or order <= 2:  # Order 2 fails after its commit.
+                ledger.append(order)
+            return response_bytes(201 if is_repaired or order == 1 else 500)
+
+        def pay_all():
+            return [proxy.post(f"k{order}", body=b'{"order_id":%d}' % order).status for order in (1, 2, 3, 4)]
+
+        ledger, is_repaired = [], False
+        _, proxy = self.setup_pair(handle, policy={"record": {"labels": {"order": "json:/order_id"}}})
+        pay_all()
+        is_repaired = True
+        self.assertEqual(pay_all(), [201, 500, 500, 500])
+        self.run_documented(proxy, "> errors.txt")
+        file = pathlib.Path(self.directory, "errors.txt")
+        file.write_text(re.sub(r".*order=2\n", "", file.read_text()))
+        self.run_documented(proxy, "xargs")
+        self.assertEqual(pay_all(), [201, 500, 201, 201])
+        with self.assertRaises(subprocess.CalledProcessError):  # The references now select successful payments.
+            self.run_documented(proxy, "xargs")
+        pay_all()
+        self.assertEqual(ledger, [1, 2, 3, 4])
+
+
+@pytest.mark.full
+class LostSchema(OnPostgres, RunbookCase):
+    def test_only_the_keys_between_the_backup_and_the_loss_are_missing(self):
+        self.require_own_server()  # The documented commands use the default schema.
+        upstream, proxy = self.setup_pair(response_bytes(201))
+        proxy.post("saved")
+        self.run_documented(proxy, "pg_dump", "deploy/docs/how-to/store.md")
+        proxy.post("lost")
+        self.sql("DROP SCHEMA oncegate CASCADE")
+        self.assert_problem(proxy.post("saved"), "store-unavailable")
+        wait_until(lambda: "the store has no schema" in proxy.stderr_text(), "the log reports the loss")
+        proxy.stop()
+        proxy.restart()
+        self.assertIn("created new database schema", proxy.stderr_text())
+        proxy.post("interim")
+        proxy.stop()
+        self.sql(re.search(r"`(ALTER SCHEMA .*?)`", read_text(PAGE))[1].replace(" NAME ", " oncegate "))
+        self.run_documented(proxy, "pg_restore", "deploy/docs/how-to/store.md")
+        let_time_pass(15, "the stopped instance no longer counts as running")
+        merge = self.run_with_config("migrate", self.config(upstream), "--from", self.store_url(),
+                                     "--from-schema", "interim")
+        self.assertEqual(merge.returncode, 0, merge)
+        proxy.restart()
+        self.assertEqual([proxy.post(key).replayed for key in ("saved", "lost", "interim")], [True, False, True])
+
+
+class ProtectionOff(SystemCase):
+    def test_retries_execute_without_an_operation_id(self):
+        def handle(request):
+            has_id.append(bool(request.get("Idempotency-Operation")))
+            return response_bytes(201)
+
+        has_id = []
+        upstream, proxy = self.setup_pair(handle, policy={"receipts": True})
+        first = proxy.post("before")
+        proxy.reload(self.config(upstream, {"receipts": True, "mode": "off"}))
+        proxy.post("before")
+        proxy.post("during")
+        proxy.reload(self.config(upstream, {"receipts": True}))
+        self.assert_replay_of(first, proxy.post("before"))
+        proxy.post("during")
+        self.assertEqual(has_id, [True, False, False, True])
+
+    def test_signed_events_go_directly_to_the_upstream(self):
+        def config(mode):
+            result = self.config(upstream, {"preset": "webhook", "delivery": "async", "mode": mode})
+            result["routes"][0]["signature"] = {"scheme": "github", "secret_file": str(secret)}
+            return result
+
+        def send(key):
+            signature = "sha256=" + hmac.new(key, b"{}", "sha256").hexdigest()
+            fields = [("X-GitHub-Delivery", "e1"), ("X-Hub-Signature-256", signature)]
+            return proxy.request("POST", "/pay", fields, b"{}")
+
+        secret = pathlib.Path(self.directory, "secret")
+        secret.write_text("0123456789abcdef")
+        upstream = self.upstream(response_bytes(201))
+        proxy = self.proxy(config("enforce"))
+        proxy.reload(config("off"))
+        self.assert_problem(send(b"forged"), "unauthorized")
+        self.assertEqual([send(secret.read_bytes()).status for _ in range(2)], [201, 201])

@@ -1,0 +1,150 @@
+"""Tests that the metrics and the console's overview do not show a failure or a missing figure as healthy."""
+
+import json
+
+import pytest
+
+from harness.blocked import blocked_store
+from harness.browser import Browser
+from harness.cases import OnPostgres, SystemCase
+from harness.client import keyed
+from harness.http import request_bytes, response_bytes
+from harness.relay import Relay
+from harness.upstream import CLOSE, Gate
+from harness.waiting import wait_until
+
+ERROR = response_bytes(500, b"read-only")
+COUNTER = "oncegate_recorded_errors_total"
+
+
+class RecordedErrors(SystemCase):
+    def assert_counted_once(self, proxy):
+        wait_until(lambda: proxy.post("k").replayed, "the error is replayed")
+        self.assert_metric(proxy, 1, COUNTER, route="pay")
+
+    def test_only_a_recorded_5xx_counts(self):
+        upstream, proxy = self.setup_pair(ERROR)
+        self.assertIn(f'{COUNTER}{{route="pay"}} 0', proxy.admin_request("GET", "/metrics").body.decode())
+        for status in (201, 402, 502, 503):
+            upstream.respond_once(response_bytes(status, b"", [("Retry-After", "1")]))
+            self.assertEqual(proxy.post(f"k{status}").status, status)
+        self.assert_counted_once(proxy)
+
+    def test_a_streamed_error(self):
+        self.assert_counted_once(self.setup_pair(response_bytes(500, bytes(300_000)))[1])
+
+    def test_an_unknown_outcome_that_is_recorded_as_a_failure(self):
+        self.assert_counted_once(self.setup_pair(CLOSE, policy={"unknown_outcome": "fail"})[1])
+
+    def test_a_late_error(self):
+        gate = Gate()
+        _, proxy = self.setup_pair(gate, ERROR, upstreams={"app": {"timeouts": {"response": "300ms"}}})
+        self.assertEqual(proxy.post("k").status, 504)
+        gate.set()
+        self.assert_counted_once(proxy)
+
+    def test_an_error_that_is_recorded_after_a_store_outage(self):
+        gate = Gate()
+        upstream, proxy = self.setup_pair(gate, ERROR, store={"timeout": "500ms"})
+        client = self.enterContext(proxy.connect())
+        client.send(request_bytes("POST", "/pay", keyed("k"), b"1"))
+        upstream.wait_for(1)
+        with blocked_store(self):
+            gate.set()
+            self.assertEqual(client.receive().get("Idempotency-Recorded"), "false")
+            self.assertEqual(proxy.metric(COUNTER, route="pay"), 0)
+        self.assert_metric(proxy, 1, COUNTER, route="pay")
+
+    def test_a_background_delivery(self):
+        final = response_bytes(500, b"", [("Idempotency-Outcome", "record")])
+        _, proxy = self.setup_pair(final, policy={"delivery": "async", "record": {"upstream_decides": True}})
+        self.assertEqual(proxy.post("k").status, 202)
+        self.assert_metric(proxy, 1, COUNTER, route="pay")
+
+
+class PageCase(SystemCase):
+    def open_console(self, proxy):
+        if not hasattr(self, "browser"):
+            self.browser = Browser()
+            self.addCleanup(self.browser.stop)
+        self.browser.reset()
+        self.browser.visit(f"http://127.0.0.1:{proxy.admin_port}/console")
+
+    def text(self, selector):
+        """Returns the text of the visible elements that match `selector`, with single spaces."""
+        return " ".join(self.browser.evaluate(f"""[...document.querySelectorAll({json.dumps(selector)})]
+            .filter((element) => element.offsetParent).map((element) => element.innerText).join(' ')""").split())
+
+    def assert_shows(self, selector, text):
+        wait_until(lambda: text in self.text(selector), f"{selector} shows {text}")
+
+
+@pytest.mark.full
+@pytest.mark.needs("chromium", "node")
+class Page(PageCase):
+    def test_5xx_responses_are_failures(self):
+        upstream, proxy = self.setup_pair(ERROR)
+        upstream.respond_once(response_bytes(201, b"paid"))
+        upstream.respond_once(response_bytes(502, b""))
+        upstream.respond_once(response_bytes(503, b"", [("Retry-After", "1")]))
+        self.assertEqual([proxy.post(key).status for key in "aabcddd"], [201, 201, 502, 503, 500, 500, 500])
+        self.assertEqual(proxy.request("GET", "/elsewhere").status, 500)
+        self.open_console(proxy)
+        self.assert_shows("#outcomes .legend", "Forwarded 1 Replayed 1 Conflict 0 Rejected 0 Failed 6 Pass-through 0")
+        self.assert_shows("#instance-tiles", "Duplicates prevented 1 1 since startup")
+        self.assert_shows("#routes", "pay enforce 7 1 5")
+        self.assert_shows("#recent .pill.bad", "replayed")
+        self.assert_shows("#recorded-errors", "1 recorded and 2 replayed on route pay")
+
+        proxy.stop()
+        proxy.restart()
+        self.open_console(proxy)
+        self.assert_shows("#store-note a", "5xx")
+        self.browser.evaluate("document.querySelector('#store-note a').click()")
+        self.assert_shows("#results", "500")
+        self.assertEqual(self.text("#results td.request"), "POST /pay")
+
+    def test_an_upstream_is_up_only_with_health_checks_and_without_failures(self):
+        upstream, proxy = self.setup_pair()
+        self.open_console(proxy)
+        self.assert_shows("#health", "Upstream app not checked")
+        proxy.reload(self.config(upstream, upstreams={"app": {"health": {"path": "/health"}}}))
+        self.assert_shows("#health", "Upstream app 1 of 1 up")
+        proxy.reload(self.config(upstream))
+        upstream.stop()
+        self.assertEqual({proxy.post("k").status for _ in range(10)}, {502})
+        self.assert_shows("#health", "Upstream app recent failures")
+        self.assertEqual(proxy.metric("oncegate_upstream_server_up", upstream="app"), 1)
+
+
+@pytest.mark.full
+@pytest.mark.needs("chromium", "node")
+class StoreFigures(OnPostgres, PageCase):
+    def start(self, delay=0):
+        self.require_own_server()
+        self.migrate()
+        self.link = Relay(self.postgres.port, delay=delay)
+        self.addCleanup(self.link.stop)
+        url = self.store_url().replace(f":{self.postgres.port}", f":{self.link.port}")
+        return self.proxy(self.config(self.upstream(), store={"url": url}))
+
+    def test_the_latency_chart_separates_a_slow_store_from_the_upstream(self):
+        proxy = self.start(delay=0.075)
+        for key in "abc":
+            self.assertEqual(proxy.post(key).status, 201)
+        window = proxy.admin_request("GET", "/v1/overview").json()["window"]
+        self.assertGreater(window["keyed_store_ms"]["p50"], 100)
+        self.assertLess(window["keyed_upstream_ms"]["p50"], window["keyed_store_ms"]["p50"])
+        self.open_console(proxy)
+        self.assert_shows("#latency .legend", "Store p95")
+        self.assertRegex(self.text("#latency .legend"), r"Store p95 (\d{3} ms|[\d.]+ s) Upstream p95 [\d.]+ m?s")
+
+    def test_an_outage_does_not_show_that_no_key_needs_attention(self):
+        self.open_console(self.start())
+        self.assert_shows("#attention", "No key")
+        self.link.cut()
+        self.assert_shows("#attention", "cannot be listed")
+        self.assert_shows("#badge", "?")
+        self.link.restore()
+        self.assert_shows("#attention", "No key")
+        self.assertEqual(self.text("#badge"), "")
