@@ -178,6 +178,8 @@ WRAP("_ZN8oncegate4core8classifyERKNS0_6PolicyERKSt7variantIJNS0_7FailureENS0_16
             attempt.number = 1;
         if (active_fault == "not-saved-ignored" && response->receipt == Receipt::not_saved)
             response->receipt = Receipt::none;
+        if (active_fault == "after-commit-ignored" && response->receipt == Receipt::after_commit)
+            response->receipt = Receipt::none;
         if (active_fault == "slow-503-releases-key" && response->evidence == Evidence::none)
             response->evidence = Evidence::refusal;
     }

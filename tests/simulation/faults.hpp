@@ -106,6 +106,7 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"record-without-operation-resent", Kind::retry, "two effects", mixes_receipts},
     {"second-attempt-hides-receipt", Kind::retry, "hides a receipt", has_receipts},
     {"not-saved-ignored", Kind::retry, "invariant", has_receipts},
+    {"after-commit-ignored", Kind::retry, "invariant", has_receipts},
     // These bugs restore the delivery of 1.1.0. Both the checker and an example must find each of them.
     {"504-restores-sequence", Kind::ordered, "was executed after", has_freed_errors},
     {"504-restores-sequence", Kind::examples, "received 1 requests, not 0"},

@@ -113,11 +113,11 @@ bool is_uncertain_redirect(const RecordRule& rule, const UpstreamResponse& respo
 }
 
 /// An error without a receipt header, such as a 404 during a deployment, must not replace the receipt of an earlier
-/// attempt.
+/// attempt. Neither must an error that follows the commit.
 bool may_hide_receipt(const Policy& policy, const UpstreamOutcome& outcome, std::uint32_t attempt) {
     const auto* response = std::get_if<UpstreamResponse>(&outcome);
     return policy.receipts && attempt > 1 && response != nullptr && response->status >= 300 &&
-           response->receipt == Receipt::none;
+           (response->receipt == Receipt::none || response->receipt == Receipt::after_commit);
 }
 
 Disposition classify_response(const Policy& policy, const UpstreamResponse& response, std::uint32_t attempt) {
@@ -125,8 +125,9 @@ Disposition classify_response(const Policy& policy, const UpstreamResponse& resp
         case Meaning::unlisted:
         case Meaning::executed: return classify_executed(response.storability);
         case Meaning::not_executed:
-            return is_uncertain_redirect(policy.record, response) ? Disposition::complete
-                                                                  : classify_not_executed(attempt);
+            if (is_uncertain_redirect(policy.record, response)) return Disposition::complete;
+            if (policy.receipts && response.receipt == Receipt::after_commit) return Disposition::unknown;
+            return classify_not_executed(attempt);
         case Meaning::unknown:
         case Meaning::lacks_evidence: return classify_unknown(policy, response.storability);
     }
@@ -191,6 +192,7 @@ bool stays_in_flight(const Policy& policy) {
 Receipt read_receipt(const http::Fields& fields) {
     const auto value = fields.find("Idempotency-Receipt");
     if (value == "committed") return Receipt::committed;
+    if (value == "after-commit") return Receipt::after_commit;
     if (value == "rolled-back") return Receipt::rolled_back;
     return value == "not-saved" ? Receipt::not_saved : Receipt::none;
 }

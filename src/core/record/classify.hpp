@@ -53,10 +53,11 @@ enum class Storability : std::uint8_t { replayable, too_large, no_store };
 
 /// What the upstream reports in Idempotency-Receipt.
 enum class Receipt : std::uint8_t {
-    none,         ///< The response says nothing about other attempts.
-    committed,    ///< This attempt or an earlier one has saved this result together with its effects.
-    rolled_back,  ///< Neither this attempt nor an earlier one has saved a receipt, and this one had no effect.
-    not_saved,    ///< Like `rolled_back`, except that the writes of this attempt may have been committed.
+    none,          ///< The response says nothing about other attempts.
+    committed,     ///< This attempt or an earlier one has saved this result together with its effects.
+    rolled_back,   ///< Neither this attempt nor an earlier one has saved a receipt, and this one had no effect.
+    not_saved,     ///< Like `rolled_back`, except that the writes of this attempt may have been committed.
+    after_commit,  ///< The operation has committed, but this error may come from later work instead of the receipt.
 };
 
 Receipt read_receipt(const http::Fields& fields);
@@ -94,7 +95,8 @@ struct AttemptFacts {
 
 /// Returns the action to take on the record after an attempt. Attempts after the first yield `unknown` instead of
 /// `release`, because an earlier attempt may have been executed. A redirect to another target is recorded, even if the
-/// policy releases the key for its status.
+/// policy releases the key for its status. With receipts, Receipt::after_commit also yields `unknown` instead of
+/// `release`, because a retry with other credentials would have another operation ID.
 ///
 /// With Delivery::async the request has already been acknowledged, so its key is never released. Among the statuses
 /// that the policy does not list, 2xx completes the record, 5xx is an unknown outcome, and the rest fail permanently.
@@ -122,7 +124,7 @@ enum class MissingReceipt : std::uint8_t {
 /// shows that this attempt had no effect needs no receipt, even if an earlier attempt may have executed.
 MissingReceipt find_missing_receipt(const Policy& policy, const UpstreamResponse& response);
 
-/// Returns true if a later attempt on a route with receipts got a 4xx without Idempotency-Receipt, and the policy would
+/// Returns true if a later attempt on a route with receipts got a 4xx that may hide a receipt, and the policy would
 /// record that status as final. The client is then unlikely to retry, although the outcome is still unknown.
 bool refuses_retry(const Policy& policy, const UpstreamResponse& response, std::uint32_t attempt);
 

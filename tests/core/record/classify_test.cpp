@@ -215,6 +215,7 @@ TEST_CASE("only the defined values of Idempotency-Receipt are receipts") {
     CHECK(read_receipt({{"Idempotency-Receipt", "rolled-back"}}) == Receipt::rolled_back);
     CHECK(read_receipt({{"Idempotency-Receipt", "not-saved"}}) == Receipt::not_saved);
     CHECK(read_receipt({{"Idempotency-Receipt", "uncommitted"}}) == Receipt::none);
+    CHECK(read_receipt({{"Idempotency-Receipt", "after-commit"}}) == Receipt::after_commit);
     CHECK(read_receipt({}) == Receipt::none);
 }
 
@@ -229,13 +230,15 @@ TEST_CASE("with receipts, a committed response is recorded, and an error cannot 
         Disposition later;
     };
     const Row rows[] = {
-        {201, Receipt::committed, complete, complete}, {409, Receipt::committed, complete, complete},
-        {307, Receipt::committed, complete, complete}, {500, Receipt::committed, unknown, unknown},
-        {409, Receipt::rolled_back, release, unknown}, {422, Receipt::rolled_back, complete, complete},
-        {500, Receipt::rolled_back, unknown, unknown}, {422, Receipt::not_saved, complete, complete},
-        {409, Receipt::not_saved, release, unknown},   {201, Receipt::none, complete, complete},
-        {302, Receipt::none, complete, unknown},       {404, Receipt::none, complete, unknown},
-        {500, Receipt::none, unknown, unknown},
+        {201, Receipt::committed, complete, complete},   {409, Receipt::committed, complete, complete},
+        {307, Receipt::committed, complete, complete},   {500, Receipt::committed, unknown, unknown},
+        {409, Receipt::rolled_back, release, unknown},   {422, Receipt::rolled_back, complete, complete},
+        {500, Receipt::rolled_back, unknown, unknown},   {422, Receipt::not_saved, complete, complete},
+        {409, Receipt::not_saved, release, unknown},     {201, Receipt::none, complete, complete},
+        {302, Receipt::none, complete, unknown},         {404, Receipt::none, complete, unknown},
+        {500, Receipt::none, unknown, unknown},          {401, Receipt::none, release, unknown},
+        {401, Receipt::after_commit, unknown, unknown},  {429, Receipt::after_commit, unknown, unknown},
+        {400, Receipt::after_commit, complete, unknown},
     };
     for (const auto& row : rows) {
         CAPTURE(row.status, row.receipt);
