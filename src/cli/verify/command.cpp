@@ -31,10 +31,15 @@ struct Options {
     int retries = 10;
     double max_seconds = 30;
     bool insecure = false;
+    bool check_rollback = false;
     net::TlsClientOptions tls;
 };
 
 constexpr std::array body_options{"--data", "--data-binary", "--data-raw", "--json"};
+constexpr auto operation_header = "Idempotency-Operation";
+
+/// The constraint in how-to/verify.md rejects the receipts whose IDs start with these 80 bits, so they must not change.
+constexpr auto rejected_id_prefix = "deadbeefdeadbeefdead";
 
 [[noreturn]] void reject(std::string_view option, std::string_view reason) {
     throw std::invalid_argument(fmt::format("{}: {}", option, reason));
@@ -217,9 +222,19 @@ Plan make_plan(const CLI::App& command, const Options& options) {
     if (command.count("--service-url") > 0) {
         auto url = read_url(command, "--service-url");
         if (url.target == "/") url.target = public_url.target;
-        auto& fields = plan.to_service.emplace(make_request(url, Placeholders())).head.fields;
-        replace_headers(fields, read_headers(command, "--service-header", options));
-        fields.set("Idempotency-Operation", boost::algorithm::replace_all_copy(random_uuid(), "-", ""));
+        const auto service_headers = read_headers(command, "--service-header", options);
+        const auto new_operation = [&] {
+            auto request = make_request(url, Placeholders());
+            replace_headers(request.head.fields, service_headers);
+            request.head.fields.set(operation_header, boost::algorithm::replace_all_copy(random_uuid(), "-", ""));
+            return request;
+        };
+        plan.to_service = new_operation();
+        if (options.check_rollback) {
+            const auto request = new_operation();
+            plan.rollback = RollbackRequests{request, request};
+            plan.rollback->rejected.head.fields.set(operation_header, rejected_id_prefix + random_number());
+        }
     }
     if (command.count("--count-command") > 0) plan.count_command = values_of(command, "--count-command").front();
     if (plan.first.server.is_https() || (plan.to_service && plan.to_service->server.is_https()))
@@ -254,7 +269,10 @@ void add_options(CLI::App& command, Options& options) {
     add("--other-caller", "LINE", "Also retry with this header, or @FILE, of another caller")->take_all();
     auto* service = add("--service-url", "URL", "Check receipts at this URL of the service itself");
     add("--service-header", "LINE", "Header, or @FILE, for --service-url only")->take_all()->needs(service);
-    add("--count-command", "COMMAND", "Shell command that prints the number of executions");
+    auto* count = add("--count-command", "COMMAND", "Shell command that prints the number of executions");
+    auto* rollback = command.add_flag("--check-rollback", options.check_rollback,
+                                      "Check that writes roll back with their receipt (requires a test constraint)");
+    rollback->needs(service)->needs(count);
 }
 
 }  // namespace

@@ -18,15 +18,22 @@ struct Request {
     std::string body;
 };
 
+/// Two requests to the service that differ only in their operation IDs.
+struct RollbackRequests {
+    Request rejected;  ///< The user's constraint rejects the receipt of this request after its function has run.
+    Request control;
+};
+
 /// A check whose request is absent does not run.
 struct Plan {
     Request first;
-    std::string key;  ///< The idempotency key of all requests except `to_service`.
+    std::string key;  ///< The idempotency key of all requests to the public URL.
     int retries = 0;
     std::optional<Request> changed_body;
     std::optional<Request> refreshed_credential;
     std::optional<Request> other_caller;
     std::optional<Request> to_service;          ///< A second operation, with its own key and an operation ID.
+    std::optional<RollbackRequests> rollback;   ///< Requires `count_command`.
     std::optional<std::string> count_command;   ///< A shell command that prints an integer.
     std::chrono::milliseconds timeout{};        ///< The limit for each request, including the connection attempt.
     std::shared_ptr<const net::TlsClient> tls;  ///< Null if no request uses HTTPS.

@@ -32,7 +32,7 @@ bool report(const Verdict& verdict) {
 }
 
 void announce(const Plan& plan) {
-    const int executions = 1 + (plan.other_caller ? 1 : 0) + (plan.to_service ? 1 : 0);
+    const int executions = 1 + (plan.other_caller ? 1 : 0) + (plan.to_service ? 1 : 0) + (plan.rollback ? 2 : 0);
     fmt::print("Sending real requests to {} with the key {}\n", plan.first.server.authority, plan.key);
     fmt::print("A protected deployment executes at most {} of them. An unprotected one may execute {}.\n", executions,
                executions + 1);
@@ -126,6 +126,21 @@ class Checks {
         return report(send("The second attempt of that operation", request, Role::repeat_at_service, check));
     }
 
+    bool rollback() {
+        auto verdict =
+            send("The request of the rollback check", plan_.rollback->rejected, Role::rejected, check_rejected);
+        // A request that fails before its first write also leaves the count unchanged. The control shows that this
+        // request can succeed with the same stored data, and that the count then includes its writes.
+        if (verdict.passed())
+            verdict =
+                send("The control of the rollback check", plan_.rollback->control, Role::new_operation, check_control);
+        if (!verdict.passed()) return report(verdict);
+        print_result("ok", "A rejected receipt leaves the count unchanged, and the control then raises it",
+                     "Notice: confirm in the log of the service or its database that the constraint caused the 5xx.\n"
+                     "If the handler has steps, only the first rejected call of `once` was checked.");
+        return true;
+    }
+
     bool count_has_failed() const { return count_has_failed_; }
 
  private:
@@ -206,6 +221,7 @@ bool run_checks(const Plan& plan) {
     // The count is read during the other checks, which report its failure.
     if (!checks.count_has_failed() && should_run("the count", plan.count_command.has_value(), "--count-command"))
         print_result("ok", "The first request raises the count, and no repeat does");
+    if (should_run("the rollback", plan.rollback.has_value(), "--check-rollback")) passed = checks.rollback();
     return passed;
 }
 

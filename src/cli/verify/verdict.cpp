@@ -108,6 +108,7 @@ std::string causes_of_execution(int replayed) {
 constexpr auto stable_scope =
     "Give the route a stable scope, and list any token of a gateway in credentials.ignore\n"
     "(see \"Choose a scope\" in the manual).";
+constexpr auto repeatable = "Read the service's log, and use a request that can succeed for each value of {random}.";
 constexpr auto missing_scope = "The request lacks a value that the route's scope requires.";
 constexpr auto dropped_key = "Oncegate received no key. Check that each gateway forwards the key, or set --key-header.";
 
@@ -225,6 +226,28 @@ Verdict check_receipt(std::string_view subject, const Response& response, bool i
     return pass(subject, fmt::format("succeeds with `committed` ({})", response.head.status));
 }
 
+Verdict check_rejected(std::string_view subject, const Response& response) {
+    if (response.head.status / 100 == 5) return {};
+    if (is_success(response)) {
+        return inconclusive(subject, response,
+                            "The request has executed. Add the constraint to the table of receipts that this service\n"
+                            "uses (see \"Check the rollback\" in the manual).");
+    }
+    if (auto verdict = find_inconclusive(subject, response)) return *verdict;
+    return inconclusive(
+        subject, response,
+        fmt::format("The service must respond with a 5xx if it cannot save a receipt.\n{}", repeatable));
+}
+
+Verdict check_control(std::string_view subject, const Response& response) {
+    if (is_success(response)) return check_receipt(subject, response, false);
+    return inconclusive(
+        subject, response,
+        fmt::format("It repeats the request whose receipt was to be rejected, with an ordinary operation ID. Either\n"
+                    "that request failed for another reason, or it left a write that the count omits.\n{}",
+                    repeatable));
+}
+
 Verdict check_count(std::string_view subject, Role role, std::int64_t before, std::int64_t after) {
     constexpr auto changed = "changed the count, so it probably executed again";
     if (role == Role::new_operation && after <= before) {
@@ -240,6 +263,11 @@ Verdict check_count(std::string_view subject, Role role, std::int64_t before, st
         return failure(
             subject, changed,
             "Check that the handler does not write outside `once`, and that the count excludes other traffic.");
+    }
+    if (role == Role::rejected && after != before) {
+        return failure(subject, "changed the count, so a retry after a crash can repeat a write",
+                       "Check that no write inside `once` uses another connection or transaction, such as `knex`\n"
+                       "instead of `trx`, and that the count excludes other traffic.");
     }
     return {};
 }

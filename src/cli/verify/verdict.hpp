@@ -41,10 +41,17 @@ Verdict check_other_caller(std::string_view subject, const Response& response);
 /// Passes a 2xx with `Idempotency-Receipt: committed`. `is_repeat` is true for the operation's second attempt.
 Verdict check_receipt(std::string_view subject, const Response& response, bool is_repeat);
 
-/// The role of a request, which determines the effect that it must have on the count.
-enum class Role : std::uint8_t { new_operation, repeat, repeat_at_service, other_caller };
+/// Passes a 5xx, which is the expected response if the user's constraint has rejected the receipt.
+Verdict check_rejected(std::string_view subject, const Response& response);
 
-/// Passes if a new operation has raised the count, or a repeat has not changed it. Another caller always passes.
+/// Passes a 2xx with `committed`. The request is the one that passed check_rejected(), with an ordinary operation ID.
+Verdict check_control(std::string_view subject, const Response& response);
+
+/// The role of a request, which determines the effect that it must have on the count.
+enum class Role : std::uint8_t { new_operation, repeat, repeat_at_service, rejected, other_caller };
+
+/// Passes if a new operation has raised the count, or if a repeat or a rejected request has not changed it.
+/// Another caller always passes.
 Verdict check_count(std::string_view subject, Role role, std::int64_t before, std::int64_t after);
 
 }  // namespace oncegate::cli::verify

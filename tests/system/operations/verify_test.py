@@ -148,8 +148,10 @@ class Checks(VerifyCase):
             with self.subTest(attempts):
                 self.assert_fails(self.scripted([CREATED, REPLAY, *attempts], "--service-url", self.url), "`once`")
 
-    def with_counts(self, *counts):
-        """Runs all checks on correct responses. The count is 7 at first, and each request sets the next value."""
+    def with_counts(self, *counts, rollback=(response(500), COMMITTED)):
+        """Runs all checks. The count is 7 at first, and each request sets the next value.
+
+        `rollback` has the responses in the rollback check. The other responses are correct."""
         def step(count, reply):
             def respond(_):
                 self.file("count", b" %d\n" % count)
@@ -158,15 +160,26 @@ class Checks(VerifyCase):
             return respond
 
         command = shlex.join(["cat", str(self.file("count", b"7"))])
-        return self.scripted(list(map(step, counts, PROTECTED)), *self.all_checks(), "--count-command", command)
+        return self.scripted(list(map(step, counts, [*PROTECTED, *rollback])), *self.all_checks(),
+                             "--count-command", command, "--check-rollback")
 
     def test_count_must_rise_with_the_first_request_and_with_no_repeat(self):
-        result = self.with_counts(8, 8, 8, 8, 9, 10, 10)
+        result = self.with_counts(8, 8, 8, 8, 9, 10, 10, 10, 11)
         self.assert_passes(result, "raises the count", "was 7 before this request, and 8 after it")
         self.assertEqual(entries(result, "skip"), [])
         for counts, subject in (([7], "first request"), ([8, 9], "Retry 1"), ([8, 8, 9], "changed body"),
                                 ([8, 8, 8, 9], "refreshed credential"), ([8, 8, 8, 8, 8, 9, 10], "second attempt")):
             self.assert_fails(self.with_counts(*counts), subject, "count")
+
+    def test_rollback_needs_a_5xx_with_an_unchanged_count_and_a_successful_control(self):
+        earlier = 8, 8, 8, 8, 9, 10, 10
+        for count in (9, 11):
+            self.assert_fails(self.with_counts(*earlier, count), "another connection")
+        self.assert_fails(self.with_counts(*earlier, 10, 10), "control", "did not raise the count")
+        for reply in (COMMITTED, response(303), response(409)):
+            self.assert_inconclusive(self.with_counts(*earlier, 10, rollback=[reply]), "request of the rollback")
+        for reply in (response(409), response(500)):
+            self.assert_inconclusive(self.with_counts(*earlier, 10, 10, rollback=[response(500), reply]), "control")
 
     def test_nothing_is_sent_if_the_count_command_fails(self):
         for command in ("echo 1; false", "true", "echo 1 2", f"echo {SECRET}"):
@@ -271,7 +284,7 @@ class Output(VerifyCase):
             self.assertRegex(seen.pop(), rf"(?s)real requests.*at most {executions} of them.*execute {executions + 1}")
 
     def assert_not_checked(self, result, *required):
-        optional = "a changed body", "a refreshed credential", "another caller", "receipts", "the count"
+        optional = "a changed body", "a refreshed credential", "another caller", "receipts", "the count", "the rollback"
         self.assertEqual(re.findall(r"Not checked: ([\w ]+) \(", result.stdout), [*required, *optional])
 
     def test_checks_without_their_options_are_listed_as_not_checked(self):
@@ -298,6 +311,11 @@ class Output(VerifyCase):
                               ("--service-url", f"http://alice:{SECRET}@127.0.0.1")):
             self.assert_refused("verify", self.url, *REQUEST, option, value, cause=option)
         self.assert_refused("verify", self.url.replace("//", f"//alice:{SECRET}@"), cause="URL")
+
+    def test_rollback_check_requires_the_service_and_the_count(self):
+        command = "verify", self.url, "--check-rollback"
+        self.assert_refused(*command, "--service-url", self.url, cause="requires --count-command")
+        self.assert_refused(*command, "--count-command", "echo 1", cause="requires --service-url")
 
     def test_grpc_is_refused(self):
         self.assert_refused("verify", self.url, "-H", "Content-Type: application/grpc", cause="gRPC is not supported")
