@@ -115,13 +115,14 @@ install_node_modules() {
     local lock folder locks=(tests/*/node/package-lock.json)
     if [ "$tier" = full ]; then
         locks+=(tests/{system/sdks,differential/packages,receipts/outbox,bench/packages}/package-lock.json)
-        locks+=(deploy/examples/receipts/express/package-lock.json)
+        locks+=({deploy/examples/receipts/express,tests/receipts/probes/node}/package-lock.json)
     fi
     for lock in "${locks[@]}"; do
         folder=$(dirname "$lock")
         if cmp -s "$folder/node_modules/.from-lock" "$lock"; then continue; fi
         say "Installing the npm packages of $folder"
         npm ci --prefix "$folder" --ignore-scripts --no-audit --no-fund </dev/null
+        npm run --prefix "$folder" --if-present generate </dev/null
         cp "$lock" "$folder/node_modules/.from-lock"
     done
 }
@@ -139,15 +140,16 @@ install_dependencies() {
         haproxy:haproxy varnishd:varnish go:golang-go
     if [ "$tier" = full ]; then
         install_deploy_tools
-        install_postgresql_18
+        install_database_server postgresql 18
+        install_database_server mysql-server 9
         install_missing systemd man-db adduser file valgrind strace gnuplot-nox
         install_missing libhttp-parser-dev default-jdk-headless libjetty9-java
         install_missing redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
         install_missing patroni python3-etcd caddy git apache2-bin litmus docker-registry skopeo
-        install_missing python3-fastapi python3-sqlalchemy python3-asyncpg python3-djangorestframework
+        install_missing python3-fastapi python3-sqlalchemy python3-asyncpg python3-aiosqlite python3-djangorestframework
         install_missing mariadb-{server,client}-core nats-server golang-github-{lib-pq,mattn-go-sqlite3}-dev
-        install_missing libspring-{context,expression,jdbc,web-servlet}-java libjackson2-databind-java
-        install_missing lib{hikaricp,mariadb,postgresql-jdbc}-java
+        install_missing libspring-{context,expression,jdbc,orm,web-servlet}-java libjackson2-databind-java
+        install_missing lib{hibernate3,hikaricp,javassist,mariadb,postgresql-jdbc}-java
         install_missing puma ruby-railties ruby-activerecord ruby-pg
     fi
     install_programs promtool:promtool  # a separate package since Debian 13

@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -18,7 +19,7 @@ from harness.cases import OnPostgres, SystemCase
 from harness.client import Connection, keyed
 from harness.http import response_bytes
 from harness.ports import free_port
-from harness.postgres import shared_postgres
+from harness.postgres import psql, shared_postgres
 from harness.processes import spawn
 from harness.programs import Nginx, NodeServer
 from harness.proxy import binary
@@ -264,6 +265,61 @@ class ReceiptsGuide(WalkthroughCase):
         self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 app"))
         transcript, = (text for language, text in read_blocks("deploy/docs/how-to/receipts.md") if language == "console")
         self.run_transcript(transcript)
+
+
+@pytest.mark.full
+class WrongPins(PageCase):
+    PAGE = "deploy/docs/how-to/receipts.md"
+    APPLICATION = """# bank.py
+import time
+from app import *
+from django.core.exceptions import PermissionDenied
+from receipts import once
+
+class Account(models.Model):
+    owner = models.TextField(primary_key=True)
+    wrong_pins = models.IntegerField()
+
+    class Meta:
+        app_label = "bank"
+
+    def check_pin(self, pin):
+        time.sleep(0.05)  # Without the lock, concurrent guesses would read the same count.
+        return pin == "1234"
+
+def withdraw(account, amount):
+    return create_payment(account.owner, amount)["id"]
+
+def as_alice(request):
+    request.user = "alice"
+    return post_withdrawal(request)
+
+urlpatterns[:] = [path("payments", as_alice)]
+"""
+
+    def guess(self, key, pin):
+        return self.request("POST", "/payments", keyed(key, [("Authorization", "Bearer alice")]),
+                            json.dumps({"pin": pin, "amount": 5}).encode())
+
+    def test_view_checks_only_three_wrong_pins(self):
+        shutil.copytree(repo_path("deploy/examples/receipts/django"), self.directory, dirs_exist_ok=True)
+        view, = self.blocks("python")
+        self.write(self.APPLICATION + view)
+        url = shared_postgres().new_database()
+        psql(url, "CREATE TABLE bank_account AS SELECT 'alice' AS owner, 0 AS wrong_pins")
+        self.definitions = f"export API_TOKEN=alice DATABASE_URL={url}\n"
+        self.run_shell("python3 app.py init")
+        self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 --threads 8 bank"))
+        self.start_proxy("--receipts")
+
+        for replayed in (False, True):
+            refusal = self.guess("first", "0000")
+            self.assertEqual((refusal.status, refusal.replayed), (422, replayed))
+        self.assert_problem(self.guess("first", "1234"), "key-reused")
+        self.assertEqual(self.guess("second", "1234").status, 201)
+        with ThreadPoolExecutor(30) as pool:
+            statuses = sorted(pool.map(lambda number: self.guess(f"key-{number}", "0000").status, range(30)))
+        self.assertEqual(statuses, [403] * 28 + [422] * 2)
 
 
 @pytest.mark.ci

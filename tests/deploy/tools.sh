@@ -40,15 +40,16 @@ install_deploy_tools() {
     export PATH=$root/bin:$PATH
 }
 
-# Installs PostgreSQL 18 into build/tools. It stays off PATH, so the other tests use the distribution's version.
-install_postgresql_18() {
-    local prefix=$PWD/build/tools/postgresql-18
+# Installs version $2 of the conda-forge package $1 into build/tools/$1-$2. It stays off PATH, so the other tests use
+# the distribution's servers.
+install_database_server() {
+    local prefix=$PWD/build/tools/$1-$2
     if [ -e "$prefix/installed" ]; then return 0; fi
     command -v micromamba >/dev/null ||
-        fail "the full test suite needs micromamba to download PostgreSQL 18 from conda-forge."
-    say "Installing PostgreSQL 18 into build/tools"
+        fail "the full test suite needs micromamba to download $1 $2 from conda-forge."
+    say "Installing $1 $2 into build/tools"
     rm -rf "$prefix"
-    micromamba create -y -q -p "$prefix" --override-channels -c conda-forge postgresql=18 </dev/null ||
-        fail "micromamba could not install postgresql=18."
+    micromamba create -y -q -p "$prefix" --override-channels -c conda-forge "$1=$2" </dev/null ||
+        fail "micromamba could not install $1=$2."
     touch "$prefix/installed"
 }

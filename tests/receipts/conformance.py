@@ -1,7 +1,7 @@
 """The cases that every implementation of the receipt protocol must pass. They use only HTTP and SQL.
 
-deploy/docs/reference/receipts.md defines the protocol. A test class combines OnPostgres, OnMariadb or OnSqlite with a
-class that starts the service.
+deploy/docs/reference/receipts.md defines the protocol. A test class combines OnPostgres, OnMariadb, OnMysql or
+OnSqlite with a class that starts the service.
 """
 
 import signal
@@ -70,6 +70,18 @@ class Values(Probe):
             self.assert_replaced(self.attempt(transaction(self.pay_once), transaction(self.pay_once), error_status=400))
             self.assert_rows(1, 1)
 
+    @with_and_without_key
+    def test_overlapping_call_in_one_request_fails(self):
+        pairs = [once(self.pay, self.pay_once)]
+        if self.has_parallel:
+            pairs.append(action("parallel", self.pay_once, self.pay_once))
+        for pair in pairs:
+            self.assert_response(self.attempt(transaction(pair)), 500, None)
+        self.assert_retry_executes()
+        for pair in pairs[1:]:  # Both calls could now find the receipt of one payment.
+            self.assert_replaced(self.attempt(transaction(pair), error_status=400))
+            self.assert_rows(1, 1)
+
 
 class Errors(Probe):
     @with_and_without_key
@@ -87,14 +99,19 @@ class Errors(Probe):
         self.assert_retry_executes()
 
     @with_and_without_key
-    def test_caught_exception_keeps_its_writes_without_a_receipt(self):
-        """The payments represent a count of wrong PINs."""
-        for count in (1, 2):
-            response = self.attempt(transaction(catch(once(self.pay, throw(403)))), status=403)
-            self.assert_response(response, 403, "not-saved")
-            self.assert_rows(count, 0)
-        self.assert_response(self.attempt(), 201, "committed")
-        self.assert_rows(3, 1)
+    def test_caught_exception_rolls_back_the_writes_of_the_function(self):
+        for status, receipt in ((502, None), (403, "not-saved")):
+            response = self.attempt(transaction(catch(once(self.pay, throw(status)))), status=status)
+            self.assert_response(response, status, receipt)
+        self.assert_retry_executes()
+        self.attempt(transaction(catch(self.pay, throw(502))), status=502)  # Without `once`, the write commits.
+        self.assert_rows(2, 1)
+
+    @with_and_without_key
+    def test_caught_exception_keeps_the_other_writes_of_the_transaction(self):
+        response = self.attempt(transaction(self.pay, catch(once(self.pay, throw(403))), self.pay), status=403)
+        self.assert_response(response, 403, "not-saved")
+        self.assert_rows(2, 0)
 
     @with_and_without_key
     def test_count_in_its_own_transaction_survives_an_exception(self):
@@ -102,11 +119,11 @@ class Errors(Probe):
         self.assert_response(response, 403, "not-saved")
         self.assert_rows(1, 0)
 
-    def test_error_after_a_committed_or_found_receipt_has_no_header(self):
+    def test_error_after_a_committed_or_found_receipt_is_not_reported_as_its_result(self):
         for status in (429, 409, 401, 400, 503):
             self.new_operation()
             for _ in range(2):
-                self.assert_response(self.attempt(status=status), status, None)
+                self.assert_response(self.attempt(status=status), status, "after-commit" if status < 500 else None)
             self.assert_saved(self.attempt(), self.attempt())
 
     @with_and_without_key
@@ -237,6 +254,7 @@ class Steps(Probe):
         """A deployment has divided the handler into steps."""
         self.attempt()
         self.assert_replaced(self.attempt(self.step("ride"), self.step(""), error_status=400))
+        self.attempt(transaction(catch(once(self.pay, step="ride"))))
         self.assert_rows(1, 1)
 
     @with_and_without_key
@@ -367,6 +385,53 @@ class OnServer(OnEveryDatabase):
         self.assert_never_overdrawn(
             lambda check, withdraw: [action("retry", transaction(once(*check, withdraw), serializable=True))], {402})
 
+    def create_account(self):
+        """Inserts a row with the amount 0, and returns the condition that selects it by its primary key."""
+        name = uuid.uuid4().hex
+        self.database.rows(f"INSERT INTO payments (reference, amount) VALUES ('{name}', 0)")
+        (account,), = self.database.rows(f"SELECT id FROM payments WHERE reference = '{name}'")
+        return f"id = {account}"
+
+    @with_and_without_key
+    def test_row_lock_in_a_step_protects_the_balance(self):
+        """InnoDB takes its snapshot at the first read without a lock, which must therefore follow the row lock."""
+        lock = query(f"SELECT 1 FROM payments WHERE {self.create_account()} FOR UPDATE")
+        self.assert_never_overdrawn(
+            lambda check, withdraw: [transaction(once(lock, *check, withdraw, step="pay")), transaction(once())], {500})
+
+    def test_steps_of_unrelated_operations_do_not_block_each_other(self):
+        """A locking read of the absent final receipt would lock the gap in which the other IDs belong."""
+        prefix, gate, connections = self.operation[:-1], self.gate(), []
+        for digit in "321":
+            self.operation = prefix + digit
+            connections.append(self.send(transaction(once(self.pay, step="pay"), gate), transaction(once())))
+            gate.wait(len(connections))
+        gate.open()
+        for connection in connections:
+            self.assert_response(connection.receive(), 201, "committed")
+
+    def guess_together(self, handler):
+        """Sends wrong PINs for an account that permits three, and returns how many were checked. `handler` receives
+        the actions that lock the account and check the PIN, and the action that counts a failure."""
+        account, checked, connections = self.create_account(), self.gate(), []
+        checked.open()
+        lock = action("require", text=f"SELECT 1 FROM payments WHERE {account} AND amount < 3 FOR UPDATE")
+        count = sql(f"UPDATE payments SET amount = amount + 1 WHERE {account}")
+        for _ in range(MANY):
+            self.new_operation()
+            connections.append(self.send(handler([lock, checked, action("sleep", milliseconds=50)], count), status=403))
+        for connection in connections:
+            self.assertIn(connection.receive().status, (402, 403))
+        return checked.arrivals()
+
+    def test_count_inside_the_function_limits_wrong_pins(self):
+        def count_after_exception(check, count):
+            return transaction(catch(once(*check, throw(403))), count)
+
+        if isinstance(self.database, Postgresql):  # InnoDB can keep a row lock after a rollback to a savepoint.
+            wait_until(lambda: self.guess_together(count_after_exception) > 3, "the control exceeds the limit")
+        self.assertEqual(self.guess_together(lambda check, count: transaction(once(*check, count, value("wrong")))), 3)
+
     def test_retry_loop_finds_the_receipt_of_an_overlapping_attempt(self):
         self.assert_saved(*self.overlap(second=lambda: action("retry", transaction(self.pay_once, serializable=True))))
 
@@ -494,13 +559,18 @@ class OnMariadb(OnServer):
     @with_and_without_key
     def test_ignored_deadlock_is_not_confirmed(self):
         """InnoDB rolls back the transaction that has changed fewer rows."""
-        self.database.rows("CREATE OR REPLACE TABLE accounts (id int PRIMARY KEY)")
+        self.database.rows("DROP TABLE IF EXISTS accounts; CREATE TABLE accounts (id int PRIMARY KEY)")
         inserts = [catch(sql(f"INSERT INTO accounts VALUES ({account})")) for account in (200, 1)]
         with subprocess.Popen(self.database.client, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as other:
-            print("BEGIN; INSERT INTO accounts SELECT seq FROM seq_1_to_100; SELECT 1;", file=other.stdin, flush=True)
+            rows = ",".join(f"({account})" for account in range(1, 101))
+            print(f"BEGIN; INSERT INTO accounts VALUES {rows}; SELECT 1;", file=other.stdin, flush=True)
             other.stdout.readline()
             connection = self.send(transaction(once(self.pay, *inserts)), error_status=400)
             wait_until(self.database.has_lock_wait, "the handler waits")
             other.communicate("INSERT INTO accounts VALUES (200);")
         self.assert_replaced(connection.receive())
         self.assert_retry_executes()
+
+
+class OnMysql(OnMariadb):
+    idle_timeout = "@@wait_timeout"

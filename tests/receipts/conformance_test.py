@@ -7,14 +7,15 @@ import unittest
 
 import pytest
 
-from conformance import OnMariadb, OnPostgres, OnSqlite
+from conformance import OnMariadb, OnMysql, OnPostgres, OnSqlite
 from probe import Probe
-from stacks import EXAMPLES, PROBE_MODULES, Mariadb, Postgresql, Service, Sqlite
+from stacks import EXAMPLES, PROBE_MODULES, Mariadb, Mysql, Postgresql, Service, Sqlite
 
 COMMAND = os.environ.get("RECEIPTS_COMMAND")
 DATABASE, CASES = {
     "postgresql": (Postgresql, OnPostgres),
     "mariadb": (Mariadb, OnMariadb),
+    "mysql": (Mysql, OnMysql),
     "sqlite": (Sqlite, OnSqlite),
 }[os.environ.get("RECEIPTS_DATABASE", "postgresql")]
 

@@ -30,6 +30,7 @@ class Django(FromExample):
     @with_and_without_key
     def test_value_that_json_would_change_is_refused(self):
         self.assert_replaced(self.attempt(transaction(once(self.pay, action("decimal"))), error_status=400))
+        self.assert_replaced(self.attempt(transaction(catch(once(self.pay, action("decimal"))))))
         self.assert_retry_executes()
 
     def test_failed_commit_hook_does_not_hide_the_receipt(self):
@@ -44,6 +45,21 @@ class Django(FromExample):
         self.assert_response(self.attempt(self.pay_once, target="/atomic"), 201, "committed")
         self.assert_rows(1, 1)
 
+    @with_and_without_key
+    def test_atomic_requests_with_a_caught_exception_discards_writes_and_commit_hooks(self):
+        debit = self.pay, action("on-commit", self.pay)
+        for _ in range(5):
+            self.assert_response(self.attempt(catch(once(*debit, throw(502))), target="/atomic", status=502), 502, None)
+        self.assert_rows(0, 0)
+        self.assert_response(self.attempt(catch(once(*debit)), target="/atomic"), 201, "committed")
+        self.assert_rows(2, 1)
+
+    @with_and_without_key
+    def test_durable_block_detects_a_new_outer_transaction(self):
+        self.assert_response(self.attempt(transaction(once(action("durable", self.pay)))), 500, None)
+        self.assert_response(self.attempt(action("durable", self.pay_once)), 201, "committed")
+        self.assert_rows(1, 1)
+
     def test_existing_tests_of_an_application_need_no_commit(self):
         environment = {"PYTHONPATH": str(EXAMPLES / "django"), "API_TOKEN": TOKEN, "RECEIPTS_TABLE": TABLE,
                        "DATABASE_URL": self.database.url()}
@@ -51,7 +67,13 @@ class Django(FromExample):
 
 
 class DjangoSqlite(OnSqlite, Django, unittest.TestCase):
-    pass
+    def test_writes_cannot_commit_after_the_receipt_was_rejected(self):
+        """SQLite undoes only the statement that has failed."""
+        self.database.rows(f"CREATE TRIGGER reject BEFORE UPDATE ON {TABLE} BEGIN SELECT raise(ABORT, 'no'); END")
+        response = self.attempt(transaction(catch(self.pay_once)))
+        self.database.rows("DROP TRIGGER reject")
+        self.assert_replaced(response)
+        self.assert_retry_executes()
 
 
 @pytest.mark.full
@@ -67,6 +89,12 @@ class RestFramework(StartsExample, unittest.TestCase):
 
     def create(self, target="/mixin", **options):
         return self.attempt(target=target, reference=self.operation, amount=5, **options)
+
+    def test_mixin_after_the_view_class_is_refused(self):
+        source = "import app, receipts, rest_framework.views as views\nclass V(views.APIView, receipts.OnceMixin): pass"
+        environment = {"PYTHONPATH": str(EXAMPLES / "django"), "DATABASE_URL": self.database.url(), "API_TOKEN": "x"}
+        with self.assertRaisesRegex(AssertionError, "must precede the view class"):
+            run(sys.executable, "-B", "-c", source, env=environment)
 
     def test_validation_does_not_reject_a_retry(self):
         self.assert_saved(self.create(), self.create())
@@ -103,6 +131,18 @@ class RestFramework(StartsExample, unittest.TestCase):
         self.assert_rows(0, 0)
         self.assert_response(self.attempt(self.pay, target="/mixin/probe", status=403), 403, "not-saved")
         self.assert_rows(1, 0)
+
+    @with_and_without_key
+    def test_returned_4xx_runs_its_commit_hooks(self):
+        response = self.attempt(action("on-commit", self.pay), target="/mixin/probe", status=403)
+        self.assert_response(response, 403, "not-saved")
+        self.assert_rows(1, 0)
+
+    @with_and_without_key
+    def test_returned_4xx_after_a_database_error_is_sent(self):
+        for failure in (catch(action("failed-save")), catch(self.violate_key), ROLLBACK):
+            self.assert_response(self.attempt(self.pay, failure, target="/mixin/probe", status=409), 409, "not-saved")
+        self.assert_rows(0, 0)
 
 
 class RestFrameworkWithAtomicRequests(RestFramework):

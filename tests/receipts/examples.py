@@ -51,6 +51,15 @@ class FromExample(StartsExample):
         operations = [receipt[:32] for receipt, in self.database.rows(f"SELECT id FROM {TABLE}")]
         self.assertEqual({operation: operations.count(operation) for operation in remaining}, remaining)
 
+    def test_table_of_the_application_is_not_mistaken_for_receipts(self):
+        self.database.rows("CREATE TABLE shop_receipts (id varchar(32) PRIMARY KEY, created_at timestamp)")
+        self.database.rows("INSERT INTO shop_receipts VALUES ('sale-1', '2001-01-01 00:00:00')")
+        for command in ("init", "prune"):
+            with self.assertRaises(AssertionError):
+                self.service.run_command(command, RECEIPTS_TABLE="shop_receipts")
+            self.service.run_command(command, RECEIPTS_TABLE="other_receipts")
+        self.assertEqual(self.database.rows("SELECT id FROM shop_receipts"), [["sale-1"]])
+
     def test_successive_attempts_through_the_proxy(self):
         # The body selects the failure of each attempt, so it must not be part of the fingerprint.
         policy = {"preset": "receipts", "fingerprint": "off", "scope": ["route", "caller"]}
@@ -60,8 +69,9 @@ class FromExample(StartsExample):
             "routes": [{"name": "probe", "match": {"path": "/probe"}, "upstream": "app", "idempotency": policy}]})
         self.addCleanup(proxy.start().kill)
 
-        def options():
-            return {"service": proxy, "fields": [AUTHORIZATION, ("Idempotency-Key", str(uuid.UUID(self.operation)))]}
+        def options(authorization=AUTHORIZATION):
+            key = uuid.UUID(self.operation[::-1], version=4)  # A key that occurs in the body does not count as random.
+            return {"service": proxy, "fields": [authorization, ("Idempotency-Key", str(key))]}
 
         def send(*actions, **plan):
             return self.attempt(*actions, **plan, **options()).status
@@ -76,12 +86,15 @@ class FromExample(StartsExample):
         if self.relay:
             for message, error_status in (("reply", 500), ("reply", 400), ("request", 409)):
                 check([self.lose_commit(message, error_status=error_status, **options()).status], [500, 201])
+        refreshed = ("Authorization", "Bearer refreshed")
         for status in (429, 409, 401):  # The handler relays the error of a mail service after its commit.
-            check([send(status=status)], [status, 201])
+            check([send(status=status), self.attempt(**options(refreshed)).status], [status, 409, 201])
+        # Without a commit, the key is released, so the other token reaches the service.
+        check([send(transaction(once(throw(401)))), self.attempt(**options(refreshed)).status], [401, 401, 201])
         check([send(status=500), send(status=400)], [500, 400, 201])  # A retry's error must not hide the payment.
         check([send(transaction(catch(transaction(self.pay_once, throw(429)))), status=429)], [500, 201])
         check([send(throw(500)), send(transaction(once(self.pay, throw(402))))], [500, 402, 402], payments=0)
-        check([send(transaction(catch(once(self.pay, throw(402)))), status=402)], [402, 402])
+        check([send(transaction(catch(once(self.pay, throw(402)))), status=402)], [402, 402], payments=0)
         check([send(catch(transaction(once(throw(402)))), transaction(self.pay), throw(402))], [402, 402])
         check([send(transaction(once(self.pay, step="ride")), throw(402)),
                send(transaction(once(self.pay, step="ride")), transaction(once()), status=402)], [500, 402, 402])

@@ -7,11 +7,13 @@ import pytest
 from conformance import OnPostgres
 from examples import FromExample
 from harness.waiting import wait_until
-from probe import ROLLBACK, action, catch, once, sql, throw, transaction, with_and_without_key
+from probe import ROLLBACK, action, catch, once, query, sql, throw, transaction, with_and_without_key
+from stacks import EXAMPLES
 
 pytestmark = [pytest.mark.full, pytest.mark.needs(modules=["fastapi", "uvicorn"])]
 COMMIT, SESSION_ROLLBACK = action("session-commit"), action("session-rollback")
 ADD_INVALID = action("add", reference=None)
+STRICT_FILTER = "error:Connection is already established"
 
 
 def session(*actions):
@@ -19,7 +21,7 @@ def session(*actions):
     return action("session", *actions)
 
 
-class FastapiPostgres(OnPostgres, FromExample, unittest.TestCase):
+class Fastapi(OnPostgres, FromExample):
     queries_before_commit = True
 
     def test_dependency_commits_after_the_response(self):
@@ -98,3 +100,53 @@ class FastapiPostgres(OnPostgres, FromExample, unittest.TestCase):
         for _ in range(2):
             self.assert_response(self.attempt(service=service), 201, "committed")
         self.assert_rows(1, 0)
+
+    @with_and_without_key
+    def test_exception_discards_only_the_pending_objects_of_the_function(self):
+        add = action("add", reference=self.operation)
+        response = self.attempt(session(add, catch(once(add, add, throw(409))), COMMIT), status=409)
+        self.assert_response(response, 409, "not-saved")
+        self.assert_rows(1, 0)
+
+    @with_and_without_key
+    def test_misuse_never_has_a_successful_response(self):
+        self.assert_replaced(self.attempt(session(action("wrong-await", self.pay), COMMIT), error_status=400))
+        for mistake in ("wrong-function", "wrong-session"):
+            self.assert_replaced(self.attempt(session(catch(action(mistake, self.pay)), COMMIT)))
+        self.assert_retry_executes()
+
+    @pytest.mark.needs(modules=["aiosqlite"])
+    def test_error_names_an_unsupported_database(self):
+        self.keyed = False
+        self.assert_replaced(self.attempt(action("sqlite-session", once(), COMMIT), error_status=400))
+        self.assertIn("supports only PostgreSQL, but the session uses sqlite", self.service.log_text())
+
+    def test_strict_filter_detects_an_ignored_isolation_level(self):
+        self.assertIn(STRICT_FILTER, (EXAMPLES / "../../docs/how-to/receipts.md").read_text())
+        strict = self.another_instance(PYTHONWARNINGS=STRICT_FILTER)
+        serializable, level = action("serializable"), query("SHOW transaction_isolation")
+        around, inside = transaction(once(serializable, level)), transaction(serializable, once(level))
+        for self.keyed in (True, False):
+            self.assertEqual(self.attempt(around).json(), {"value": "read committed"})
+            self.new_operation()
+            self.assert_response(self.attempt(around, service=strict), 500, None)
+            self.assertEqual(self.attempt(inside, service=strict).json(), {"value": "serializable"})
+
+
+class FastapiPostgres(Fastapi, unittest.TestCase):
+    has_parallel = True
+
+    @with_and_without_key
+    def test_final_call_does_not_hide_a_step_that_was_not_awaited(self):
+        step = action("wrong-await", self.pay, step="ride")
+        self.assert_replaced(self.attempt(transaction(step), transaction(self.pay_once), error_status=400))
+        self.assert_retry_executes()
+
+
+@pytest.mark.needs(modules=["psycopg2"])
+class FastapiSyncPostgres(Fastapi, unittest.TestCase):
+    @with_and_without_key
+    def test_function_cannot_end_the_savepoint_of_a_default_session(self):
+        for actions in ([self.pay, COMMIT], [SESSION_ROLLBACK, self.pay], [SESSION_ROLLBACK, self.pay, COMMIT]):
+            self.assert_replaced(self.attempt(action("default-session", catch(once(*actions)), COMMIT)))
+        self.assert_retry_executes()

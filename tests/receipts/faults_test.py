@@ -52,8 +52,10 @@ class Short(FaultCase):
                          Result(len(keys), duplicates=1, lost=1, wrong_responses=1))
 
 
-class StackRuns:
-    """The runs for every stack. The name of the test class selects the stack."""
+class ShortRun:
+    """The run for every library and database. The name of the test class selects the stack."""
+
+    size = 500, 6  # operations and faults
 
     def deploy(self, **options):
         stack = type(self).__name__
@@ -62,8 +64,8 @@ class StackRuns:
     def run_with_freezes(self, deployment, faults):
         """Adds a frozen instance to the faults, except on SQLite, where a frozen process keeps the only write lock."""
         if not deployment.database.port:
-            return self.run_clients(deployment, faults)
-        clients, keys = self.run_clients(deployment, [*faults, deployment.freeze_instance])
+            return self.run_clients(deployment, faults, *self.size)
+        clients, keys = self.run_clients(deployment, [*faults, deployment.freeze_instance], *self.size)
         print(f"freezes that blocked a retry: {deployment.blocked_freezes}")
         self.assertGreater(deployment.blocked_freezes, 0)
         return clients, keys
@@ -73,6 +75,12 @@ class StackRuns:
         clients, keys = self.run_with_freezes(deployment, deployment.crashes())
         self.assertTrue(clients.retried)
         self.assert_exactly_once(deployment, keys, clients.finished)
+
+
+class StackRuns(ShortRun):
+    """The runs for every framework."""
+
+    size = OPERATIONS, FAULTS
 
     def test_gateways_and_erased_store(self):
         deployment = self.deploy(gateways=True)
@@ -142,6 +150,66 @@ class ExpressPostgres(StackRuns, FaultCase):
 
 @pytest.mark.full
 class GoSqlite(StackRuns, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class FastapiSyncPostgres(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class ExpressMysql(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class PgPostgres(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class PrismaPostgres(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class DrizzlePostgres(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class TypeormPostgres(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class TypeormMariadb(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class TypeormMysql(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class SequelizePostgres(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class SequelizeMariadb(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class SequelizeMysql(ShortRun, FaultCase):
+    pass
+
+
+@pytest.mark.full
+class SpringMysql(ShortRun, FaultCase):
     pass
 
 

@@ -13,6 +13,18 @@ PANIC = action("panic")
 
 
 class Go(FromExample):
+    has_parallel = True
+
+    @with_and_without_key
+    def test_ignored_overlap_is_not_confirmed(self):
+        self.assert_replaced(self.attempt(transaction(once(self.pay, catch(self.pay_once)))))
+        self.assert_rows(1, 1)
+
+    @with_and_without_key
+    def test_commit_during_the_call_rolls_back(self):
+        self.assert_replaced(self.attempt(transaction(once(self.pay, catch(action("commit")))), error_status=400))
+        self.assert_retry_executes()
+
     def test_plain_commit_is_not_confirmed(self):
         self.assert_replaced(self.attempt(action("plain-transaction", self.pay_once)))
         self.assert_rows(1, 1)
@@ -22,10 +34,11 @@ class Go(FromExample):
     def test_recovery_that_responds_with_400(self):
         for target in ("/probe", "/outer-recovery"):
             self.new_operation()
-            for actions in ([once(self.pay, PANIC)], [self.pay_once, PANIC], [catch(once(PANIC))]):
+            for actions in ([once(self.pay, PANIC)], [self.pay_once, PANIC], [catch(once(self.pay, PANIC))]):
                 self.assert_replaced(self.attempt(transaction(*actions), target=target))
             self.assert_rows(0, 0)
-            self.assert_response(self.attempt(transaction(self.pay_once), PANIC, target=target), 400, None)
+            response = self.attempt(transaction(self.pay_once), PANIC, target=target)
+            self.assert_response(response, 400, "after-commit")
             self.assert_rows(1, 1)
 
     @with_and_without_key
@@ -58,6 +71,7 @@ class Go(FromExample):
     @with_and_without_key
     def test_value_that_json_cannot_encode(self):
         self.assert_replaced(self.attempt(transaction(once(self.pay, action("channel"))), error_status=400))
+        self.assert_replaced(self.attempt(transaction(catch(once(self.pay, action("channel"))))))
         self.assert_retry_executes()
 
     @with_and_without_key

@@ -57,8 +57,11 @@ class Gate(dict):
         self._reached = pathlib.Path(f"{self['file']}.reached")
         self._reached.touch()
 
+    def arrivals(self):
+        return self._reached.stat().st_size
+
     def wait(self, handlers=1):
-        wait_until(lambda: self._reached.stat().st_size >= handlers, f"{handlers} handlers reach the gate")
+        wait_until(lambda: self.arrivals() >= handlers, f"{handlers} handlers reach the gate")
 
     def open(self):
         pathlib.Path(self["file"]).touch()
@@ -112,6 +115,7 @@ class Probe:
     A subclass defines the class methods `database_class()` and `start_service(resources, url, environment)`."""
 
     keyed = True
+    has_parallel = False  # whether the probe has the action `parallel`
     queries_before_commit = False  # whether the service checks its receipt with one query when it commits
 
     @classmethod

@@ -43,7 +43,8 @@ class RailsPostgres(OnPostgres, FromExample, unittest.TestCase):
     def test_exception_that_rails_maps_to_404(self):
         self.assert_response(self.attempt(method="DELETE", target="/payments/0"), 404, "not-saved")
         self.assert_replaced(self.attempt(transaction(self.pay_once, NOT_FOUND), target="/unhandled"))
-        self.assert_response(self.attempt(transaction(self.pay_once), NOT_FOUND, target="/unhandled"), 404, None)
+        response = self.attempt(transaction(self.pay_once), NOT_FOUND, target="/unhandled")
+        self.assert_response(response, 404, "after-commit")
         self.assert_rows(1, 1)
 
     def test_missing_middleware_is_reported(self):
@@ -92,9 +93,9 @@ class RailsPostgres(OnPostgres, FromExample, unittest.TestCase):
     def test_rollback_in_a_joined_transaction_is_a_caught_exception(self):
         response = self.attempt(transaction(action("joined", once(self.pay, ROLLBACK))), status=422)
         self.assert_response(response, 422, "not-saved")
-        self.assert_rows(1, 0)
+        self.assert_rows(0, 0)
         self.assert_response(self.attempt(transaction(action("joined", self.pay_once, ROLLBACK))), 201, "committed")
-        self.assert_rows(2, 1)
+        self.assert_rows(1, 1)
 
     @with_and_without_key
     def test_commit_callback_without_a_commit_confirms_nothing(self):
@@ -110,6 +111,26 @@ class RailsPostgres(OnPostgres, FromExample, unittest.TestCase):
         response = self.attempt(transaction(once(transaction(self.pay, ROLLBACK), self.pay)))
         self.assert_response(response, 201, "committed")
         self.assert_rows(1, 1)
+
+    @with_and_without_key
+    def test_ignored_overlap_is_not_confirmed(self):
+        self.assert_replaced(self.attempt(transaction(once(self.pay, catch(self.pay_once)))))
+        self.assert_rows(1, 1)
+
+    @with_and_without_key
+    def test_exception_discards_only_the_commit_callbacks_of_the_block(self):
+        callback = action("after-commit", self.pay)
+        self.assert_response(self.attempt(transaction(catch(once(callback, throw(402)))), status=402), 402, "not-saved")
+        self.assert_rows(0, 0)
+        self.attempt(transaction(callback, catch(once(throw(402)))), status=402)
+        self.assert_rows(1, 0)
+        self.assert_response(self.attempt(transaction(once(callback))), 201, "committed")
+        self.assert_rows(2, 1)
+
+    @with_and_without_key
+    def test_rollback_in_the_block_reaches_the_outer_transaction(self):
+        self.assert_response(self.attempt(transaction(self.pay, once(ROLLBACK)), status=422), 422, "not-saved")
+        self.assert_retry_executes()
 
     def test_failed_commit_callback_does_not_hide_the_receipt(self):
         self.assert_replaced(self.attempt(transaction(once(self.pay, action("after-commit", throw(400))))))

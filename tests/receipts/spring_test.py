@@ -4,7 +4,7 @@ import unittest
 
 import pytest
 
-from conformance import OnMariadb, OnPostgres
+from conformance import OnMariadb, OnMysql, OnPostgres
 from examples import FromExample
 from harness.waiting import wait_until
 from probe import ROLLBACK, action, catch, once, query, sql, throw, transaction, with_and_without_key
@@ -77,7 +77,32 @@ class Transactions(FromExample):
 
     def test_checked_exception_after_the_call_commits_the_receipt(self):
         response = self.attempt(transaction(self.pay_once, action("throw-checked")), error_status=409)
-        self.assert_response(response, 409, None)
+        self.assert_response(response, 409, "after-commit")
+        self.assert_rows(1, 1)
+
+    @with_and_without_key
+    def test_ignored_overlap_is_not_confirmed(self):
+        self.assert_replaced(self.attempt(transaction(once(self.pay, catch(self.pay_once)))))
+        self.assert_rows(1, 1)
+
+    @with_and_without_key
+    def test_callback_of_a_failed_function_prevents_the_commit(self):
+        mail = self.gate()
+        mail.open()
+        callback = action("after-commit", mail)
+        self.assert_response(self.attempt(transaction(self.pay, catch(once(callback, throw(402))))), 500, None)
+        self.assert_rows(0, 0)
+        self.assertEqual(mail.arrivals(), 0)
+        self.assert_response(self.attempt(transaction(callback, catch(once(throw(402)))), status=402), 402, "not-saved")
+        self.assert_response(self.attempt(transaction(once(callback))), 201, "committed")
+        self.assertEqual(mail.arrivals(), 2)
+
+    @with_and_without_key
+    def test_overload_without_the_request_fails_in_another_thread(self):
+        call = transaction(action("once-without-request", self.pay))
+        self.assert_response(self.attempt(call, target="/probe-future"), 500, None)
+        self.assert_rows(0, 0)
+        self.assert_response(self.attempt(call), 201, "committed")
         self.assert_rows(1, 1)
 
     def test_failing_callback_does_not_hide_the_commit(self):
@@ -87,13 +112,14 @@ class Transactions(FromExample):
     def test_call_in_a_callback_is_not_confirmed_by_the_earlier_commit(self):
         self.assert_replaced(self.attempt(transaction(action("after-commit", self.pay_once))))
 
-    def test_generic_type_keeps_a_decimal(self):
+    def test_array_of_records_keeps_a_decimal(self):
         for amount in ("1.10", "2"):
             self.assertEqual(self.attempt(transaction(action("prices", text=amount))).json(), {"value": "1.10"})
 
     @with_and_without_key
     def test_unserializable_value_rolls_back(self):
         self.assert_replaced(self.attempt(transaction(once(self.pay, action("unserializable"))), error_status=400))
+        self.assert_replaced(self.attempt(transaction(catch(once(self.pay, action("unserializable"))))))
         self.assert_retry_executes()
 
     def test_transactional_test_works_only_without_a_key(self):
@@ -130,18 +156,18 @@ class Responses(FromExample):
             refusal = self.attempt(catch(transaction(once(throw(402)))), error)
             self.assert_response(refusal, 402, "not-saved")
             self.assertEqual(refusal.json(), {"value": "error page"})
-            self.assert_response(self.attempt(transaction(self.pay_once), error), 402, None)
+            self.assert_response(self.attempt(transaction(self.pay_once), error), 402, "after-commit")
 
     def test_status_of_an_error_page_is_checked(self):
         for error in (throw(503), respond("send-error", 503)):
             self.assert_replaced(self.attempt(transaction(self.pay_once, ROLLBACK), error, error_page=400))
         self.assert_response(self.attempt(transaction(once(throw(503))), error_page=402), 402, "not-saved")
 
-    def test_error_after_a_buffered_write_removes_the_header(self):
+    def test_error_after_a_buffered_write_corrects_the_header(self):
         for status in (429, 500):
             for plan, body in (({"keep_headers": True}, "error"), ({"error_page": status}, "error page")):
                 response = self.attempt(transaction(self.pay_once), respond("partial"), throw(status), **plan)
-                self.assert_response(response, status, None)
+                self.assert_response(response, status, "after-commit" if status < 500 else None)
                 self.assertEqual(response.json(), {"value": body})
 
     @with_and_without_key
@@ -160,8 +186,41 @@ class SpringMariadb(OnMariadb, Transactions, Responses, unittest.TestCase):
     pass
 
 
+@pytest.mark.needs("mariadb")
+class SpringMysql(OnMysql, Transactions, unittest.TestCase):
+    def test_pool_replaces_connections_that_wait_timeout_has_closed(self):
+        service = self.another_instance(IDLE_TRANSACTION_SECONDS="2")
+        session = self.attempt(query("SELECT connection_id()"), service=service).json()["value"]
+        wait_until(lambda: not self.database.rows(f"SELECT 1 FROM information_schema.processlist WHERE id = {session}"),
+                   "the database closes the idle connection")
+        self.assert_response(self.attempt(service=service), 201, "committed")
+
+
 class SpringPostgres(OnPostgres, Transactions, Responses, unittest.TestCase):
     @with_and_without_key
     def test_ignored_database_error_after_the_call_is_not_confirmed(self):
         self.assert_replaced(self.attempt(catch(transaction(self.pay_once, catch(self.violate_key)))))
         self.assert_retry_executes()
+
+    def test_validation_detects_an_outer_transaction_that_drops_serializable(self):
+        strict = self.another_instance(PROBE_VALIDATE_TRANSACTIONS="1")
+        isolation = query("SHOW transaction_isolation")
+        mistake = transaction(once(transaction(isolation, serializable=True)))
+        self.assert_response(self.attempt(mistake, service=strict), 500, None)
+        self.assertIn("isolation level which is incompatible", strict.log_text())
+        self.assertEqual(self.attempt(mistake).json(), {"value": "read committed"})
+        self.new_operation()
+        correct = transaction(once(isolation), serializable=True)
+        self.assertEqual(self.attempt(correct, service=strict).json(), {"value": "serializable"})
+
+    def test_unflushed_entity_of_a_failed_function_is_not_saved(self):
+        jpa = self.another_instance(PROBE_JPA="1")
+        for self.keyed in (True, False):
+            self.new_operation()
+            persist = action("persist", text=self.operation)
+            failure = once(persist, throw(402))
+            self.assert_response(self.attempt(transaction(catch(failure)), service=jpa), 500, None)
+            self.assert_response(self.attempt(transaction(failure), service=jpa), 402, "not-saved")
+            self.assert_rows(0, 0)
+            self.assert_response(self.attempt(transaction(once(persist)), service=jpa), 201, "committed")
+            self.assert_rows(1, 1)

@@ -29,6 +29,7 @@ from harness.programs import find_program, run
 from harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 EXAMPLES = HERE.parents[1] / "deploy/examples/receipts"
+MYSQLD = os.environ.get("ONCEGATE_TEST_MYSQLD", f"{HERE.parents[1]}/build/tools/mysql-server-9/bin/mysqld")
 PROBES = HERE / "probes"
 PROBE_MODULES = f"{PROBES}:{HERE.parent}/system"
 RECOVERY_SECONDS = 6 * DEFAULT_TIMEOUT
@@ -146,15 +147,20 @@ class Postgresql:
 class Mariadb:
     def __init__(self, resources):
         directory, self.port = temporary_directory(resources), free_port()
-        options = ["--no-defaults", f"--datadir={directory}/data", "--innodb-log-file-size=16M"]
-        run("mariadb-install-db", *options, "--auth-root-authentication-method=normal", "--skip-test-db")
+        command = self._initialize("--no-defaults", f"--datadir={directory}/data")
         self.server = Program(resources, [
-            find_program("mariadbd"), *options, f"--user={getpass.getuser()}", f"--port={self.port}",
+            *command, f"--user={getpass.getuser()}", f"--port={self.port}",
             "--bind-address=127.0.0.1", f"--socket={directory}/socket"], self.port)
         client = ["mariadb", "--no-defaults", f"--socket={directory}/socket", "--user=root", "-BNn"]
         run(*client, "-e",
             "CREATE DATABASE shop; CREATE USER shop@'127.0.0.1'; GRANT ALL ON shop.* TO shop@'127.0.0.1'")
         self.client = [*client, "shop"]
+
+    def _initialize(self, *options):
+        """Creates the data directory, and returns the command that starts the server."""
+        options += ("--innodb-log-file-size=16M",)
+        run("mariadb-install-db", *options, "--auth-root-authentication-method=normal", "--skip-test-db")
+        return [find_program("mariadbd"), *options]
 
     def url(self, port=None):
         return f"mysql://shop@127.0.0.1:{port or self.port}/shop"
@@ -183,15 +189,44 @@ class Mariadb:
         self.rows("KILL USER shop")
 
 
+class Mysql(Mariadb):
+    """Runs the MySQL server that `tests/run.sh --full` installs. The client is that of MariaDB."""
+
+    def _initialize(self, *options):
+        command = [MYSQLD, *options, "--innodb-redo-log-capacity=16M", "--skip-log-bin", "--performance-schema=OFF"]
+        run(*command, "--initialize-insecure")
+        return [*command, "--mysqlx=OFF"]
+
+    def wait_for_row(self, query):
+        run(*self.client, "--delimiter=$$", "-e", "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED$$"
+            "DROP PROCEDURE IF EXISTS poll$$"
+            f"CREATE PROCEDURE poll() WHILE NOT EXISTS ({query}) DO DO sleep(0.01); END WHILE$$CALL poll()")
+
+    def has_lock_wait(self):
+        return "LOCK WAIT" in str(self.rows("SHOW ENGINE INNODB STATUS")).partition("LIST OF TRANSACTIONS")[2]
+
+    def end_connections(self):
+        for session, in self.rows("SELECT id FROM information_schema.processlist WHERE user = 'shop'"):
+            # The session may have ended in the meantime.
+            subprocess.run([*self.client, "-e", f"KILL {session}"], capture_output=True, check=False)
+
+
 # --- Services
 
 STACKS = {
     "DjangoSqlite": ("django", Sqlite), "DjangoPostgres": ("django", Postgresql),
-    "FastapiPostgres": ("fastapi", Postgresql),
+    "FastapiPostgres": ("fastapi", Postgresql), "FastapiSyncPostgres": ("fastapi-sync", Postgresql),
     "ExpressMariadb": ("express", Mariadb), "ExpressPostgres": ("express", Postgresql),
+    "ExpressMysql": ("express", Mysql),
+    "PgPostgres": ("node pg fastify", Postgresql), "PrismaPostgres": ("node prisma nest", Postgresql),
+    "DrizzlePostgres": ("node drizzle fastify", Postgresql),
+    "TypeormPostgres": ("node typeorm express", Postgresql), "TypeormMariadb": ("node typeorm fastify", Mariadb),
+    "TypeormMysql": ("node typeorm nest", Mysql),
+    "SequelizePostgres": ("node sequelize express", Postgresql), "SequelizeMariadb": ("node sequelize nest", Mariadb),
+    "SequelizeMysql": ("node sequelize fastify", Mysql),
     "GoSqlite": ("go", Sqlite), "GoPostgres": ("go", Postgresql),
     "RailsPostgres": ("rails", Postgresql),
-    "SpringMariadb": ("spring", Mariadb), "SpringPostgres": ("spring", Postgresql),
+    "SpringMariadb": ("spring", Mariadb), "SpringMysql": ("spring", Mysql), "SpringPostgres": ("spring", Postgresql),
 }
 
 
@@ -207,11 +242,13 @@ def build_go(directory, probe):
 
 def build_spring(directory, probe):
     """Compiles the Spring example for Debian's Spring 4.3 and Jetty 9, and returns the command that runs it."""
-    spring = "aop", "beans", "context", "core", "expression", "jdbc", "transaction", "web", "web.servlet"
+    spring = "aop", "beans", "context", "core", "expression", "jdbc", "orm", "transaction", "web", "web.servlet"
     jars = [*(f"spring3-{name}" for name in spring),
             *(f"jetty9-{name}" for name in ("http", "io", "security", "server", "servlet", "util")),
             "jackson-annotations", "jackson-core", "jackson-databind", "servlet-api", "aopalliance", "commons-logging",
-            "slf4j-api", "slf4j-simple", "HikariCP", "mariadb-java-client", "postgresql"]
+            "slf4j-api", "slf4j-simple", "HikariCP", "mariadb-java-client", "postgresql",
+            "hibernate-core", "hibernate-entitymanager", "hibernate-commons-annotations", "geronimo-jpa_2.0_spec",
+            "geronimo-jta-1.2-spec", "antlr", "commons-collections3", "dom4j", "javassist"]
     class_path = ":".join([directory, *(f"/usr/share/java/{name}.jar" for name in jars)])
     sources = [source for source in (*EXAMPLES.glob("spring/src/**/*.java"), *PROBES.glob("spring/*.java"))
                if source.name != "Application.java"]
@@ -257,9 +294,15 @@ class Example(Service):
             command, options = [*python, "-m", "gunicorn", "--threads=8", module], "--bind=127.0.0.1:$PORT"
         elif framework == "fastapi":
             command, options = [*python, "-m", "uvicorn", "--no-access-log", f"{module}:app"], "--port=$PORT"
+        elif framework == "fastapi-sync":
+            folder, module = EXAMPLES / "fastapi", "fastapi_probe" if probe else "sync_app"
+            self._tool, environment = [*python, folder / "sync_app.py"], {"PROBE_SYNC": "1", **(environment or {})}
+            command, options = [*python, "-m", "uvicorn", "--no-access-log", f"{module}:app"], "--port=$PORT"
         elif framework == "express":
             self._tool = ["node", folder / "app.js"]
-            command = ["node", PROBES / "express_probe.mjs"] if probe else self._tool
+            command = ["node", PROBES / "node/probe.js", "knex", "example"] if probe else self._tool
+        elif framework.startswith("node "):
+            command = self._tool = ["node", PROBES / "node/probe.js", *framework.split()[1:]]
         elif framework == "spring":
             command = self._tool = build_spring(temporary_directory(resources), probe)
         elif framework == "rails":
@@ -274,5 +317,5 @@ class Example(Service):
         self.run_command("init")
         super().__init__(resources, f"exec {shlex.join(map(str, command))} {options}", url, environment)
 
-    def run_command(self, name):
-        run(*self._tool, name, env=self._tool_environment)
+    def run_command(self, name, **environment):
+        run(*self._tool, name, env={**self._tool_environment, **environment})

@@ -64,7 +64,8 @@ class Tree(unittest.TestCase):
 
     def test_npm_lock_files_have_checksums_and_no_registry_urls(self):
         for folder in ("tests/system/node", "tests/deploy/node", "tests/differential/packages",
-                       "tests/receipts/outbox", "tests/bench/packages", "deploy/examples/receipts/express"):
+                       "tests/receipts/outbox", "tests/bench/packages", "deploy/examples/receipts/express",
+                       "tests/receipts/probes/node"):
             packages = json.loads(read_text(f"{folder}/package-lock.json"))["packages"]
             self.assertEqual([name for name, package in packages.items() if "resolved" in package], [])
             self.assertTrue(all(package.get("integrity") for name, package in packages.items() if name))

@@ -92,10 +92,16 @@ def perform(request, action):
             with mutex:
                 return inner()
         # Only the tests of this stack use the remaining actions.
+        case "other-connection":
+            with contextlib.closing(connection.copy()) as other:
+                other.cursor().execute(action["text"])
         case "decimal":
             return decimal.Decimal("1.10")
         case "on-commit":
             transaction.on_commit(inner)
+        case "durable":
+            with transaction.atomic(durable=True):
+                return inner()
         case "failed-save":
             Payment.objects.create(reference=None, amount=1)
         case unknown:

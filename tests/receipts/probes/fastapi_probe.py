@@ -1,24 +1,62 @@
 """Adds the probe endpoint to the FastAPI example. deploy/docs/reference/receipts.md describes it.
 
-The other endpoints perform the same actions with other sessions and middleware.
+The other endpoints perform the same actions with other sessions and middleware. With PROBE_SYNC, the actions use a
+synchronous Session in a worker thread, as an endpoint that is declared with `def` does.
 """
 
 import asyncio
 import contextlib
 import logging
 import os
+import threading
 
 import sqlalchemy as sa
 from fastapi import BackgroundTasks, Depends, FastAPI, Request
+from fastapi.concurrency import run_in_threadpool
 from fastapi.middleware.cors import CORSMiddleware
 from fastapi.responses import JSONResponse, StreamingResponse
-from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from sqlalchemy.orm import Session
 
-from app import Payment, engine, get_session
-from app import app as example
+from harness.waiting import let_time_pass
 from receipts import ReceiptMiddleware, once
 
-mutex = asyncio.Lock()
+IS_SYNC = "PROBE_SYNC" in os.environ
+if IS_SYNC:
+    from sync_app import Payment, engine, get_session
+    from sync_app import app as example
+else:
+    from app import Payment, engine, get_session
+    from app import app as example
+
+mutex = threading.Lock() if IS_SYNC else asyncio.Lock()
+
+
+async def result_of(call):
+    return call if IS_SYNC else await call
+
+
+@contextlib.asynccontextmanager
+async def enter(manager):
+    async with contextlib.AsyncExitStack() as stack:
+        yield stack.enter_context(manager) if IS_SYNC else await stack.enter_async_context(manager)
+
+
+def open_session(bind):
+    return enter(Session(bind, future=True) if IS_SYNC else AsyncSession(bind))
+
+
+def pause(seconds):
+    return result_of(let_time_pass(seconds, "other handlers run") if IS_SYNC else asyncio.sleep(seconds))
+
+
+def run_blocking(coroutine):
+    """Returns the value of a coroutine that never suspends, which is true of all actions with PROBE_SYNC."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("a synchronous action was suspended")
 
 
 class Refusal(Exception):
@@ -41,38 +79,40 @@ async def perform(request, session, action):
 
     match action["do"]:
         case "sql" | "query" | "require" | "once" if not session:
-            async with AsyncSession(engine.execution_options(isolation_level="AUTOCOMMIT")) as autocommit:
+            async with open_session(engine.execution_options(isolation_level="AUTOCOMMIT")) as autocommit:
                 return await perform(request, autocommit, action)
         case "sql":
-            await session.execute(sa.text(action["text"]))
+            await result_of(session.execute(sa.text(action["text"])))
         case "query":
-            row = (await session.execute(sa.text(action["text"]))).first()
+            row = (await result_of(session.execute(sa.text(action["text"])))).first()
             return row and str(row[0])
         case "require":
-            if await session.scalar(sa.text(action["text"])) is None:
+            if await result_of(session.scalar(sa.text(action["text"]))) is None:
                 raise Refusal(402)
         case "value":
             return action["value"]
         case "throw":
             raise Refusal(action["status"])
         case "sleep":
-            await asyncio.sleep(action["milliseconds"] / 1000)
+            await pause(action["milliseconds"] / 1000)
         case "gate":
             with open(f"{action['file']}.reached", "a") as file:
                 file.write(".")
             while not os.path.exists(action["file"]):
-                await asyncio.sleep(0.01)
+                await pause(0.01)
         case "transaction" if session:
             with contextlib.suppress(Rollback):
-                async with session.begin_nested():
+                async with enter(session.begin_nested()):
                     return await inner()
         case "transaction":
             bind = engine.execution_options(isolation_level="SERIALIZABLE") if action["serializable"] else engine
             with contextlib.suppress(Rollback):
-                async with AsyncSession(bind) as new, new.begin():
+                async with open_session(bind) as new, enter(new.begin()):
                     return await inner(new)
         case "rollback":
             raise Rollback
+        case "once" if IS_SYNC:
+            return once(session, request, lambda: run_blocking(inner()), step=action["step"])
         case "once":
             return await once(session, request, inner, step=action["step"])
         case "catch":
@@ -83,26 +123,46 @@ async def perform(request, session, action):
                 try:
                     return await inner()
                 except sa.exc.DBAPIError as error:
-                    if getattr(error.orig, "sqlstate", None) not in ("40001", "40P01"):
+                    if getattr(error.orig, "pgcode", None) not in ("40001", "40P01"):
                         raise
         case "mutex":
-            async with mutex:
+            async with enter(mutex):
                 return await inner()
+        case "parallel":
+            await asyncio.gather(*(perform(request, session, each) for each in action["actions"]))
         # Only the tests of this stack use the remaining actions.
         case "session":
-            async with AsyncSession(engine) as new:
+            async with open_session(engine) as new:
                 return await inner(new)
         case "joined-session":
-            async with engine.connect() as connection:
-                await connection.begin()
-                async with AsyncSession(connection) as new:
+            async with enter(engine.connect()) as connection:
+                await result_of(connection.begin())
+                async with open_session(connection) as new:
                     return await inner(new)
         case "session-commit":
-            await session.commit()
+            await result_of(session.commit())
         case "session-rollback":
-            await session.rollback()
+            await result_of(session.rollback())
         case "add":
             session.add(Payment(reference=action["reference"], amount=1))
+        case "default-session":  # In SQLAlchemy 1.4, its commit and rollback end only the innermost savepoint.
+            with Session(engine) as new:
+                return await inner(new)
+        case "sqlite-session":
+            bind = sa.create_engine("sqlite://") if IS_SYNC else create_async_engine("sqlite+aiosqlite://")
+            async with open_session(bind) as new:
+                return await inner(new)
+        case "serializable":
+            await result_of(session.connection(execution_options={"isolation_level": "SERIALIZABLE"}))
+        case "wrong-await":
+            if IS_SYNC:
+                await once(session, request, lambda: run_blocking(inner()))
+            else:
+                once(session, request, inner, step=action.get("step"))
+        case "wrong-function":
+            await result_of(once(session, request, inner if IS_SYNC else lambda: None))
+        case "wrong-session":
+            await result_of(once(await result_of(session.connection()), request, inner))
         case "cancel":
             raise asyncio.CancelledError
         case unknown:
@@ -117,10 +177,15 @@ async def perform_all(request, session, actions):
     return value
 
 
+async def handle(request, session, actions):
+    coroutine = perform_all(request, session, actions)
+    return await (run_in_threadpool(run_blocking, coroutine) if IS_SYNC else coroutine)
+
+
 async def probe(request: Request, plan: dict, tasks: BackgroundTasks):
     request.state.error_status = plan["error_status"]
-    tasks.add_task(perform_all, request, None, plan.get("background", []))
-    value = await perform_all(request, getattr(request.state, "session", None), plan["actions"])
+    tasks.add_task(handle, request, None, plan.get("background", []))
+    value = await handle(request, getattr(request.state, "session", None), plan["actions"])
     response = JSONResponse({"value": value}, plan["status"])
     if plan["stream"]:
         response = StreamingResponse(iter([response.body[:1], response.body[1:]]), plan["status"])
@@ -132,15 +197,15 @@ async def probe(request: Request, plan: dict, tasks: BackgroundTasks):
 async def commit_in_dependency(request: Request, session=Depends(get_session)):
     request.state.session = session
     yield
-    await session.commit()
+    await result_of(session.commit())
 
 
 async def commit_in_middleware(request, call_next):
-    async with AsyncSession(engine) as request.state.session, request.state.session.begin():
+    async with open_session(engine) as request.state.session, enter(request.state.session.begin()):
         return await call_next(request)
 
 
-for error_class in (Refusal, RuntimeError, ValueError, OSError, sa.exc.SQLAlchemyError):
+for error_class in (Refusal, RuntimeError, TypeError, ValueError, OSError, sa.exc.SQLAlchemyError):
     example.add_exception_handler(error_class, handle_error)
 example.post("/probe")(probe)
 example.post("/dependency", dependencies=[Depends(commit_in_dependency)])(probe)

@@ -37,6 +37,30 @@ type handler struct {
 	w  http.ResponseWriter
 	r  *http.Request
 	tx *sql.Tx
+
+	awaitOthers func() // In a parallel action, each function of Once calls this first.
+}
+
+// parallel keeps each call of Once open until the others have started, so that they overlap under any scheduling.
+func (h handler) parallel(actions []action) (err error) {
+	var started sync.WaitGroup
+	started.Add(len(actions))
+	results := make(chan error)
+	for _, a := range actions {
+		go func(h handler, a action) {
+			var first sync.Once
+			h.awaitOthers = func() { first.Do(started.Done); started.Wait() }
+			_, err := h.perform(a)
+			h.awaitOthers()
+			results <- err
+		}(h, a)
+	}
+	for range actions {
+		if result := <-results; result != nil {
+			err = result
+		}
+	}
+	return err
 }
 
 func (h handler) transaction(a action) (value any, err error) {
@@ -103,7 +127,14 @@ func (h handler) perform(a action) (value any, err error) {
 	case "rollback":
 		return nil, errRollback
 	case "once":
-		return OnceStep(h.r, h.tx, a.Step, inner)
+		return OnceStep(h.r, h.tx, a.Step, func() (any, error) {
+			if h.awaitOthers != nil {
+				h.awaitOthers()
+			}
+			return inner()
+		})
+	case "parallel":
+		err = h.parallel(a.Actions)
 	case "catch":
 		defer func() { recover() }()
 		value, _ = inner()
@@ -117,6 +148,8 @@ func (h handler) perform(a action) (value any, err error) {
 		defer mutex.Unlock()
 		return inner()
 	// Only the tests of this stack use the remaining actions.
+	case "commit":
+		err = Commit(h.r, h.tx)
 	case "panic":
 		panic("probe")
 	case "channel":

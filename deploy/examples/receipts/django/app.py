@@ -78,8 +78,9 @@ application = get_wsgi_application()
 if __name__ == "__main__":
     if sys.argv[1:] == ["init"]:
         receipts.create_table()
-        with connection.schema_editor() as editor:
-            editor.create_model(Payment)
+        if "payments" not in connection.introspection.table_names():
+            with connection.schema_editor() as editor:
+                editor.create_model(Payment)
     elif sys.argv[1:] == ["prune"]:
         receipts.delete_old_receipts(days=30)
     else:

@@ -22,6 +22,9 @@ DATABASE = DEFAULT_DB_ALIAS
 # cannot block the retries.
 IDLE_SECONDS = 60
 
+# The function of OnceMixin returns this value to keep its writes without a receipt.
+_NO_RECEIPT = object()
+
 
 @dataclasses.dataclass
 class Attempt:
@@ -29,6 +32,8 @@ class Attempt:
 
     state: str | None = None
     has_steps: bool = False
+    is_running: bool = False
+    has_overlap: bool = False
     used_ids: set = dataclasses.field(default_factory=set)
 
 
@@ -40,12 +45,12 @@ def once(request, work, *, step=None):
         return JsonResponse(payment, status=201)
 
     All code outside `work` runs again in a retry, so put every write and every check of stored data inside it. The
-    value always passes through JSON, and types such as Decimal raise TypeError. If `work` raises an exception, nothing
-    is saved. This function never begins or ends a transaction, and database errors propagate unchanged.
+    value always passes through JSON, and types such as Decimal raise TypeError. `work` runs in a nested atomic block,
+    so an exception discards its writes, row locks and commit hooks. This function never begins or ends a transaction,
+    and database errors propagate unchanged.
 
-    If an operation has several transactions, give each call except the last a `step` name."""
+    If an operation has several transactions, give each call except the last a `step` name. Calls must not overlap."""
     operation = request.headers.get("Idempotency-Operation")
-    receipt_id = operation and (f"{operation}:{step}" if step else operation)
     if operation and not hasattr(request, "receipt_attempt"):
         raise ImproperlyConfigured("once() requires receipts.middleware in MIDDLEWARE")
     attempt = getattr(request, "receipt_attempt", Attempt())  # A test can call a view without any middleware.
@@ -57,42 +62,57 @@ def once(request, work, *, step=None):
         raise RuntimeError("once() requires a transaction")
     if step and not re.fullmatch("[a-z0-9_-]{1,64}", step):
         raise ValueError("a step name must match [a-z0-9_-]{1,64}")
+    if attempt.is_running:
+        attempt.has_overlap = True
+        raise RuntimeError("another call of once() in this request has not finished")
+    attempt.is_running = True
+    try:
+        return _find_or_save(attempt, operation, step, work)
+    finally:
+        attempt.is_running = False
+
+
+def _find_or_save(attempt, operation, step, work):
+    receipt_id = operation and (f"{operation}:{step}" if step else operation)
 
     def confirm():
         if not step:
             attempt.state = "committed"
 
-    if receipt_id and not _insert_receipt(receipt_id):
-        if receipt_id in attempt.used_ids:  # A retry loop does not get here, because its rollback has removed the row.
-            raise RuntimeError(f"this request has already used the receipt {receipt_id}")
-        status, body = _execute(f"SELECT status, body FROM {TABLE} WHERE id = %s", receipt_id)
-        if status is not None or body is None:
-            raise RuntimeError(f"once() did not save the receipt {receipt_id}")
-        value = json.loads(bytes(body))
-        attempt.used_ids.add(receipt_id)
-        confirm()
-        return value
-
-    _execute("SAVEPOINT receipt")  # The release fails if the transaction has failed or ended in the meantime.
-    try:
+    with transaction.atomic(DATABASE):  # The release of this savepoint fails if the transaction has failed or ended.
+        if receipt_id and not _insert_receipt(receipt_id):
+            if receipt_id in attempt.used_ids:  # A retry loop does not get here, because its rollback removes the row.
+                raise RuntimeError(f"this request has already used the receipt {receipt_id}")
+            status, body = _execute(f"SELECT status, body FROM {TABLE} WHERE id = %s", receipt_id)
+            if status is not None or body is None:
+                raise RuntimeError(f"once() did not save the receipt {receipt_id}")
+            value = json.loads(bytes(body))
+            attempt.used_ids.add(receipt_id)
+            confirm()
+            return value
         if receipt_id and step and _execute(f"SELECT 1 FROM {TABLE} WHERE id = %s", operation):
             raise RuntimeError(f"the operation {operation} has finished without the step {step}")
-        value = work()
-    except Exception:
-        # The caller may catch the exception and commit. After an error here, this transaction cannot commit the row.
-        with contextlib.suppress(Error):
-            _execute("RELEASE SAVEPOINT receipt")
+        try:
+            value = work()
+        except Exception:
+            if not attempt.has_steps:
+                attempt.state = "not-saved"
+            raise
+        if transaction.get_rollback(DATABASE):  # The block would discard the writes without an exception.
+            raise RuntimeError("the function of once() has ignored a database error or called set_rollback()")
+        body = None if value is _NO_RECEIPT else json.dumps(value).encode()
+
+    with transaction.atomic(DATABASE, savepoint=False):  # After an error here, the caller cannot commit the writes.
+        if value is _NO_RECEIPT:
             if receipt_id:
                 _execute(f"DELETE FROM {TABLE} WHERE id = %s", receipt_id)
-        if not attempt.has_steps:
-            attempt.state = "not-saved"
-        raise
-    _execute("RELEASE SAVEPOINT receipt")
-    body = json.dumps(value).encode()
-    if receipt_id:
-        # An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
-        _execute(f"INSERT INTO {TABLE} (id, body, created_at) VALUES (%s, %s, CURRENT_TIMESTAMP) "
-                 "ON CONFLICT (id) DO UPDATE SET body = excluded.body", receipt_id, body)
+            if not attempt.has_steps:
+                attempt.state = "not-saved"
+            return None
+        if receipt_id:
+            # An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
+            _execute(f"INSERT INTO {TABLE} (id, body, created_at) VALUES (%s, %s, CURRENT_TIMESTAMP) "
+                     "ON CONFLICT (id) DO UPDATE SET body = excluded.body", receipt_id, body)
     attempt.used_ids.add(receipt_id)
 
     def confirm_if_saved():
@@ -115,13 +135,14 @@ def middleware(get_response):
         status = response.status_code
         if attempt.state is None or status >= 500:
             return response
-        if attempt.state == "unconfirmed":
+        if attempt.state == "unconfirmed" or attempt.has_overlap:
             logging.getLogger(__name__).error(
                 "replacing the status %d with 500, because the commit of the receipt is not confirmed", status)
             return HttpResponseServerError()
-        # A 4xx after a commit has no header. Otherwise, Oncegate would replay even a 429 from another service.
-        if has_key and (attempt.state == "not-saved" or status < 400 or attempt.has_steps):
-            response["Idempotency-Receipt"] = attempt.state
+        if has_key:
+            # With "committed", Oncegate would replay even a 429 that the view has relayed from another service.
+            is_later_error = attempt.state == "committed" and status >= 400 and not attempt.has_steps
+            response["Idempotency-Receipt"] = "after-commit" if is_later_error else attempt.state
         return response
 
     return handle
@@ -141,11 +162,18 @@ class OnceMixin:
 
     once_actions = ("create", "update", "partial_update", "destroy")
 
+    def __init_subclass__(cls, **kwargs):
+        from rest_framework.views import APIView
+
+        super().__init_subclass__(**kwargs)
+        if APIView in cls.__mro__[:cls.__mro__.index(OnceMixin)]:  # The framework would never call initial() below.
+            raise ImproperlyConfigured(f"OnceMixin must precede the view class in the bases of {cls.__name__}")
+
     def initial(self, request, *args, **kwargs):
         super().initial(request, *args, **kwargs)
         method = request.method.lower()
         standard = {"post": "create", "put": "update", "patch": "partial_update", "delete": "destroy"}.get(method)
-        action = getattr(self, "action", standard)  # A view such as CreateAPIView has no attribute `action`.
+        action = self.action if hasattr(self, "action_map") else standard  # Only a view set has actions.
         if standard and action in self.once_actions and hasattr(self, method):
             # The framework looks up the handler after this call, so this also covers an overridden action.
             handler = getattr(self, method)
@@ -153,7 +181,7 @@ class OnceMixin:
 
 
 class _ErrorResponse(Exception):
-    """Carries a response that must not be saved."""
+    """Rolls back the writes of a handler that has returned an error."""
 
 
 def _respond_once(request, handler):
@@ -165,19 +193,21 @@ def _respond_once(request, handler):
     def work():
         nonlocal response
         response = handler()
-        if response.status_code >= 400:
+        if response.status_code >= 500:  # The client's retry would repeat the writes.
             raise _ErrorResponse
+        if response.status_code >= 400:
+            try:
+                _execute("SELECT 1")
+            except Error as error:  # The handler has turned a database error into a 4xx, so its writes cannot commit.
+                raise _ErrorResponse from error
+            return _NO_RECEIPT
         if not isinstance(response, Response) or response.cookies:
             raise TypeError("OnceMixin can save only a rest_framework.response.Response without cookies")
         return {"data": json.loads(json.dumps(response.data, cls=JSONEncoder)), "status": response.status_code,
                 "headers": dict(response.items()), "content_type": response.content_type}
 
-    with transaction.atomic(DATABASE):
-        try:
-            saved = once(request, work)
-        except _ErrorResponse:
-            if response.status_code >= 500:  # The client's retry would repeat the writes.
-                transaction.set_rollback(True, DATABASE)
+    with contextlib.suppress(_ErrorResponse), transaction.atomic(DATABASE):
+        saved = once(request, work)
     return Response(**saved) if response is None else response
 
 
@@ -187,6 +217,7 @@ def create_table(*_):
     _execute(f"""CREATE TABLE IF NOT EXISTS {TABLE} (
         id varchar(128) PRIMARY KEY, status smallint, headers text, body {binary},
         created_at timestamp with time zone NOT NULL DEFAULT CURRENT_TIMESTAMP)""")
+    _check_columns()
     _execute(f"CREATE INDEX IF NOT EXISTS {TABLE}_created_at ON {TABLE} (created_at)")
 
 
@@ -194,9 +225,15 @@ def delete_old_receipts(days):
     """Deletes the receipts of the operations that finished more than `days` ago, which can then execute again.
 
     The steps of an unfinished operation are kept."""
+    _check_columns()
     limit = str(datetime.now(timezone.utc) - timedelta(days=days))
     _execute(f"DELETE FROM {TABLE} WHERE created_at < %s "
              f"AND substr(id, 1, 32) IN (SELECT id FROM {TABLE} WHERE created_at < %s)", limit, limit)
+
+
+def _check_columns():
+    """Raises a database error if TABLE names an unrelated table of the application."""
+    _execute(f"SELECT id, status, headers, body, created_at FROM {TABLE} WHERE 1 = 0")
 
 
 def _insert_receipt(receipt_id):

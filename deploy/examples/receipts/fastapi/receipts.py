@@ -1,4 +1,4 @@
-"""Receipts for FastAPI with the AsyncSession of SQLAlchemy 1.4 or 2, on PostgreSQL.
+"""Receipts for FastAPI with the Session or AsyncSession of SQLAlchemy 1.4 or 2, on PostgreSQL.
 
 Copy this file into your service. Call `app.add_middleware(ReceiptMiddleware)` after you have added all other middleware
 except CORSMiddleware, so that it sees the final response.
@@ -6,7 +6,9 @@ except CORSMiddleware, so that it sees the final response.
 
 import asyncio
 import contextlib
+import contextvars
 import dataclasses
+import inspect
 import json
 import logging
 import re
@@ -16,6 +18,7 @@ from datetime import datetime, timedelta, timezone
 
 import sqlalchemy as sa
 from fastapi import Request, Response
+from sqlalchemy.orm import Session
 
 # Each service needs its own table. With a shared table, one service can return the receipt of another.
 TABLE = "receipts"
@@ -24,6 +27,7 @@ TABLE = "receipts"
 IDLE_SECONDS = 60
 
 _next_frozen_check = 0
+_is_inside_once = contextvars.ContextVar("is_inside_once", default=False)
 
 
 @dataclasses.dataclass
@@ -33,86 +37,147 @@ class Attempt:
     state: str | None = None
     has_steps: bool = False
     has_responded: bool = False
+    is_running: bool = False
+    is_misused: bool = False  # Calls have overlapped, or the kind of function did not match the session.
+    lock: asyncio.Lock = dataclasses.field(default_factory=asyncio.Lock)
     used_ids: set = dataclasses.field(default_factory=set)
 
+    def is_unconfirmed(self):
+        return self.state == "unconfirmed" or self.is_running or self.is_misused
 
-async def once(session, request, work, *, step=None):
-    """Awaits `work()` and saves its value in the session's transaction, or returns what an earlier attempt committed.
+
+def once(session, request, work, *, step=None):
+    """Calls `work` and saves its value in the session's transaction, or returns what an earlier attempt committed.
 
         payment = await once(session, request, lambda: create_payment(session, fields))
         await session.commit()
         return payment
 
-    All code outside `work` runs again in a retry, so put every write and every check of stored data inside it. The
-    value always passes through JSON, and types such as Decimal raise TypeError. If `work` raises an exception, nothing
-    is saved. Inside `work`, session.commit() raises RuntimeError. This function flushes the session, but never ends a
-    transaction, and database errors propagate unchanged. A response that starts before the commit is replaced by a 500.
+    With an AsyncSession, `work` must return an awaitable. With a Session, it must not, and the caller omits `await`.
 
-    If an operation has several transactions, give each call except the last a `step` name."""
+    All code outside `work` runs again in a retry, so put every write and every check of stored data inside it. The
+    value always passes through JSON, and types such as Decimal raise TypeError. `work` runs in session.begin_nested(),
+    so an exception discards its writes, row locks and pending objects. Inside `work`, session.commit() raises
+    RuntimeError. This function flushes the session but never commits, and database errors propagate unchanged. A
+    response that starts before the commit is replaced by a 500.
+
+    If an operation has several transactions, give each call except the last a `step` name. Calls must not overlap."""
     operation = request.headers.get("Idempotency-Operation")
-    receipt_id = operation and (f"{operation}:{step}" if step else operation)
     if operation and "receipt_attempt" not in request.scope:
         raise RuntimeError("once() requires ReceiptMiddleware")
     attempt = request.scope.get("receipt_attempt", Attempt())  # A test can call an endpoint without any middleware.
+    # This is not a coroutine function, so that the middleware also detects a call that is never awaited.
     attempt.state = "unconfirmed"
     attempt.has_steps |= bool(step)
     if attempt.has_responded:
         raise RuntimeError("once() must precede the response")
     if step and not re.fullmatch("[a-z0-9_-]{1,64}", step):
         raise ValueError("a step name must match [a-z0-9_-]{1,64}")
-    connection, sync_session = await session.connection(), session.sync_session
-    if (await connection.get_raw_connection()).autocommit:
+    sync_session = getattr(session, "sync_session", session)
+    if not isinstance(sync_session, Session):
+        raise TypeError(f"once() requires a Session or an AsyncSession, not {type(session).__name__}")
+    is_async = session is not sync_session
+    attempt.is_misused |= attempt.is_running
+    attempt.is_running = True
+
+    def call_work(connection):
+        value = work()
+        if inspect.isawaitable(value) != is_async:
+            attempt.is_misused = True
+            raise TypeError("once() requires an async function with an AsyncSession, and a plain one with a Session")
+        return connection.connection.dbapi_connection.run_async(lambda _: value) if is_async else value
+
+    def run(_=None):
+        if attempt.is_misused:
+            raise RuntimeError("another call of once() in this request overlaps this one, or was not awaited")
+        try:
+            return _find_or_save(sync_session, attempt, operation, step, call_work)
+        finally:
+            attempt.is_running = False
+
+    async def run_async():
+        # An overlapping call fails only after the first has finished. Otherwise, asyncio.gather would let the caller
+        # end the transaction while the first function continues to write. A nested call cannot wait.
+        async with contextlib.nullcontext() if _is_inside_once.get() else attempt.lock:
+            token = _is_inside_once.set(True)
+            try:
+                return await session.run_sync(run)
+            finally:
+                _is_inside_once.reset(token)
+
+    return run_async() if is_async else run()
+
+
+def _find_or_save(session, attempt, operation, step, work):
+    """Implements `once` for both kinds of session. `work` receives the connection, and returns the value."""
+    receipt_id = operation and (f"{operation}:{step}" if step else operation)
+    connection = session.connection()
+    if connection.dialect.name != "postgresql":
+        raise RuntimeError(f"once() supports only PostgreSQL, but the session uses {connection.dialect.name}")
+    if connection.connection.autocommit or not session.in_transaction():
         raise RuntimeError("once() requires a transaction")
 
-    if receipt_id and not await _insert_receipt(connection, receipt_id):
-        if receipt_id in attempt.used_ids:  # A retry loop does not get here, because its rollback has removed the row.
-            raise RuntimeError(f"this request has already used the receipt {receipt_id}")
-        status, body = await _execute(connection, f"SELECT status, body FROM {TABLE} WHERE id = :id", id=receipt_id)
-        if status is not None or body is None:
-            raise RuntimeError(f"once() did not save the receipt {receipt_id}")
-        value = json.loads(body)
-        attempt.used_ids.add(receipt_id)
-        if not step:
-            attempt.state = "committed"
-        return value
+    with _savepoint(session, attempt):
+        if receipt_id and not _insert_receipt(connection, receipt_id):
+            if receipt_id in attempt.used_ids:  # A retry loop does not get here, because its rollback removes the row.
+                raise RuntimeError(f"this request has already used the receipt {receipt_id}")
+            status, body = _execute(connection, f"SELECT status, body FROM {TABLE} WHERE id = :id", id=receipt_id)
+            if status is not None or body is None:
+                raise RuntimeError(f"once() did not save the receipt {receipt_id}")
+            value = json.loads(bytes(body))
+            attempt.used_ids.add(receipt_id)
+            if not step:
+                attempt.state = "committed"
+            return value
+        if receipt_id and step and _execute(connection, f"SELECT 1 FROM {TABLE} WHERE id = :id", id=operation):
+            raise RuntimeError(f"the operation {operation} has finished without the step {step}")
+        try:
+            value = work(connection)
+            session.flush()
+        except (Exception, asyncio.CancelledError):
+            if not attempt.has_steps:
+                attempt.state = "not-saved"
+            raise
+        body = json.dumps(value, allow_nan=False).encode()  # FastAPI cannot send NaN, so every retry would fail.
 
-    transaction, has_tried_commit = sync_session.get_nested_transaction() or sync_session.get_transaction(), False
+    if receipt_id:
+        # An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
+        _execute(connection, f"INSERT INTO {TABLE} (id, body) VALUES (:id, :body) "
+                 "ON CONFLICT (id) DO UPDATE SET body = excluded.body", id=receipt_id, body=body)
+    attempt.used_ids.add(receipt_id)
+    if not step:
+        _confirm_after_commit(session, attempt, bool(operation))
+    return json.loads(body)
+
+
+@contextlib.contextmanager
+def _savepoint(session, attempt):
+    """Runs a block in a savepoint that it cannot commit. The release fails if the transaction has failed or ended."""
+    outer, savepoint, has_tried_commit = session.get_nested_transaction(), session.begin_nested(), False
 
     def refuse_commit(_):
         nonlocal has_tried_commit
-        if sync_session.get_nested_transaction() in (None, transaction):  # `work` may commit its own savepoints.
+        if session.get_nested_transaction() in (None, outer, savepoint):  # The block may commit its own savepoints.
             has_tried_commit = True
             raise RuntimeError("the function of once() must call session.flush() instead of session.commit()")
 
-    await _execute(connection, "SAVEPOINT receipt")  # The release fails if the transaction has failed or ended.
-    sa.event.listen(sync_session, "before_commit", refuse_commit)
     try:
-        if receipt_id and step and await _execute(connection, f"SELECT 1 FROM {TABLE} WHERE id = :id", id=operation):
-            raise RuntimeError(f"the operation {operation} has finished without the step {step}")
-        value = await work()
-        await session.flush()
-    except (Exception, asyncio.CancelledError):
-        # The caller may catch the exception and commit. After an error here, this transaction cannot commit the row.
-        if transaction.is_active:  # A failed flush has already rolled back.
-            with contextlib.suppress(sa.exc.SQLAlchemyError):
-                await _execute(connection, "RELEASE SAVEPOINT receipt")
-                if receipt_id:
-                    await _execute(connection, f"DELETE FROM {TABLE} WHERE id = :id", id=receipt_id)
-        if not attempt.has_steps and not has_tried_commit:
-            attempt.state = "not-saved"
+        session.connection()  # SQLAlchemy sends SAVEPOINT only now.
+        sa.event.listen(session, "before_commit", refuse_commit)
+        try:
+            yield
+        finally:
+            sa.event.remove(session, "before_commit", refuse_commit)
+        savepoint.commit()
+    except BaseException:
+        if has_tried_commit:
+            attempt.state = "unconfirmed"
+        with contextlib.suppress(Exception):  # The caller must receive the original error.
+            try:
+                savepoint.rollback()
+            except sa.exc.ResourceClosedError:  # The block has called session.rollback(), and may have written since.
+                session.rollback()
         raise
-    finally:
-        sa.event.remove(sync_session, "before_commit", refuse_commit)
-    await _execute(session, "RELEASE SAVEPOINT receipt")
-    body = json.dumps(value, allow_nan=False).encode()  # FastAPI cannot send NaN, so every retry would fail.
-    if receipt_id:
-        # An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
-        await _execute(connection, f"INSERT INTO {TABLE} (id, body) VALUES (:id, :body) "
-                       "ON CONFLICT (id) DO UPDATE SET body = excluded.body", id=receipt_id, body=body)
-    attempt.used_ids.add(receipt_id)
-    if not step:
-        await session.run_sync(_confirm_after_commit, attempt, bool(operation))
-    return json.loads(body)
 
 
 class ReceiptMiddleware:
@@ -132,13 +197,15 @@ class ReceiptMiddleware:
             if message["type"] == "http.response.start":
                 attempt.has_responded, status = True, message["status"]
                 state = attempt.state if status < 500 else None
-                if state == "unconfirmed":
+                if state and attempt.is_unconfirmed():
                     logging.getLogger(__name__).error(
                         "replacing the status %d with 500, because the commit of the receipt is not confirmed", status)
                     is_replaced = True
                     await Response(status_code=500)(scope, receive, send)
-                # A 4xx after a commit has no header. Otherwise, Oncegate would replay even a 429 from another service.
-                elif state and has_key and (state == "not-saved" or status < 400 or attempt.has_steps):
+                elif state and has_key:
+                    # With "committed", Oncegate would replay even a 429 that was relayed from another service.
+                    if state == "committed" and status >= 400 and not attempt.has_steps:
+                        state = "after-commit"
                     message["headers"] = [*message.get("headers", ()), (b"idempotency-receipt", state.encode())]
             if not is_replaced:
                 await send(message)
@@ -147,7 +214,7 @@ class ReceiptMiddleware:
             return await self.app(scope, receive, send_checked)
         except Exception:
             # A handler for the class Exception runs outside all middleware, and could respond with a 4xx.
-            if attempt.state == "unconfirmed" and not attempt.has_responded:
+            if attempt.is_unconfirmed() and not attempt.has_responded:
                 await Response(status_code=500)(scope, receive, send)
             raise
 
@@ -157,16 +224,26 @@ def create_table(connection):
     connection.execute(sa.text(f"""CREATE TABLE IF NOT EXISTS {TABLE} (
         id varchar(128) PRIMARY KEY, status smallint, headers text, body bytea,
         created_at timestamp with time zone NOT NULL DEFAULT CURRENT_TIMESTAMP)"""))
+    _check_columns(connection)
     connection.execute(sa.text(f"CREATE INDEX IF NOT EXISTS ix_{TABLE}_created_at ON {TABLE} (created_at)"))
 
 
-async def delete_old_receipts(connection, days):
+def delete_old_receipts(connection, days):
     """Deletes the receipts of the operations that finished more than `days` ago, which can then execute again.
 
-    The steps of an unfinished operation are kept. The caller commits."""
-    await _execute(connection, f"DELETE FROM {TABLE} WHERE created_at < :limit "
-                   f"AND substr(id, 1, 32) IN (SELECT id FROM {TABLE} WHERE created_at < :limit)",
-                   limit=datetime.now(timezone.utc) - timedelta(days=days))
+    The steps of an unfinished operation are kept. The caller commits, and awaits the result if the connection or
+    session is asynchronous."""
+    if hasattr(connection, "run_sync"):
+        return connection.run_sync(delete_old_receipts, days)
+    _check_columns(connection)
+    return _execute(connection, f"DELETE FROM {TABLE} WHERE created_at < :limit "
+                    f"AND substr(id, 1, 32) IN (SELECT id FROM {TABLE} WHERE created_at < :limit)",
+                    limit=datetime.now(timezone.utc) - timedelta(days=days))
+
+
+def _check_columns(connection):
+    """Raises a database error if TABLE names an unrelated table of the application."""
+    _execute(connection, f"SELECT id, status, headers, body, created_at FROM {TABLE} WHERE 1 = 0")
 
 
 def _confirm_after_commit(session, attempt, has_key):
@@ -189,23 +266,23 @@ def _confirm_after_commit(session, attempt, has_key):
             attempt.state = "committed"
 
 
-async def _insert_receipt(connection, receipt_id):
+def _insert_receipt(connection, receipt_id):
     """Returns false if the receipt exists. The wait for an overlapping attempt fails after a second."""
     # The application keeps an idle timeout that is shorter.
-    previous, _ = await _execute(connection, """
+    previous, _ = _execute(connection, """
         SELECT current_setting('lock_timeout'),
           CASE WHEN current_setting(name)::interval NOT BETWEEN '1ms' AND value::interval
             THEN set_config(name, value, true) END
         FROM (VALUES ('idle_in_transaction_session_timeout', :idle)) AS idle (name, value)""", idle=f"{IDLE_SECONDS}s")
-    await _end_frozen_attempts(connection)
-    await _execute(connection, "SET LOCAL lock_timeout = '1s'")
-    inserted = await _execute(
+    _end_frozen_attempts(connection)
+    _execute(connection, "SET LOCAL lock_timeout = '1s'")
+    inserted = _execute(
         connection, f"INSERT INTO {TABLE} (id) VALUES (:id) ON CONFLICT DO NOTHING RETURNING 1", id=receipt_id)
-    await _execute(connection, "SELECT set_config('lock_timeout', :previous, true)", previous=previous)
+    _execute(connection, "SELECT set_config('lock_timeout', :previous, true)", previous=previous)
     return bool(inserted)
 
 
-async def _end_frozen_attempts(connection):
+def _end_frozen_attempts(connection):
     """Ends the transactions with a receipt that have spent IDLE_SECONDS between preparing and executing a statement.
 
     With asyncpg, the idle timeout does not run in that state. Reading pg_locks is expensive, so each process does it
@@ -213,14 +290,14 @@ async def _end_frozen_attempts(connection):
     global _next_frozen_check
     if time.monotonic() >= _next_frozen_check:
         _next_frozen_check = time.monotonic() + 1
-        await _execute(connection, f"""
+        _execute(connection, f"""
             SELECT pg_terminate_backend(pid) FROM pg_stat_activity JOIN pg_locks USING (pid)
             WHERE relation = to_regclass('{TABLE}') AND mode = 'RowExclusiveLock' AND datname = current_database()
               AND usename = current_user AND state = 'active' AND wait_event = 'ClientRead'
               AND query_start < now() - make_interval(secs => :idle)""", idle=IDLE_SECONDS)
 
 
-async def _execute(connection, statement, **values):
+def _execute(connection, statement, **values):
     """Runs a statement, and returns its first row or None."""
-    result = await connection.execute(sa.text(statement), values)
+    result = connection.execute(sa.text(statement), values)
     return result.first() if result.returns_rows else None

@@ -111,7 +111,7 @@ func main() {
 			serial = "integer"
 		}
 		if err = CreateReceipts(db); err == nil {
-			_, err = db.Exec(`CREATE TABLE payments (
+			_, err = db.Exec(`CREATE TABLE IF NOT EXISTS payments (
 				id ` + serial + ` PRIMARY KEY, reference text NOT NULL, amount integer NOT NULL)`)
 		}
 	case "prune":

@@ -37,9 +37,9 @@ var stepName = regexp.MustCompile(`^[a-z0-9_-]{0,64}$`)
 //	}
 //
 // All code outside work runs again in a retry, so put every write and every check of stored data inside it. The value
-// always passes through JSON, which omits unexported fields. If work returns an error or panics, nothing is saved.
-// Once never begins or ends a transaction, and returns database errors unchanged. A response that starts before Commit
-// has succeeded is replaced by a 500.
+// always passes through JSON, which omits unexported fields. If work returns an error or panics, its writes are rolled
+// back. Once never begins or ends a transaction, and returns database errors unchanged. It fails while another call of
+// the request is running. A response that starts before Commit has succeeded is replaced by a 500.
 func Once[T any](r *http.Request, tx *sql.Tx, work func() (T, error)) (T, error) {
 	return OnceStep(r, tx, "", work)
 }
@@ -52,23 +52,51 @@ func OnceStep[T any](r *http.Request, tx *sql.Tx, step string, work func() (T, e
 		id += ":" + step
 	}
 	a, hasMiddleware := attemptOf(r)
-	var hasResponded, isUsed bool
+	var hasResponded, isUsed, overlaps bool
 	a.locked(func() {
 		a.state, a.hasSteps = "unconfirmed", a.hasSteps || step != ""
 		hasResponded, isUsed = a.hasResponded, a.usedIDs[id]
+		if overlaps = a.running != nil; overlaps {
+			a.hasOverlap = true
+		} else {
+			a.running = tx
+		}
 	})
+	if overlaps {
+		return value, errors.New("the calls of Once in one request must not overlap")
+	} else if tx == nil {
+		return value, errors.New("Once requires a transaction")
+	}
+	defer a.locked(func() { a.running = nil })
 	switch {
 	case id != "" && !hasMiddleware: // A test can call a handler without any middleware.
 		return value, errors.New("Once requires ReceiptMiddleware")
-	case tx == nil:
-		return value, errors.New("Once requires a transaction")
 	case hasResponded:
 		return value, errors.New("Once must precede the response")
 	case !stepName.MatchString(step):
 		return value, errors.New("a step name must match [a-z0-9_-]{1,64}")
 	}
 
+	if _, err = tx.Exec(`SAVEPOINT receipt`); err != nil {
+		return value, err
+	}
+	isReleased := false
+	defer func() {
+		// The caller may commit after an error or a panic. These statements fail only if the transaction has ended.
+		if !isReleased {
+			tx.Exec(`ROLLBACK TO SAVEPOINT receipt`)
+			tx.Exec(`RELEASE SAVEPOINT receipt`)
+		}
+	}()
+
 	var body []byte
+	decodeAndRelease := func() (err error) {
+		if err = json.Unmarshal(body, &value); err == nil {
+			_, err = tx.Exec(`RELEASE SAVEPOINT receipt`) // This fails if the transaction has failed or ended.
+		}
+		isReleased = err == nil
+		return err
+	}
 	if exists, err := insertReceipt(tx, id); err != nil {
 		return value, err
 	} else if exists && isUsed { // A retry loop does not get here, because its rollback has removed the row.
@@ -81,7 +109,7 @@ func OnceStep[T any](r *http.Request, tx *sql.Tx, step string, work func() (T, e
 		} else if status != nil || body == nil {
 			return value, fmt.Errorf("Once did not save the receipt %s", id)
 		}
-		err = json.Unmarshal(body, &value)
+		err = decodeAndRelease()
 		a.locked(func() {
 			if a.usedIDs[id] = true; err == nil && step == "" {
 				a.state = "committed"
@@ -90,19 +118,6 @@ func OnceStep[T any](r *http.Request, tx *sql.Tx, step string, work func() (T, e
 		return value, err
 	}
 
-	// The release of this savepoint fails if the transaction has failed or ended in the meantime.
-	if _, err = tx.Exec(`SAVEPOINT receipt`); err != nil {
-		return value, err
-	}
-	hasFailed := true
-	defer func() {
-		// The caller may commit after an error or a panic. If the release fails, tx can no longer commit the row.
-		if hasFailed {
-			if _, err := tx.Exec(`RELEASE SAVEPOINT receipt`); err == nil && id != "" {
-				tx.Exec(`DELETE FROM `+ReceiptsTable+` WHERE id = $1`, id)
-			}
-		}
-	}()
 	if id != operation {
 		if isFinished, err := hasReceipt(tx, operation); err != nil {
 			return value, err
@@ -119,12 +134,8 @@ func OnceStep[T any](r *http.Request, tx *sql.Tx, step string, work func() (T, e
 		})
 		return value, err
 	}
-	hasFailed = false
-	if _, err = tx.Exec(`RELEASE SAVEPOINT receipt`); err == nil {
-		body, err = json.Marshal(&result)
-	}
-	if err == nil {
-		err = json.Unmarshal(body, &value)
+	if body, err = json.Marshal(&result); err == nil {
+		err = decodeAndRelease()
 	}
 	if err == nil && id != "" {
 		// An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
@@ -147,8 +158,11 @@ func OnceStep[T any](r *http.Request, tx *sql.Tx, step string, work func() (T, e
 func Commit(r *http.Request, tx *sql.Tx) (err error) {
 	defer tx.Rollback()
 	a, _ := attemptOf(r)
-	var isSaved bool
-	a.locked(func() { isSaved = a.pending == tx })
+	var isSaved, isRunning bool
+	a.locked(func() { isSaved, isRunning = a.pending == tx, a.running == tx })
+	if isRunning {
+		return errors.New("Once must return before Commit")
+	}
 	// A rollback to a savepoint may have removed the receipt.
 	if id := r.Header.Get("Idempotency-Operation"); isSaved && !ReceiptsOnSQLite {
 		err = tx.QueryRow(`SELECT current_setting('receipts.pending') = 'on'`).Scan(&isSaved)
@@ -218,6 +232,8 @@ func ReceiptMiddleware(next http.Handler) http.Handler {
 			})
 			if hasReturned || !isCommitted {
 				a.start(http.StatusOK)
+			} else if a.hasKey && !a.hasResponded { // An outer recovery writes its response without this middleware.
+				a.Header().Set("Idempotency-Receipt", "after-commit")
 			}
 		}()
 		next.ServeHTTP(a, r.WithContext(context.WithValue(r.Context(), receiptKey{}, a)))
@@ -233,9 +249,10 @@ type receiptAttempt struct {
 	mutex   sync.Mutex // http.TimeoutHandler responds while the handler is running.
 	state   string     // "", "unconfirmed", or a value of Idempotency-Receipt
 	pending *sql.Tx    // the transaction whose commit confirms the receipt
+	running *sql.Tx    // the transaction of the call that has not returned yet
 	usedIDs map[string]bool
 
-	hasKey, hasSteps, hasResponded, isReplaced bool
+	hasKey, hasSteps, hasOverlap, hasResponded, isReplaced bool
 }
 
 func attemptOf(r *http.Request) (a *receiptAttempt, hasMiddleware bool) {
@@ -257,7 +274,7 @@ func (a *receiptAttempt) start(status int) bool {
 	defer a.mutex.Unlock()
 	switch {
 	case a.hasResponded || a.state == "" || status >= 500:
-	case a.state == "unconfirmed":
+	case a.state == "unconfirmed" || a.hasOverlap:
 		log.Printf("replacing the status %d with 500, because the commit of the receipt is not confirmed", status)
 		for name := range a.Header() {
 			delete(a.Header(), name)
@@ -266,8 +283,9 @@ func (a *receiptAttempt) start(status int) bool {
 		a.ResponseWriter.WriteHeader(http.StatusInternalServerError)
 		a.isReplaced = true
 	case a.hasKey && (a.state == "not-saved" || status < 400 || a.hasSteps):
-		// A 4xx after a commit has no header. Otherwise, Oncegate would replay even a 429 from another service.
 		a.Header().Set("Idempotency-Receipt", a.state)
+	case a.hasKey: // With "committed", Oncegate would replay even a 429 from another service.
+		a.Header().Set("Idempotency-Receipt", "after-commit")
 	}
 	a.hasResponded = true
 	return !a.isReplaced
@@ -303,17 +321,32 @@ func (a *receiptAttempt) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // Unwrap lets http.ResponseController set deadlines.
 func (a *receiptAttempt) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
+// requireColumns fails if the application uses the name of the table for other data.
+func requireColumns(db *sql.DB) error {
+	_, err := db.Exec(`SELECT id, status, headers, body, created_at FROM ` + ReceiptsTable + ` WHERE 1 = 0`)
+	return err
+}
+
 // CreateReceipts creates the table unless it exists. Call it from a migration.
 func CreateReceipts(db *sql.DB) error {
-	_, err := db.Exec(fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %[1]s (
-		id varchar(128) PRIMARY KEY, status smallint, headers text, body bytea, created_at timestamp NOT NULL);
-		CREATE INDEX IF NOT EXISTS %[1]s_created_at ON %[1]s (created_at)`, ReceiptsTable))
+	_, err := db.Exec(`CREATE TABLE IF NOT EXISTS ` + ReceiptsTable + ` (
+		id varchar(128) PRIMARY KEY, status smallint, headers text, body bytea, created_at timestamp NOT NULL)`)
+	if err == nil {
+		err = requireColumns(db)
+	}
+	if err == nil {
+		_, err = db.Exec(fmt.Sprintf(`CREATE INDEX IF NOT EXISTS %[1]s_created_at ON %[1]s (created_at)`,
+			ReceiptsTable))
+	}
 	return err
 }
 
 // DeleteOldReceipts deletes the receipts of the operations that finished more than age ago, which can then execute
 // again. The steps of an unfinished operation are kept.
 func DeleteOldReceipts(db *sql.DB, age time.Duration) error {
+	if err := requireColumns(db); err != nil {
+		return err
+	}
 	_, err := db.Exec(`DELETE FROM `+ReceiptsTable+` WHERE created_at < $1
 		AND substr(id, 1, 32) IN (SELECT id FROM `+ReceiptsTable+` WHERE created_at < $1)`, time.Now().UTC().Add(-age))
 	return err

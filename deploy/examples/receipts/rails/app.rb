@@ -74,7 +74,7 @@ if $PROGRAM_NAME == __FILE__
   when ["init"]
     ActiveRecord::Schema.define do
       Receipts.create_table(self)
-      create_table :payments do |table|
+      create_table :payments, if_not_exists: true do |table|
         table.text :reference, null: false
         table.integer :amount, null: false
       end

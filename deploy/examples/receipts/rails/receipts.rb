@@ -18,8 +18,9 @@ module Receipts
   #
   # All code outside the block runs again in a retry, including each `before_action`, so put every write and every check
   # of stored data inside it. The value always passes through `to_json`, and its hashes accept symbol and string keys.
-  # If the block raises an exception, nothing is saved. The block must not render, or end with `return`, `break` or
-  # `throw`. This method never begins or ends a transaction, and database errors propagate unchanged.
+  # If the block raises an exception, its writes and commit callbacks are discarded. The block must not render, call
+  # `once`, or end with `return`, `break` or `throw`. This method never begins or ends a transaction, and database
+  # errors propagate unchanged.
   #
   # If an operation has several transactions, give each call except the last a `step` name.
   private def once(step: nil)
@@ -32,7 +33,7 @@ module Receipts
     end
   end
 
-  # Creates the table. Call this method from a migration, as `Receipts.create_table(self)`.
+  # Creates the table, and fails if it exists. Call this method from a migration, as `Receipts.create_table(self)`.
   def self.create_table(migration)
     migration.create_table table, id: { type: :string, limit: 128 } do |columns|
       columns.integer :status, limit: 2
@@ -45,10 +46,15 @@ module Receipts
   # Deletes the receipts of the operations that finished more than `age` ago, such as `30.days`. These operations can
   # then execute again. The steps of an unfinished operation are kept.
   def self.prune(age)
-    ActiveRecord::Base.connection_pool.with_connection { |connection| Store.new(connection).execute(<<~SQL, age.ago) }
-      DELETE FROM #{table} WHERE created_at < $1
-        AND substr(id, 1, 32) IN (SELECT id FROM #{table} WHERE created_at < $1)
-    SQL
+    ActiveRecord::Base.connection_pool.with_connection do |connection|
+      store = Store.new(connection)
+      # This query fails if the application uses the name of the table for other data.
+      store.execute("SELECT id, status, headers, body, created_at FROM #{table} WHERE 1 = 0")
+      store.execute(<<~SQL, age.ago)
+        DELETE FROM #{table} WHERE created_at < $1
+          AND substr(id, 1, 32) IN (SELECT id FROM #{table} WHERE created_at < $1)
+      SQL
+    end
   end
 
   # Sets Idempotency-Receipt, or replaces the response with a 500 if the commit of a receipt is not confirmed.
@@ -69,76 +75,83 @@ module Receipts
         body.close if body.respond_to?(:close) # This returns the database connection to the pool.
         return [500, { "content-length" => "0" }, []]
       end
-      # A 4xx after a commit has no header. Otherwise, Oncegate would replay even a 429 from another service.
-      return response unless attempt.operation && (state == "not-saved" || status < 400 || attempt.has_steps)
+      return response unless attempt.operation
 
+      # With "committed", Oncegate would replay even a 429 from another service.
+      state = "after-commit" if state == "committed" && status >= 400 && !attempt.has_steps
       [status, headers.merge("idempotency-receipt" => state), body]
     end
   end
 
   # The receipts of one request. `state` is nil, "unconfirmed", or a value of Idempotency-Receipt.
   class Attempt
-    attr_reader :operation, :state, :has_steps
+    attr_reader :operation, :has_steps
 
     def initialize(env)
       @operation = env["HTTP_IDEMPOTENCY_OPERATION"].presence
       @used_ids = []
+      @running = Mutex.new
     end
+
+    def state = @has_overlap ? "unconfirmed" : @state
 
     def once(controller, store, step)
       id = operation && [operation, *step].join(":")
       @state = "unconfirmed"
       @has_steps = true if step
+      unless (locked = @running.try_lock)
+        @has_overlap = true
+        raise Error, "the calls of once() in one request must not overlap"
+      end
       raise Error, "once() requires a transaction" unless store.in_transaction?
       raise Error, "once() must precede the response" if controller.performed?
       raise Error, "a step name must match [a-z0-9_-]{1,64}" if step && !step.match?(/\A[a-z0-9_-]{1,64}\z/)
 
       store.connection.clear_query_cache # Another attempt can commit changes to rows that this request has read.
-      if id && !store.insert(id)
-        # A retry loop does not reach this check, because its rollback has removed the row.
-        raise Error, "this request has already used the receipt #{id}" if @used_ids.include?(id)
+      # Without an earlier statement in the transaction, Rails 7.1 and later would omit the savepoint.
+      transaction_id = store.execute("SELECT txid_current()")
+      found = json = nil
+      value = store.savepoint do
+        if (found = id && !store.insert(id))
+          # A retry loop does not reach this check, because its rollback has removed the row.
+          raise Error, "this request has already used the receipt #{id}" if @used_ids.include?(id)
 
-        json = store.read(id) or raise Error, "once() did not save the receipt #{id}"
-        @state = "committed" unless step
-      else
-        json = run_block(store, id) do
+          json = store.read(id) or raise Error, "once() did not save the receipt #{id}"
+        else
           finished = id && step && store.exists?(operation)
           raise Error, "the operation #{operation} has finished without the step #{step}" if finished
 
-          yield
-        end.to_json
-        raise Error, "the block of once() must not render, because a retry skips it" if controller.performed?
-
+          json = run_block { yield }.to_json
+          raise Error, "the block of once() must not render, because a retry skips it" if controller.performed?
+        end
+        JSON.parse(json)
+      end
+      if found
+        @state = "committed" unless step
+      else
         store.write(id, json) if id
-        store.after_commit(id, json) { @state = "committed" } unless step
+        store.after_commit(transaction_id, id, json) { @state = "committed" } unless step
       end
       @used_ids << id
-      { value: JSON.parse(json) }.with_indifferent_access[:value]
+      { value: value }.with_indifferent_access[:value]
+    ensure
+      @running.unlock if locked
     end
 
     private
 
-    def run_block(store, id)
-      store.execute("SAVEPOINT receipt") # The release fails if the transaction has failed or ended in the meantime.
-      begin
-        value = yield
-        completed = true
-      rescue Exception => error
-        # The caller may rescue the exception and commit. After an error here, this transaction cannot commit the row.
-        suppress(ActiveRecord::ActiveRecordError) do
-          store.execute("RELEASE SAVEPOINT receipt")
-          store.delete(id) if id
-        end
-        @state = "not-saved" unless has_steps
-        raise
-      ensure
-        # Without this exception, Rails would commit the writes of the block without a value.
-        unless completed || error || Thread.current.status == "aborting"
-          raise Error, "the block of once() must end with a value, next or raise instead of return, break or throw"
-        end
-      end
-      store.execute("RELEASE SAVEPOINT receipt")
+    def run_block
+      value = yield
+      completed = true
       value
+    rescue Exception => error
+      @state = "not-saved" unless has_steps
+      raise
+    ensure
+      # Without this exception, Rails would commit the writes of the block without a value.
+      unless completed || error || Thread.current.status == "aborting"
+        raise Error, "the block of once() must end with a value, next or raise instead of return, break or throw"
+      end
     end
   end
 
@@ -154,7 +167,19 @@ module Receipts
 
     def exists?(id) = execute("SELECT true FROM #{table} WHERE id = $1", id)
     def read(id) = execute("SELECT convert_from(body, 'UTF8') FROM #{table} WHERE id = $1 AND status IS NULL", id)
-    def delete(id) = execute("DELETE FROM #{table} WHERE id = $1", id)
+
+    # Runs the block in a savepoint, whose release fails if the transaction has failed or ended. Every exception of the
+    # block propagates. Rails itself would ignore ActiveRecord::Rollback, and can close the connection after a deadlock.
+    def savepoint
+      error = nil
+      connection.transaction(requires_new: true) do
+        yield
+      rescue Exception => error
+        raise ActiveRecord::Rollback
+      end
+    ensure
+      raise error, cause: error.cause if error
+    end
 
     # Returns nil if the receipt exists. Raises an error after waiting one second for an overlapping attempt.
     def insert(id)
@@ -179,8 +204,7 @@ module Receipts
     end
 
     # Runs the block when the current transaction and all transactions around it have committed with the receipt.
-    def after_commit(id, json)
-      transaction_id = execute("SELECT txid_current()")
+    def after_commit(transaction_id, id, json)
       callback = proc { yield if committed?(transaction_id, id, json) }
       if ActiveRecord::Base.respond_to?(:current_transaction)
         ActiveRecord::Base.current_transaction.after_commit(&callback)

@@ -31,8 +31,10 @@ public class JettyApplication {
         }
 
         var jdbc = new JdbcTemplate(pool);
-        var advice = new TransactionInterceptor(
-                new DataSourceTransactionManager(pool), new AnnotationTransactionAttributeSource());
+        var manager = environment.containsKey("PROBE_JPA")
+                ? Jpa.transactionManager(pool) : new DataSourceTransactionManager(pool);
+        manager.setValidateExistingTransaction(environment.containsKey("PROBE_VALIDATE_TRANSACTIONS"));
+        var advice = new TransactionInterceptor(manager, new AnnotationTransactionAttributeSource());
         var context = new GenericWebApplicationContext();
         var payments = (Payments) proxy(new JdbcPayments(jdbc, receipts), advice);
         context.getBeanFactory().registerSingleton("payments", new PaymentController(payments));

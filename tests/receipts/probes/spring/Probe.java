@@ -2,7 +2,6 @@ package example;
 
 import static org.springframework.transaction.annotation.Propagation.*;
 
-import com.fasterxml.jackson.core.type.TypeReference;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import jakarta.servlet.http.*;
@@ -216,8 +215,10 @@ public class Probe {
                 });
                 return null;
             case "prices":
-                return receipts.once(request, new TypeReference<List<Price>>() {},
-                        () -> List.of(new Price(new BigDecimal(text)))).get(0).amount().toString();
+                Price[] prices = {new Price(new BigDecimal(text))};
+                return receipts.once(request, Price[].class, () -> prices)[0].amount().toString();
+            case "once-without-request": return receipts.once(Object.class, () -> undeclared(inner));
+            case "persist": Jpa.persistPayment(text); return null;
             case "unserializable": return new Object();
             case "respond":
                 request.setAttribute("responded", true);

@@ -7,7 +7,7 @@ import org.springframework.boot.WebApplicationType;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
 
-/** A payment service with receipts, on PostgreSQL or MariaDB. The optional argument is "init" or "prune". */
+/** A payment service with receipts, on PostgreSQL, MariaDB or MySQL. The optional argument is "init" or "prune". */
 @SpringBootApplication
 public class Application {
     @Bean

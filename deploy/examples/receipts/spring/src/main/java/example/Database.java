@@ -16,8 +16,12 @@ class Database {
             pool.setUsername(parts[0]);
             if (parts.length == 2) pool.setPassword(parts[1]);
         }
-        // MariaDB cannot set an idle timeout for a single transaction.
-        if (url.startsWith("mysql:")) pool.setConnectionInitSql("SET idle_transaction_timeout = " + idleSeconds);
+        if (url.startsWith("mysql:")) {
+            // Only MariaDB runs the first statement, and only MySQL runs the second. wait_timeout also closes idle
+            // connections, which the pool detects and replaces before it uses them.
+            pool.setConnectionInitSql("/*M! SET idle_transaction_timeout = %1$s */ /*!80000 SET wait_timeout = %1$s */"
+                    .formatted(idleSeconds));
+        }
         return pool;
     }
 
@@ -25,7 +29,7 @@ class Database {
         switch (command) {
             case "init" -> {
                 receipts.createTable();
-                new JdbcTemplate(dataSource).execute("CREATE TABLE payments "
+                new JdbcTemplate(dataSource).execute("CREATE TABLE IF NOT EXISTS payments "
                         + "(id serial PRIMARY KEY, reference varchar(255) NOT NULL, amount integer NOT NULL)");
             }
             case "prune" -> receipts.deleteOldReceipts(30);

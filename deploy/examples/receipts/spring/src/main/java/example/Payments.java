@@ -1,9 +1,9 @@
 package example;
 
-import jakarta.servlet.http.HttpServletRequest;
 import java.util.Map;
 import org.springframework.http.ResponseEntity;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.core.simple.SimpleJdbcInsert;
 import org.springframework.stereotype.Service;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.web.bind.annotation.PostMapping;
@@ -13,24 +13,26 @@ import org.springframework.web.bind.annotation.RestController;
 public interface Payments {
     record Payment(long id) {}
 
-    Payment create(HttpServletRequest request, String reference, int amount);
+    Payment create(String reference, int amount);
 }
 
 @Service
 class JdbcPayments implements Payments {
-    private final JdbcTemplate jdbc;
+    private final SimpleJdbcInsert insert;
     private final Receipts receipts;
 
     JdbcPayments(JdbcTemplate jdbc, Receipts receipts) {
-        this.jdbc = jdbc;
+        this.insert = new SimpleJdbcInsert(jdbc).withTableName("payments").usingColumns("reference", "amount")
+                .usingGeneratedKeyColumns("id");
+        this.insert.setAccessTableColumnMetaData(false);
         this.receipts = receipts;
     }
 
     @Override
     @Transactional
-    public Payment create(HttpServletRequest request, String reference, int amount) {
-        return receipts.once(request, Payment.class, () -> new Payment(jdbc.queryForObject(
-                "INSERT INTO payments (reference, amount) VALUES (?, ?) RETURNING id", Long.class, reference, amount)));
+    public Payment create(String reference, int amount) {
+        return receipts.once(Payment.class, () -> new Payment(
+                insert.executeAndReturnKey(Map.of("reference", reference, "amount", amount)).longValue()));
     }
 }
 
@@ -43,9 +45,9 @@ class PaymentController {
     }
 
     @PostMapping("/payments")
-    public ResponseEntity<?> create(HttpServletRequest request, @RequestBody Map<String, Object> fields) {
+    public ResponseEntity<?> create(@RequestBody Map<String, Object> fields) {
         if (fields.get("reference") instanceof String reference && fields.get("amount") instanceof Integer amount) {
-            return ResponseEntity.status(201).body(payments.create(request, reference, amount));
+            return ResponseEntity.status(201).body(payments.create(reference, amount));
         }
         return ResponseEntity.status(422).body(Map.of("error", "reference and amount are required"));
     }

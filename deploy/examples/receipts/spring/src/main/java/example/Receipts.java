@@ -1,16 +1,13 @@
 package example;
 
-import com.fasterxml.jackson.core.type.TypeReference;
-import com.fasterxml.jackson.databind.JavaType;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import jakarta.servlet.*;
 import jakarta.servlet.http.*;
 import java.io.*;
-import java.lang.reflect.UndeclaredThrowableException;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.*;
-import java.util.function.BooleanSupplier;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.apache.commons.logging.LogFactory;
@@ -22,13 +19,13 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.stereotype.Component;
-import org.springframework.transaction.IllegalTransactionStateException;
-import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.*;
 import org.springframework.transaction.support.*;
 import org.springframework.util.Assert;
+import org.springframework.web.context.request.*;
 import org.springframework.web.filter.OncePerRequestFilter;
 
-/** Receipts for Spring Boot 3 with JDBC, on PostgreSQL or MariaDB. Copy this file into a package that Spring scans. */
+/** Receipts for Spring Boot 3, on PostgreSQL, MariaDB or MySQL. Copy this file into a package that Spring scans. */
 @Component
 public class Receipts {
     private static final String ATTEMPT = Attempt.class.getName();
@@ -43,8 +40,7 @@ public class Receipts {
      * @param table Each service needs its own table. With a shared table, one service can return the receipt of
      *     another.
      * @param idleSeconds PostgreSQL ends a transaction with a receipt if it receives no statement for this time, so
-     *     that a frozen process cannot block the retries. On MariaDB, set idle_transaction_timeout on the connections
-     *     of the pool instead.
+     *     that a frozen process cannot block the retries. On MariaDB and MySQL, the pool must set this timeout.
      */
     public Receipts(DataSource dataSource, ObjectMapper json, @Value("${receipts.table:receipts}") String table,
             @Value("${receipts.idle-seconds:60}") int idleSeconds) {
@@ -58,33 +54,25 @@ public class Receipts {
      * Calls {@code work} and saves its value in the current transaction, or returns the value that an earlier attempt
      * committed. In a method with {@code @Transactional}, write:
      *
-     * <pre>{@code return receipts.once(request, Payment.class, () -> createPayment(fields));}</pre>
+     * <pre>{@code return receipts.once(Payment.class, () -> createPayment(fields));}</pre>
      *
      * All code outside {@code work} runs again in a retry, so put every write and every check of stored data inside it.
-     * The value always passes through JSON. If {@code work} throws, nothing is saved. This method never begins or ends
-     * a transaction, and database errors propagate unchanged. A response that starts before the commit is replaced by
-     * a 500. Any thread can call this method, but the calls for one request must not overlap.
+     * The value always passes through JSON. If {@code work} throws, its writes are rolled back. This method never
+     * begins or ends a transaction, and errors propagate unchanged. A response that starts before the commit is
+     * replaced by a 500. The call fails if the thread has no request, or if another call of the request is running.
      */
-    public <T> T once(HttpServletRequest request, Class<T> type, Supplier<T> work) {
-        return once(request, null, type, work);
+    public <T> T once(Class<T> type, Supplier<T> work) {
+        var current = (ServletRequestAttributes) RequestContextHolder.currentRequestAttributes();
+        return once(current.getRequest(), null, type, work);
     }
 
-    /** Accepts a generic type, such as {@code new TypeReference<List<Payment>>() {}}. */
-    public <T> T once(HttpServletRequest request, TypeReference<T> type, Supplier<T> work) {
+    /** Accepts the request, so that any thread can call it. */
+    public <T> T once(HttpServletRequest request, Class<T> type, Supplier<T> work) {
         return once(request, null, type, work);
     }
 
     /** If an operation has several transactions, give each call except the last a {@code step} name. */
     public <T> T once(HttpServletRequest request, String step, Class<T> type, Supplier<T> work) {
-        return run(request, step, json.constructType(type), work);
-    }
-
-    /** Accepts a step name and a generic type. */
-    public <T> T once(HttpServletRequest request, String step, TypeReference<T> type, Supplier<T> work) {
-        return run(request, step, json.constructType(type.getType()), work);
-    }
-
-    private <T> T run(HttpServletRequest request, String step, JavaType type, Supplier<T> work) {
         String operation = operationOf(request);
         String id = operation == null || step == null ? operation : operation + ":" + step;
         Attempt attempt = (Attempt) request.getAttribute(ATTEMPT);
@@ -95,58 +83,75 @@ public class Receipts {
         requireTransaction();
         Assert.state(!attempt.hasResponse, "once() must precede the response");
         Assert.isTrue(step == null || step.matches("[a-z0-9_-]{1,64}"), "a step name must match [a-z0-9_-]{1,64}");
+        if (attempt.isRunning.getAndSet(true)) {
+            attempt.hasOverlap = true;
+            throw new IllegalStateException("the calls of once() in one request must not overlap");
+        }
 
+        var callbacks = TransactionSynchronizationManager.getSynchronizations();
+        boolean isInFunction = false, isReleased = false;
         try {
-            if (id != null && !insertReceipt(id)) {
+            jdbc.execute("SAVEPOINT receipt");
+            boolean isNew = id == null || insertReceipt(id), isKeyedStep = id != null && step != null;
+            byte[] body;
+            if (isNew) {
+                // On MariaDB and MySQL, an earlier read would take the snapshot before the function has its locks.
+                if (isKeyedStep && isPostgres()) requireUnfinished(operation, step);
+                isInFunction = true;
+                T result = work.get();
+                isInFunction = false;
+                body = json.writerFor(type).writeValueAsBytes(result);
+                if (isKeyedStep && !isPostgres()) requireUnfinished(operation, step);
+            } else {
                 // A retry loop does not reach this check, because its rollback has removed the row.
                 Assert.state(!attempt.usedIds.contains(id), "this request has already used the receipt " + id);
-                byte[] body = readBody(id);
+                body = readBody(id);
                 Assert.state(body != null, "once() did not save the receipt " + id);
-                T value = json.readValue(body, type);
-                attempt.usedIds.add(id);
-                if (step == null) attempt.state = State.COMMITTED;
-                return value;
             }
-            byte[] body = json.writerFor(type).writeValueAsBytes(execute(attempt, id, () -> {
-                Assert.state(id == null || step == null
-                        || jdbc.queryForList("SELECT id FROM " + table + " WHERE id = ?", operation).isEmpty(),
-                        "the operation " + operation + " has finished without the step " + step);
-                return work.get();
-            }));
             T value = json.readValue(body, type);
-            if (id != null) {
+            jdbc.execute("RELEASE SAVEPOINT receipt"); // This fails if the transaction has failed or ended.
+            isReleased = true;
+            if (isNew && id != null) {
                 // An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
                 jdbc.update("INSERT INTO " + table + " (id, body) VALUES (?, ?) " + (isPostgres()
                         ? "ON CONFLICT (id) DO UPDATE SET body = excluded.body"
                         : "ON DUPLICATE KEY UPDATE body = VALUES(body)"), id, body);
-                attempt.usedIds.add(id);
             }
-            if (step == null) confirmAfterCommit(attempt, id, body);
+            attempt.usedIds.add(id);
+            if (step == null && isNew) confirmAfterCommit(attempt, id, body);
+            if (step == null && !isNew) attempt.state = State.COMMITTED;
             return value;
         } catch (IOException error) {
             throw new UncheckedIOException(error);
+        } finally {
+            if (!isReleased) rollBack(callbacks);
+            if (isInFunction && !attempt.hasSteps) attempt.state = State.NOT_SAVED;
+            attempt.isRunning.set(false);
         }
     }
 
-    private <T> T execute(Attempt attempt, String id, Supplier<T> work) {
-        jdbc.execute("SAVEPOINT receipt"); // The release fails if the transaction has failed or ended in the meantime.
-        T value;
+    // Undoes a failed call, because the caller may catch the exception and commit. A savepoint cannot undo a new
+    // callback or the changes in another resource, such as a JPA session, so the commit must fail in those cases.
+    private void rollBack(List<TransactionSynchronization> earlierCallbacks) {
         try {
-            value = work.get();
-        } catch (Throwable error) {
-            try { // The caller may catch the exception and commit.
-                jdbc.execute("RELEASE SAVEPOINT receipt");
-                if (id != null) jdbc.update("DELETE FROM " + table + " WHERE id = ?", id);
-            } catch (DataAccessException ignored) {
-                // This transaction can no longer commit the row.
-            }
-            if (!attempt.hasSteps) attempt.state = State.NOT_SAVED;
-            if (error instanceof RuntimeException || error instanceof Error) throw error;
-            // Kotlin and Lombok can throw a checked exception, after which Spring would commit the partial writes.
-            throw new UndeclaredThrowableException(error);
+            jdbc.execute("ROLLBACK TO SAVEPOINT receipt");
+            jdbc.execute("RELEASE SAVEPOINT receipt");
+            if (TransactionSynchronizationManager.getResourceMap().size() == 1
+                    && TransactionSynchronizationManager.getSynchronizations().equals(earlierCallbacks)) return;
+        } catch (DataAccessException ignored) {
+            // The caller receives the original exception.
         }
-        jdbc.execute("RELEASE SAVEPOINT receipt");
-        return value;
+        TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+            @Override public void beforeCommit(boolean readOnly) {
+                // After a TransactionException, Spring would omit the rollback.
+                throw new IllegalStateException("once() has failed; catch its exception outside the transaction");
+            }
+        });
+    }
+
+    private void requireUnfinished(String operation, String step) {
+        Assert.state(jdbc.queryForList("SELECT id FROM " + table + " WHERE id = ?", operation).isEmpty(),
+                "the operation " + operation + " has finished without the step " + step);
     }
 
     // Spring reports a commit without naming the DataSource, so no other DataSource may have a transaction.
@@ -173,13 +178,16 @@ public class Receipts {
     private boolean insertReceipt(String id) {
         String insert = "INSERT INTO " + table + " (id) VALUES (?)";
         if (!isPostgres()) {
+            jdbc.execute("SET @receipts_timeout = @@innodb_lock_wait_timeout, innodb_lock_wait_timeout = 1");
             try {
-                jdbc.update("SET STATEMENT innodb_lock_wait_timeout = 1 FOR " + insert, id);
+                jdbc.update(insert, id);
                 return true;
             } catch (DataAccessException error) {
                 // Not every version of Spring translates ER_DUP_ENTRY into DuplicateKeyException.
                 if (error.getCause() instanceof SQLException cause && cause.getErrorCode() == 1062) return false;
                 throw error;
+            } finally {
+                jdbc.execute("SET innodb_lock_wait_timeout = @receipts_timeout");
             }
         }
         // The application keeps an idle timeout that is shorter.
@@ -195,31 +203,26 @@ public class Receipts {
         return inserted == 1;
     }
 
-    // Returns null unless once() has saved the row. On MariaDB, the row can be newer than the transaction's snapshot.
+    // Returns null unless once() has saved the row. In InnoDB, the row can be newer than the transaction's snapshot.
     private byte[] readBody(String id) {
         String lock = isPostgres() ? "" : " LOCK IN SHARE MODE";
-        List<byte[]> bodies =
-                jdbc.queryForList("SELECT body FROM " + table + " WHERE id = ? AND status IS NULL" + lock,
-                        byte[].class, id);
+        String query = "SELECT body FROM " + table + " WHERE id = ? AND status IS NULL" + lock;
+        List<byte[]> bodies = jdbc.queryForList(query, byte[].class, id);
         return bodies.isEmpty() ? null : bodies.get(0);
     }
 
     // Spring also reports a commit if a NESTED rollback or an ignored database error has undone the call.
     private void confirmAfterCommit(Attempt attempt, String id, byte[] body) {
-        BooleanSupplier isIntact;
-        if (isPostgres()) {
-            // A rollback also undoes this setting. Reading the row could conflict with SERIALIZABLE transactions.
-            String call = UUID.randomUUID().toString();
-            jdbc.queryForMap("SELECT set_config('receipts.call', ?, true)", call);
-            isIntact = () ->
-                    call.equals(jdbc.queryForObject("SELECT current_setting('receipts.call', true)", String.class));
-        } else {
-            isIntact = () -> id == null || Arrays.equals(body, readBody(id));
-        }
+        // A rollback also undoes this setting. Reading the row could conflict with SERIALIZABLE transactions.
+        String call = UUID.randomUUID().toString();
+        if (isPostgres()) jdbc.queryForMap("SELECT set_config('receipts.call', ?, true)", call);
         TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
             private boolean wasIntact;
 
-            @Override public void beforeCommit(boolean readOnly) { wasIntact = isIntact.getAsBoolean(); }
+            @Override public void beforeCommit(boolean readOnly) {
+                wasIntact = !isPostgres() ? id == null || Arrays.equals(body, readBody(id)) : call.equals(
+                        jdbc.queryForObject("SELECT current_setting('receipts.call', true)", String.class));
+            }
 
             // Unlike afterCommit(), this method also runs if a callback of the application throws.
             @Override public void afterCompletion(int status) {
@@ -228,14 +231,15 @@ public class Receipts {
         });
     }
 
-    /** Creates the table unless it exists. You can also copy the statements into a migration. */
+    /** Creates the table unless it exists. Fails if an existing table lacks the columns of a receipt. */
     public void createTable() {
-        jdbc.execute("""
-                CREATE TABLE IF NOT EXISTS %s (
-                  id varchar(128) PRIMARY KEY, status smallint, headers text, body %s,
-                  created_at %s NOT NULL DEFAULT CURRENT_TIMESTAMP)"""
-                .formatted(table, isPostgres() ? "bytea" : "longblob", isPostgres() ? "timestamptz" : "timestamp"));
-        jdbc.execute("CREATE INDEX IF NOT EXISTS %1$s_created_at ON %1$s (created_at)".formatted(table));
+        String index = table + "_created_at", create = "CREATE TABLE IF NOT EXISTS " + table
+                + " (id varchar(128) PRIMARY KEY, status smallint, headers text, body %s,"
+                + " created_at %s NOT NULL DEFAULT CURRENT_TIMESTAMP%s)";
+        jdbc.execute(isPostgres() ? create.formatted("bytea", "timestamptz", "")
+                : create.formatted("longblob", "timestamp", ", INDEX " + index + " (created_at)"));
+        requireColumns();
+        if (isPostgres()) jdbc.execute("CREATE INDEX IF NOT EXISTS " + index + " ON " + table + " (created_at)");
     }
 
     /**
@@ -243,8 +247,16 @@ public class Receipts {
      * The steps of an unfinished operation are kept.
      */
     public void deleteOldReceipts(int days) {
-        jdbc.update("DELETE FROM %1$s WHERE %2$s AND substr(id, 1, 32) IN (SELECT id FROM %1$s WHERE %2$s)"
+        requireColumns();
+        // MySQL can read the table of a DELETE only through a derived table that it materializes.
+        jdbc.update("""
+                DELETE FROM %1$s WHERE %2$s
+                  AND substr(id, 1, 32) IN (SELECT id FROM (SELECT DISTINCT id FROM %1$s WHERE %2$s) AS expired)"""
                 .formatted(table, "created_at < CURRENT_TIMESTAMP - INTERVAL '" + days + "' DAY"));
+    }
+
+    private void requireColumns() {
+        jdbc.execute("SELECT id, status, headers, body, created_at FROM " + table + " WHERE 1 = 0");
     }
 
     private boolean isPostgres() {
@@ -261,8 +273,9 @@ public class Receipts {
     /** The receipts of one request, which can have several dispatches and threads. */
     private static class Attempt {
         final Set<String> usedIds = new HashSet<>();
+        final AtomicBoolean isRunning = new AtomicBoolean();
         volatile State state = State.UNUSED;
-        volatile boolean hasSteps, hasResponse, isReplaced;
+        volatile boolean hasSteps, hasOverlap, hasResponse, isReplaced;
     }
 
     /** Sets Idempotency-Receipt, or replaces the response with a 500 if the commit of a receipt is not confirmed. */
@@ -282,12 +295,7 @@ public class Receipts {
                 throws ServletException, IOException {
             if (request.getAttribute(ATTEMPT) == null) request.setAttribute(ATTEMPT, new Attempt());
             var checked = new CheckedResponse(request, response);
-            try {
-                chain.doFilter(request, checked);
-            } catch (Throwable error) {
-                checked.check(500);
-                throw error;
-            }
+            chain.doFilter(request, checked);
             if (!request.isAsyncStarted()) checked.check();
         }
     }
@@ -308,7 +316,7 @@ public class Receipts {
         // Returns false if the response has been replaced, in which case the caller discards its output.
         boolean check(int status) throws IOException {
             attempt.hasResponse = true;
-            State state = attempt.state;
+            State state = attempt.hasOverlap ? State.UNCONFIRMED : attempt.state;
             if (state == State.UNUSED || isCommitted()) return !attempt.isReplaced;
             if (status < 500 && state == State.UNCONFIRMED) {
                 LogFactory.getLog(Receipts.class).error("replacing the status " + status
@@ -318,19 +326,12 @@ public class Receipts {
                 setContentLength(0);
                 super.flushBuffer();
                 attempt.isReplaced = true;
-            } else if (hasKey && status < 500 && (state == State.NOT_SAVED || status < 400 || attempt.hasSteps)) {
-                // A 4xx after a commit has no header. Otherwise, Oncegate would replay even a 429 from another service.
-                setHeader(HEADER, state == State.COMMITTED ? "committed" : "not-saved");
+            } else if (status < 500 && hasKey) {
+                // With "committed", Oncegate would replay even a 429 from another service.
+                String committed = status < 400 || attempt.hasSteps ? "committed" : "after-commit";
+                setHeader(HEADER, state == State.COMMITTED ? committed : "not-saved");
             } else if (containsHeader(HEADER)) {
-                // An error handler has changed the status after a write. Only reset() can remove a header.
-                var kept = new TreeMap<String, List<String>>(String.CASE_INSENSITIVE_ORDER);
-                for (String name : getHeaderNames()) kept.put(name, List.copyOf(getHeaders(name)));
-                List.of(HEADER, "Content-Length", "Date").forEach(kept::remove);
-                String contentType = getContentType();
-                reset();
-                setStatus(status);
-                kept.forEach((name, values) -> values.forEach(value -> addHeader(name, value)));
-                setContentType(contentType);
+                setHeader(HEADER, null); // Some containers keep the header, but Oncegate ignores it in a 5xx.
             }
             return !attempt.isReplaced;
         }
