@@ -65,7 +65,7 @@ constexpr std::array endpoints{
     Endpoint{"GET", "/v1/records", Access::operators, list_records},
     Endpoint{"POST", "/v1/records/lookup", Access::operators, look_up_record},
     Endpoint{"POST", "/v1/records/erase", Access::operators, erase_scope},
-    Endpoint{"GET", "/v1/records/{}", Access::operators, show_record},
+    Endpoint{"GET", "/v1/records/{}", Access::message_readers, show_record},
     Endpoint{"GET", "/v1/records/{}/events", Access::operators, show_events},
     Endpoint{"POST", "/v1/records/{}/release", Access::operators, release_record},
     Endpoint{"POST", "/v1/records/{}/resolve", Access::operators, resolve_record},
@@ -87,14 +87,20 @@ std::optional<std::string_view> match(std::string_view pattern, std::string_view
 /// Returns the error response if the request is not allowed. A write must be declared as JSON and must not come from
 /// another origin, which prevents cross-site request forgery.
 Result<void, Response> check_access(Access access, const http::RequestHead& head, const config::Admin& admin) {
-    const bool needs_token = access == Access::observers || access == Access::operators;
+    const bool needs_token = access != Access::anyone;
+    const bool is_for_operators = access == Access::operators || access == Access::message_readers;
     if (needs_token && !admin.token.empty() && !has_token(head, admin.token))
         return problem(401, "The admin token is missing or invalid. Send it as Authorization: Bearer TOKEN.",
                        {{"WWW-Authenticate", "Bearer"}});
-    if (access == Access::operators && admin.token.empty() && !host_is_address(head)) {
+    if (is_for_operators && admin.token.empty() && !host_is_address(head)) {
         return problem(403,
                        "The Host header must be an IP address or localhost unless admin.token_file is set. "
                        "Use a URL such as http://127.0.0.1:PORT.");
+    }
+    if (access == Access::message_readers && admin.token.empty() && head.fields.find("Oncegate-Admin") != "true") {
+        return problem(403,
+                       "Reading a record requires the header Oncegate-Admin: true unless admin.token_file is set. "
+                       "Send the header, or use the oncegate command of the same version as this instance.");
     }
     if (is_read(head.method)) return {};
     if (!is_same_origin(head)) return problem(403, "Cross-origin requests are not allowed.");
@@ -114,7 +120,8 @@ Result<RouteMatch, Response> route_request(const http::RequestHead& head, const 
         if (!path_parameter) continue;
         if (endpoint.method != method) {
             allowed.append(allowed.empty() ? "" : ", ").append(endpoint.method);
-            access = endpoint.access;
+            // A 405 response contains no recorded message.
+            access = endpoint.access == Access::message_readers ? Access::operators : endpoint.access;
             continue;
         }
         if (const auto checked = check_access(endpoint.access, head, admin); !checked) return checked.error();

@@ -20,6 +20,9 @@ enum class Access : std::uint8_t {
     anyone,     ///< No authentication; the endpoint exposes nothing sensitive.
     observers,  ///< Requires the admin token, if one is configured.
     operators,  ///< Requires the admin token; if none is configured, Host must be an IP address or localhost.
+    /// Like `operators`, but without a token it also requires `Oncegate-Admin: true`. Use it for every GET that returns
+    /// recorded headers or a recorded body, because a service that fetches URLs for its users can reach the listener.
+    message_readers,
 };
 
 /// Returns true for GET and HEAD.

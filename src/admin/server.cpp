@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "async/counters.hpp"
 #include "codec/http1/server_connection.hpp"
 
@@ -10,6 +12,7 @@ namespace oncegate::admin {
 namespace {
 
 constexpr codec::Timeout io_timeout{10'000};
+constexpr std::size_t max_connections = 1000;
 constexpr std::size_t max_body_bytes = 8U << 20;
 constexpr std::size_t max_total_body_bytes = 64U << 20;
 
@@ -40,34 +43,52 @@ Task<Result<std::string, Response>> read_request_body(codec::ServerStream& strea
 }  // namespace
 
 Task<void> AdminServer::serve(std::unique_ptr<net::Stream> stream) {
-    codec::http1::ServerConnection connection(std::move(stream), *this);
+    if (connections_.size() >= max_connections && !close_oldest_idle()) co_return;
+    Connection handler(*this, *stream);
+    connections_.push_back(handler);
+    codec::http1::ServerConnection connection(std::move(stream), handler);
     co_await connection.serve();
     if (closing_) connection.drain();
     co_await connection.close();
 }
 
-Task<void> AdminServer::handle(codec::ServerStream& stream) {
+bool AdminServer::close_oldest_idle() {
+    const auto oldest = std::ranges::find_if(connections_, &Connection::is_idle);
+    if (oldest == connections_.end()) return false;
+    oldest->socket.close();
+    oldest->unlink();
+    return true;
+}
+
+Task<void> AdminServer::Connection::handle(codec::ServerStream& stream) {
     auto response = co_await read_and_respond(stream);
     // Close the connection instead of draining an unread request body.
     const auto rest = stream.try_read(1);
     const bool unread = !rest || rest->has_error() || !(*rest)->data.empty();
-    if (closing_ || unread) stream.close_after_response();
+    if (server.closing_ || unread) stream.close_after_response();
     co_await send_response(stream, std::move(response));
 }
 
-Task<void> AdminServer::reject(codec::ServerStream& stream, codec::StreamError error) {
+Task<void> AdminServer::Connection::reject(codec::ServerStream& stream, codec::StreamError error) {
     return send_response(stream, problem(error.status, error.detail));
 }
 
-Task<Response> AdminServer::read_and_respond(codec::ServerStream& stream) {
+Task<Response> AdminServer::Connection::read_and_respond(codec::ServerStream& stream) {
     const auto& head = stream.request();
-    async::Reservation memory(body_bytes_);
+    async::Reservation memory(server.body_bytes_);
     Result<std::string, Response> body;
     // Check access before reading the body, so that unauthorized clients cannot make the server buffer data.
-    if (!is_read(head.method) && route_request(head, services_.status.config()->admin))
+    if (!is_read(head.method) && route_request(head, server.services_.status.config()->admin))
         body = co_await read_request_body(stream, memory);
     if (!body) co_return body.error();
-    co_return co_await respond(head, std::move(*body), std::string(stream.peer().address));
+    // A request can remain in the buffer of a closed connection. Its client could not learn the result of a change.
+    if (!is_linked()) co_return problem(503, "The admin listener has too many connections.");
+    is_idle = false;
+    auto response = co_await server.respond(head, std::move(*body), std::string(stream.peer().address));
+    is_idle = true;
+    unlink();
+    server.connections_.push_back(*this);
+    co_return response;
 }
 
 Task<Response> AdminServer::respond(http::RequestHead head, std::string body, std::string peer) {

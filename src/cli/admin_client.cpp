@@ -19,6 +19,7 @@ AdminReply AdminClient::post(const std::string& target, const boost::json::objec
 AdminReply AdminClient::send(const std::string& method, const std::string& target, const std::string& body) const {
     http::RequestHead head{
         method, target, http::HttpVersion::http11, {{"Content-Type", "application/json"}, {"Connection", "close"}}};
+    head.fields.add("Oncegate-Admin", "true");
     if (!token_.empty()) head.fields.add("Authorization", "Bearer " + token_);
     asio::io_context context(1);
     upstream::PoolOptions options;

@@ -258,6 +258,8 @@ WorkerConfig::WorkerConfig(std::shared_ptr<const ConfigSnapshot> loaded, const E
                            std::atomic<int>& open_connections, telemetry::Logger& log, const WorkerConfig* previous)
     : snapshot_(std::move(loaded)),
       work_queue_(previous != nullptr ? previous->work_queue_ : std::make_shared<async::WorkQueue>(executor)),
+      large_body_queue_(previous != nullptr ? previous->large_body_queue_
+                                            : std::make_shared<async::WorkQueue>(executor)),
       file_queue_(previous != nullptr ? previous->file_queue_ : std::make_shared<async::WorkQueue>(executor)) {
     const auto& upstreams = config().upstreams;
     for (std::size_t i = 0; i < upstreams.size(); ++i) {

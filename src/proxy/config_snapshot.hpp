@@ -115,7 +115,10 @@ class WorkerConfig {
     const ConfigSnapshot& snapshot() const { return *snapshot_; }
     const config::Config& config() const { return snapshot_->config(); }
     upstream::Pool& pool(std::size_t upstream) const { return *pools_[upstream]; }
-    async::WorkQueue& work_queue() const { return *work_queue_; }
+    /// Returns the queue that inspects a body of this size. A large body can take many seconds, so it has its own.
+    async::WorkQueue& work_queue(std::uint64_t body_bytes) const {
+        return body_bytes > 1U << 20 ? *large_body_queue_ : *work_queue_;
+    }
     /// Returns the queue for temporary files. It is separate, so that uploads do not wait for long computations.
     async::WorkQueue& file_queue() const { return *file_queue_; }
     /// Returns the tokens that this worker has verified with this snapshot. A reload starts with an empty cache.
@@ -128,7 +131,8 @@ class WorkerConfig {
  private:
     std::shared_ptr<const ConfigSnapshot> snapshot_;
     std::vector<std::shared_ptr<upstream::Pool>> pools_;
-    std::shared_ptr<async::WorkQueue> work_queue_, file_queue_;  ///< Shared with the previous configuration.
+    /// Shared with the previous configuration.
+    std::shared_ptr<async::WorkQueue> work_queue_, large_body_queue_, file_queue_;
     std::shared_ptr<base::TokenCache> token_cache_ = std::make_shared<base::TokenCache>();
 };
 

@@ -44,7 +44,7 @@ Task<Result<void, Rejection>> inspect_body(const RouteContext& request, const ne
         has_memory = memory.try_resize(std::min(needed, account.budget().limit(async::Resource::memory) / 2)) &&
                      call_with_body(spool, bytes, function);
     };
-    auto& queue = request.worker_config.work_queue();
+    auto& queue = request.worker_config.work_queue(size);
     auto* client = request.downstream;
     auto job = client != nullptr ? client->run_queued(queue, inspect, inspection_timeout)
                                  : queue.run(inspect, inspection_timeout, account.client());

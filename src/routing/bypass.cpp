@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <array>
 #include <iterator>
 #include <map>
 
@@ -56,7 +57,12 @@ class BypassCheck {
     }
 
  private:
-    using Readings = std::optional<std::vector<std::string>>;
+    struct Reading {
+        std::string path;
+        bool is_own;  ///< The pattern of the selected route matches the path.
+    };
+    using Readings = std::optional<std::vector<Reading>>;
+    using Hosts = std::vector<std::string_view>;
 
     /// Returns true if a reading can have a literal that the folded path lacks. SCRIPT_NAME can cut the path inside an
     /// escape, so that `/%41dmin` is read as `1dmin`.
@@ -91,19 +97,24 @@ class BypassCheck {
         if (!skips_protection(route, method, false) && !skips_protection(route, method, true)) return std::nullopt;
         if (!route.match.matches_host(host_) && !reaches_application(route, true)) return std::nullopt;
         Readings normalized;
-        if (route.match.exact_path) normalized.emplace(1, http::normalize_path(path(is_rewritten)));
+        if (route.match.exact_path)
+            normalized.emplace(1, make_reading(http::normalize_path(path(is_rewritten)), is_rewritten));
         const auto& paths = normalized ? normalized : readings(is_rewritten);
         if (!paths) {
-            if (!bypass_host(route, method, path_pattern(route).text(), false, rewrites)) return std::nullopt;
+            const auto hosts = bypass_hosts(route, method, false, rewrites);
+            if (!selecting_host(route, method, path_pattern(route).text(), hosts)) return std::nullopt;
             return "The path has too many possible interpretations. Send it in its simplest form.";
         }
+        const bool is_own_method = selected_.match.matches_method(method);
+        std::array<std::optional<Hosts>, 2> hosts_by_is_own;
         for (const auto& reading : *paths) {
-            const auto spelled = spell(route, reading, rewrites);
+            const bool is_own = reading.is_own && is_own_method;
+            auto& hosts = hosts_by_is_own[is_own ? 1 : 0];
+            if (hosts && hosts->empty()) continue;
+            const auto spelled = spell(route, reading.path, rewrites);
             if (!spelled) continue;
-            const auto own = rewrites ? client_path(selected_, reading) : reading;
-            const bool is_own = own && path_pattern(selected_).matches(*own) && selected_.match.matches_method(method);
-            if (const auto host = bypass_host(route, method, *spelled, is_own, rewrites))
-                return explain(route, method, *host);
+            if (!hosts) hosts = bypass_hosts(route, method, is_own, rewrites);
+            if (const auto host = selecting_host(route, method, *spelled, *hosts)) return explain(route, method, *host);
         }
         return std::nullopt;
     }
@@ -118,12 +129,28 @@ class BypassCheck {
         return path_pattern(route).respell(reading);
     }
 
-    /// Returns a host under which `path` selects `route`, if the request would skip one of that route's protections.
-    /// `is_own` is true if the selected route also matches this reading.
-    std::optional<std::string_view> bypass_host(const Route& route, std::string_view method, std::string_view path,
-                                                bool is_own, bool rewrites) {
+    /// Returns the hosts under which a reading that selects `route` would skip one of that route's protections.
+    /// `is_own` is true if the selected route also matches the reading.
+    Hosts bypass_hosts(const Route& route, std::string_view method, bool is_own, bool rewrites) {
+        Hosts hosts;
         // `POST /pay.status` is not a variant of `/pay` if a route has exactly that pattern.
-        if (is_own && spells_out_variant(route, selected_)) return std::nullopt;
+        if (is_own && spells_out_variant(route, selected_)) return hosts;
+        for (const std::string_view host : {host_, std::string_view(route.match.host)}) {
+            if (!route.match.matches_host(host)) continue;
+            const bool is_other_host = !route.match.matches_host(host_) || !selected_.match.matches_host(host);
+            const bool is_alias = rewrites && route.rewrite != selected_.rewrite;
+            if ((is_other_host || is_alias) && !reaches_application(route, is_other_host)) continue;
+            const bool is_declared = is_own && (is_alias || (is_other_host && !selected_.match.host.empty()));
+            // `GET /public/a` may use a route for `/public/**` that precedes a protected route for `/**`.
+            if (is_declared && is_exception(route, selected_)) continue;
+            if (skips_protection(route, method, is_declared && covers_paths(route, selected_))) hosts.push_back(host);
+        }
+        return hosts;
+    }
+
+    /// Returns the first of `hosts` under which no route before `route` matches `path`.
+    std::optional<std::string_view> selecting_host(const Route& route, std::string_view method, std::string_view path,
+                                                   const Hosts& hosts) {
         // An earlier route is compared separately. One for an exact path ignores variants, so it must not hide `route`:
         // `POST /V1/pay` is compared with `/v1/**` even if an exact route for `/v1/pay` comes first.
         const auto is_other_resource = [&](std::size_t index) {
@@ -131,17 +158,17 @@ class BypassCheck {
             return earlier.match.exact_path && &earlier != &route && !selected_.match.exact_path &&
                    !path_pattern(earlier).matches(http::normalize_path(this->path(false)));
         };
-        for (const std::string_view host : {host_, std::string_view(route.match.host)}) {
-            if (!route.match.matches_host(host)) continue;
-            const auto first = table_.find(method, host, path, head_.fields, is_other_resource);
-            if (first && &config_.routes[*first] < &route) continue;
-            const bool is_other_host = !route.match.matches_host(host_) || !selected_.match.matches_host(host);
-            const bool is_alias = rewrites && route.rewrite != selected_.rewrite;
-            if ((is_other_host || is_alias) && !reaches_application(route, is_other_host)) continue;
-            const bool is_declared = is_own && (is_alias || (is_other_host && !selected_.match.host.empty()));
-            // `GET /public/a` may use a route for `/public/**` that precedes a protected route for `/**`.
-            if (is_declared && is_exception(route, selected_)) continue;
-            if (skips_protection(route, method, is_declared && covers_paths(route, selected_))) return host;
+        const auto is_earlier = [&](std::optional<std::size_t> index) {
+            return index && &config_.routes[*index] < &route;
+        };
+        for (const auto host : hosts) {
+            // Most readings match the same route, and a lookup visits the routes of every host.
+            if (is_earlier(last_found_) &&
+                config_.routes[*last_found_].match.matches(method, host, path, head_.fields) &&
+                !is_other_resource(*last_found_))
+                continue;
+            last_found_ = table_.find(method, host, path, head_.fields, is_other_resource);
+            if (!is_earlier(last_found_)) return host;
         }
         return std::nullopt;
     }
@@ -223,7 +250,16 @@ class BypassCheck {
         return fmt::format(
             "The path is a variant of {}. Send it in exactly that form, with the same case and slashes and without a "
             "suffix.",
-            path_pattern(route).text());
+            intended_pattern(route).text());
+    }
+
+    /// Returns the pattern that the client should follow. `POST //v1/pay` selects `/v1/pay` and is rejected because one
+    /// reading reaches a protected route for `/**`, but that pattern would not tell the client what to correct.
+    const http::PathPattern& intended_pattern(const Route& route) const {
+        const auto& own = path_pattern(selected_);
+        const auto sent = path(false);
+        const bool is_misspelled = !own.matches(sent) && own.matches(http::normalize_path(sent));
+        return is_misspelled && is_subtree(route) && is_exception(route, selected_) ? own : path_pattern(route);
     }
 
     std::string path(bool rewritten) const {
@@ -240,8 +276,17 @@ class BypassCheck {
     /// Computes the readings on first use, because many requests are compared with no route.
     const Readings& readings(bool rewritten) {
         auto& cached = rewritten ? rewritten_readings_ : readings_;
-        if (!cached) cached.emplace(http::path_readings(path(rewritten), head_.fields));
-        return *cached;
+        if (cached) return *cached;
+        auto paths = http::path_readings(path(rewritten), head_.fields);
+        if (!paths) return cached.emplace();
+        std::vector<Reading> all;
+        for (auto& text : *paths) all.push_back(make_reading(std::move(text), rewritten));
+        return cached.emplace(std::move(all));
+    }
+
+    Reading make_reading(std::string text, bool rewritten) const {
+        const auto own = rewritten ? client_path(selected_, text) : text;
+        return {std::move(text), own && path_pattern(selected_).matches(*own)};
     }
 
     const Router& router_;
@@ -254,6 +299,7 @@ class BypassCheck {
     std::optional<std::vector<std::size_t>> candidates_;
     std::optional<Readings> readings_;
     std::optional<Readings> rewritten_readings_;
+    std::optional<std::size_t> last_found_;  ///< The result of the latest lookup in selecting_host().
     std::string folded_;
     std::string rewritten_folded_;
     std::vector<std::string> hosts_;

@@ -57,6 +57,25 @@ void add_lost_access_rules(std::set<std::string>& lost, const RouteIdentity& sto
     }
 }
 
+/// Reduces the refusal to a warning if a route for `/pay` is gone, and its requests use an unchanged route for `/pay/`.
+/// Version 1.1.0 applied such a change and kept both rows, so a refusal would stop that route during an upgrade.
+void permit_applied_variant(IdentityChange& change, const RouteIdentity& stored, const ChangePlan& plan) {
+    if (change.refusal.empty() || std::ranges::count(plan.routes, stored.id, &RouteIdentity::id) > 0) return;
+    const auto configured = encode_identities(plan.routes);
+    const auto is_unchanged_variant = [&](std::size_t index) {
+        const auto& route = plan.routes[index];
+        const auto row = std::ranges::find(plan.rows, route.id, &RouteRow::id);
+        return common_requests(stored.match, route.match).empty() && row != plan.rows.end() &&
+               row->text == configured.at(route.id);
+    };
+    if (!std::ranges::all_of(change.routes, is_unchanged_variant)) return;
+    change.warning = fmt::format(
+        "its requests use route '{}', whose path differs in the trailing slash, so retries of its keys execute again",
+        plan.routes[*change.routes.begin()].id);
+    change.refusal.clear();
+    change.routes.clear();
+}
+
 PlannedChange::Kind change_kind(const IdentityChange& change, const std::set<std::string>& acknowledgments) {
     using Kind = PlannedChange::Kind;
     if (change.refusal.empty()) return Kind::compatible;
@@ -168,8 +187,34 @@ std::string describe_refusal(const std::vector<RefusedChange>& refused, const st
         fmt::join(conflicts, "; "), config::yaml_text(std::vector(entries.begin(), entries.end())));
 }
 
+/// Warns if `stored` has the path `/pay` and loses the keys for `/pay/`, because it becomes exact or that path gets its
+/// own route. The change is not refused, because usually no client has sent the other spelling.
+void warn_of_lost_variant(RouteVerdict& verdict, RouteIdentity stored, const ChangePlan& plan) {
+    const auto variant = slash_variant(stored.match);
+    if (!variant) return;
+    const auto has_pattern = [](const RouteIdentity& route, const http::RouteMatch& match) {
+        return route.match.path && route.match.path->text() == match.path->text() &&
+               !common_requests(route.match, match).empty();
+    };
+    const auto separates = [&](const RouteIdentity& route) {
+        return has_pattern(route, *variant) || (route.match.exact_path && has_pattern(route, stored.match));
+    };
+    // Only routes with a policy are stored, so any other route could have existed before.
+    const auto is_cause = [&](const RouteIdentity& route) { return !route.methods.empty() && separates(route); };
+    if (std::ranges::none_of(plan.routes, is_cause) ||
+        std::ranges::any_of(plan.changes, separates, &PlannedChange::stored))
+        return;
+    stored.match = *variant;
+    const auto change = find_identity_change(stored, plan.routes);
+    if (change.refusal.empty() && change.warning.empty()) return;
+    const auto effect = change.refusal.empty() ? change.warning : change.refusal + ", so its retries execute again";
+    verdict.warnings.insert(fmt::format("route '{}' has changed: {}", stored.id, effect));
+}
+
 void add_change_warnings(RouteVerdict& verdict, const ChangePlan& plan) {
     for (const auto& [stored, change, kind] : plan.changes) {
+        if (kind == PlannedChange::Kind::compatible && change.warning.empty())
+            warn_of_lost_variant(verdict, stored, plan);
         if (!change.warning.empty()) {
             verdict.warnings.insert(fmt::format("route '{}' has changed: {}", stored.id, change.warning));
         }
@@ -197,7 +242,9 @@ std::vector<RouteIdentity> identities_to_store(const ChangePlan& plan, const Rou
         auto refused = conflict.stored.match;
         refused.methods = conflict.stored.methods;
         for (const auto index : conflict.change.routes) {
-            next[index].earlier.push_back(refused);
+            // A route for `/pay/` can conflict with one for `/pay`, and then refuses both spellings.
+            const bool is_variant = common_requests(refused, next[index].match).empty();
+            next[index].earlier.push_back(is_variant ? slash_variant(refused).value_or(refused) : refused);
             narrowed.insert(next[index].id);
         }
         next.push_back(conflict.stored);
@@ -263,6 +310,7 @@ ChangePlan plan_change(std::vector<RouteRow> rows, const config::Config& next) {
     for (const auto& row : plan.rows) {
         for (const auto& stored : row.routes) {
             auto change = find_identity_change(stored, plan.routes);
+            permit_applied_variant(change, stored, plan);
             add_lost_access_rules(change.lost_access_rules, stored, plan.routes, plan.rows);
             const auto kind = change_kind(change, next.store.abandon_keys);
             if (kind == PlannedChange::Kind::needs_search)

@@ -45,6 +45,16 @@ std::string_view scope_remedy(const SettingChanges& changes) {
            "--set 'routes[0].idempotency.scope=[route, \"caller?\"]')";
 }
 
+std::string toggle_trailing_slash(const std::string& path) {
+    return path.ends_with('/') ? path.substr(0, path.size() - 1) : path + '/';
+}
+
+bool is_prefix_match(const http::RouteMatch& match) { return !match.path || match.path->text().ends_with("/**"); }
+
+bool enforces_method(const RouteIdentity& route, const std::string& method) {
+    return route.mode == core::Mode::enforce && std::ranges::count(route.methods, method) > 0;
+}
+
 /// Routes the requests of a stored route through a new configuration.
 class ChangeFinder {
  public:
@@ -53,6 +63,10 @@ class ChangeFinder {
     IdentityChange find() {
         try_requests(stored_.match);
         for (const auto& route : next_) try_requests(route.match);
+        for (const auto& route : next_) {
+            if (is_prefix_match(stored_.match)) break;
+            if (const auto variant = slash_variant(route.match)) try_requests(*variant);
+        }
         // Otherwise, the route was removed or belongs to another service.
         if (is_configured_ || reaches_a_policy_) {
             for (const auto& [kind, text] : warnings_) change_.warning += (change_.warning.empty() ? "" : "; ") + text;
@@ -72,11 +86,33 @@ class ChangeFinder {
         }
     }
 
+    /// Returns the route that receives the request. As in select_route(), `POST /pay` can use a route for `/pay/`.
+    /// Other variants, such as `/Pay` and `/pay.json`, never receive it.
+    std::vector<RouteIdentity>::const_iterator find_route(const ExampleRequest& request,
+                                                          const std::string& method) const {
+        const auto first_match = [&](const ExampleRequest& each) {
+            return std::ranges::find_if(next_, [&](const auto& route) { return each.matches(route.match, method); });
+        };
+        const auto direct = first_match(request);
+        // A stored prefix matches both spellings, so the other one is compared as an example of its own.
+        if (is_prefix_match(stored_.match) || request.path == "/") return direct;
+        const auto other = first_match({request.host, toggle_trailing_slash(request.path), request.fields});
+        if (other == next_.end() || !enforces_method(*other, method) || !slash_variant(other->match)) return direct;
+        if (direct == next_.end()) return other;
+        // A route that has its own policy, or whose pattern is the variant itself, keeps the request.
+        if (!is_prefix_match(direct->match) &&
+            (enforces_method(*direct, method) || other->match.path->respell(direct->match.path->text())))
+            return direct;
+        // The choice between the two also depends on settings that are not stored, such as `rewrite`. A policy that
+        // loses the record therefore takes precedence.
+        return enforces_method(*direct, method) && !changes_for(request, *direct).empty() ? direct : other;
+    }
+
     void add(const ExampleRequest& request, const std::string& method) {
         const auto matches = [&](const http::RouteMatch& match) { return request.matches(match, method); };
         if (!matches(stored_.match) || std::ranges::any_of(stored_.earlier, matches)) return;
         ++examples_;
-        const auto next = std::ranges::find_if(next_, matches, &RouteIdentity::match);
+        const auto next = find_route(request, method);
         const auto example = fmt::format("{} {}{}", method, request.host, request.path);
         // Such a mode must remain available in an emergency.
         if (next != next_.end() && next->mode.value_or(core::Mode::enforce) != core::Mode::enforce) {
@@ -84,6 +120,7 @@ class ChangeFinder {
             return;
         }
         if (next == next_.end() || std::ranges::count(next->methods, method) == 0) {
+            if (next != next_.end() && is_rejected_as_unsigned(*next, method)) return;
             warnings_.try_emplace(Loss::policy, example + " has no idempotency policy, so its retries execute again");
             return;
         }
@@ -109,6 +146,13 @@ class ChangeFinder {
             change_.refusal = fmt::format("{} would use a different {}{}", example, effect, scope_remedy(changes));
         change_.routes.insert(static_cast<std::size_t>(next - next_.begin()));
         refused_.push_back(changes);
+    }
+
+    /// Returns true if `next` is a new webhook route, on which a retry with `method` receives 401 and is not executed.
+    /// Senders use POST, so a POST can have a valid signature even if the stored route did not check it.
+    bool is_rejected_as_unsigned(const RouteIdentity& next, std::string_view method) const {
+        return next.is_signed_webhook && method != "POST" && is_configured_ && next.id != stored_.id &&
+               !stored_.access_rules.contains("signature");
     }
 
     /// Notes the access rules that `next` lacks, if it finds the records despite `changes`.
@@ -181,6 +225,14 @@ bool matches_stored(const http::RouteMatch& match, const http::RequestHead& head
 
 }  // namespace
 
+std::optional<http::RouteMatch> slash_variant(http::RouteMatch match) {
+    if (match.exact_path || is_prefix_match(match)) return std::nullopt;
+    const auto path = http::PathPattern::parse(toggle_trailing_slash(match.path->text()));
+    if (!path) return std::nullopt;
+    match.path = *path;
+    return match;
+}
+
 IdentityChange find_identity_change(const RouteIdentity& stored, const std::vector<RouteIdentity>& next) {
     return ChangeFinder(stored, next).find();
 }
@@ -200,7 +252,7 @@ bool RouteConflict::affects(std::size_t index, const http::RequestHead& head) co
     if (received(path)) return true;
     // The router also gives a route the requests that differ from its pattern only in the trailing slash.
     return !stored.match.exact_path && path != "/" && !matches_stored(stored.match, head, path) &&
-           received(path.ends_with('/') ? path.substr(0, path.size() - 1) : path + '/');
+           received(toggle_trailing_slash(path));
 }
 
 }  // namespace oncegate::routing

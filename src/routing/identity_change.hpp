@@ -1,6 +1,7 @@
 #pragma once
 // Finds the changes after which a retry no longer finds the record that one stored route wrote.
 
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -24,6 +25,10 @@ struct IdentityChange {
     /// The RouteIdentity::access_rules that are missing from a new route that still finds the records.
     std::set<std::string> lost_access_rules;
 };
+
+/// Returns the conditions of the additional requests that select_route() can give to a route with `match`: `/pay/` for
+/// `/pay`, and the reverse. Returns nullopt for an exact path, a prefix and `/`.
+std::optional<http::RouteMatch> slash_variant(http::RouteMatch match);
 
 /// Routes the requests of `stored` through `next`. A route that is not in `mode: enforce` is never a cause. If the ID
 /// of `stored` is not in `next` and no policy takes its requests, it was removed or belongs to another service.

@@ -116,6 +116,9 @@ std::vector<RouteIdentity> route_identities(const config::Config& config) {
     for (const auto& route : config.routes) {
         auto identity = policy_identity(route, config.server);
         if (route.policy) identity.access_rules = access_rules(route);
+        // The `hmac` scheme can also sign the requests of an API.
+        identity.is_signed_webhook = route.signature && (!route.signature->is_custom() ||
+                                                         (route.policy && route.policy->credentials.for_events));
         identity.match = route.match;
         identity.match.headers = {};
         for (const auto field : route.match.headers) {

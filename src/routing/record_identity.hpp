@@ -28,6 +28,8 @@ struct RouteIdentity {
     bool scope_has_path = false;    ///< If true, record IDs also depend on `match`.
     bool keeps_tombstones = false;  ///< Tombstones prevent an execution (`after_ttl: reject`).
     bool has_completer = false;     ///< The route stores requests with `delivery: sync`.
+    /// The route accepts only requests that a webhook sender has signed. This value is not stored.
+    bool is_signed_webhook = false;
 
     /// An unready instance has introduced the ID. Without this mark, the next comparison would mistake a renamed route
     /// for a removed one.

@@ -167,10 +167,14 @@ std::optional<std::string> shared_scope_warning(const Route& earlier, const Rout
     auto setting = service_difference(earlier, route);
     if (setting.empty()) setting = operation_difference(earlier, route);
     if (setting.empty()) return std::nullopt;
+    // With `route` in the scope, routes that a header selects would cause the warning about a retry with other headers.
+    const auto* separation = earlier.match.headers == route.match.headers
+                                 ? "add route to the scope"
+                                 : "give them the same id and add header:NAME? to both scopes for each matched header";
     return fmt::format(
-        "route '{}': a request can receive a replay from route '{}', which differs in {}; add route to the scope, or "
-        "give both routes the same id if they serve the same operations",
-        route.name, earlier.name, setting);
+        "route '{}': a request can receive a replay from route '{}', which differs in {}; give both routes the same "
+        "id if they serve the same operations; otherwise, {}{}",
+        route.name, earlier.name, setting, separation, abandons_keys);
 }
 
 std::optional<std::string> shared_ids_warning(const Config& config, const Route& route) {
@@ -179,17 +183,19 @@ std::optional<std::string> shared_ids_warning(const Config& config, const Route&
         if (&other >= &route || !uses_application_ids(other) || !share_keys_between_operations(other, route)) continue;
         return fmt::format(
             "route '{}': its keys share a scope with those of route '{}', so a value such as 17 that was used on one "
-            "route is rejected on the other; {}, which abandons their existing keys, or give both the same id and "
-            "key.from if they serve one operation",
+            "route is rejected on the other; random keys, such as UUIDs, need no change; give both the same id and "
+            "key.from if they serve one operation; otherwise, {}{}",
             route.name, other.name,
-            route.id() == other.id() ? "give each its own id and a scope with route" : "add route to both scopes");
+            route.id() == other.id() ? "give each its own id and a scope with route" : "add route to both scopes",
+            abandons_keys);
     }
     if (has_kind(route.policy->scope, core::ScopePart::Kind::path) || !path_text(route).ends_with("/**"))
         return std::nullopt;
     return fmt::format(
         "route '{}': all of its paths share a scope, so a value such as 17 that was used as a key on one path is "
-        "rejected on the others; add method and path to the scope, which abandons the existing keys",
-        route.name);
+        "rejected on the others; random keys, such as UUIDs, need no change; for other keys, add method and path to "
+        "the scope{}",
+        route.name, abandons_keys);
 }
 
 }  // namespace oncegate::routing

@@ -3,10 +3,15 @@
 
 #include <optional>
 #include <string>
+#include <string_view>
 
 #include "config/config.hpp"
 
 namespace oncegate::routing {
+
+/// Follows each remedy that changes record IDs, because Oncegate refuses such a change while the route has keys.
+inline constexpr std::string_view abandons_keys =
+    "; if keys exist, this change requires store.abandon_keys, and their retries can execute again";
 
 /// Returns an error message if `route` has the default scope although its policy needs an explicit one.
 std::optional<std::string> default_scope_error(const config::Route& route);

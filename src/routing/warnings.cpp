@@ -24,21 +24,21 @@ void warn_about_scope(const Route& route, std::vector<std::string>& messages) {
         messages.push_back(fmt::format(
             "route '{}': the scope has both caller and a verified identity, so a retry with a new opaque token is "
             "executed again, even with a random key; remove caller, and add header:Authorization to "
-            "credentials.include if several users share that identity",
-            route.name));
+            "credentials.include if several users share that identity{}",
+            route.name, abandons_keys));
     }
     for (const auto& part : scope) {
         if (part.kind != Kind::header) continue;
         if (base::iequals(part.name, "Authorization")) {
             messages.push_back(
                 fmt::format("route '{}': the scope includes header:Authorization, so a retry with a refreshed token is "
-                            "executed again; use jwt:sub, auth:NAME or caller",
-                            route.name));
+                            "executed again; use jwt:sub, auth:NAME or caller{}",
+                            route.name, abandons_keys));
         } else if (base::iequals(part.name, "Cookie")) {
             messages.push_back(
                 fmt::format("route '{}': the scope includes header:Cookie, so a retry is executed again if any cookie "
-                            "has changed; use auth:NAME or cookie:NAME",
-                            route.name));
+                            "has changed; use auth:NAME or cookie:NAME{}",
+                            route.name, abandons_keys));
         }
     }
 }
@@ -47,9 +47,10 @@ void warn_about_scope(const Route& route, std::vector<std::string>& messages) {
 void warn_about_endpoints(const Config& config, const Route& route, std::vector<std::string>& messages) {
     using Kind = core::ScopePart::Kind;
     const auto& scope = route.policy->scope;
-    const auto warn = [&](std::string_view endpoints, std::string_view remedy) {
-        messages.push_back(fmt::format("route '{}': an event that is sent to {} is delivered only to the first; {}",
-                                       route.name, endpoints, remedy));
+    const auto warn = [&](std::string_view endpoints, std::string_view remedy,
+                          std::string_view effect = abandons_keys) {
+        messages.push_back(fmt::format("route '{}': an event that is sent to {} is delivered only to the first; {}{}",
+                                       route.name, endpoints, remedy, effect));
     };
     const bool has_host = has_kind(scope, Kind::host);
     const bool has_path = has_kind(scope, Kind::path);
@@ -62,9 +63,13 @@ void warn_about_endpoints(const Config& config, const Route& route, std::vector<
         warn("several hosts", route.signature ? "use one route for each host" : "add host to the scope");
     const auto& fingerprint = route.policy->fingerprint;
     if (has_endpoints && (fingerprint.off || !has_kind(fingerprint.include, core::FingerprintPart::Kind::query)))
-        warn("URLs that differ in the query", "add query to the fingerprint to detect this");
-    if (has_wildcard && !has_path)
-        return warn("several paths", route.signature ? "use one route for each literal path" : "add path to the scope");
+        warn("URLs that differ in the query", "add query to the fingerprint to detect this", "");
+    if (has_wildcard && !has_path) {
+        if (route.signature) return warn("several paths", "use one route for each literal path");
+        // Adding only the path would cause the warning about hosts, and the operator would abandon the keys twice.
+        const bool needs_host = !has_host && route.match.host.empty();
+        return warn("several paths", needs_host ? "add host and path to the scope" : "add path to the scope");
+    }
     for (const auto& other : config.routes) {
         if (&other >= &route || !other.policy) continue;
         const bool path_differs = pattern(other) != pattern(route);
@@ -76,6 +81,15 @@ void warn_about_endpoints(const Config& config, const Route& route, std::vector<
     }
 }
 
+/// Explains how a signed route adopts `preset: webhook`, which requires a scope and has its own key source.
+std::string webhook_preset_remedy(const Route& route) {
+    std::string remedy = "use preset: webhook";
+    if (!route.sets_explicitly("scope")) remedy += " with scope: [\"caller?\"], which is the current scope";
+    if (!route.policy->preset.empty() && route.policy->preset != "default" && !route.sets_explicitly("key.from"))
+        remedy += "; if the presets differ in key.from, retries of existing keys execute again";
+    return remedy;
+}
+
 /// A sender retries with the same event ID, so the event is lost if a temporary error is recorded under that ID.
 void warn_about_recorded_errors(const Route& route, std::vector<std::string>& messages) {
     const auto& policy = *route.policy;
@@ -85,10 +99,11 @@ void warn_about_recorded_errors(const Route& route, std::vector<std::string>& me
     for (const int status : {500, 503, 429, 404}) {
         if (policy.record.free_statuses.mentions(status) || policy.record.unknown_statuses.contains(status)) continue;
         if (status >= 500 && policy.receipts) continue;
-        return messages.push_back(fmt::format(
-            "route '{}': a {} from the receiver is replayed to every retry, so the event is lost; {}", route.name,
-            status,
-            has_preset ? "remove record.free_statuses to use the statuses of the preset" : "use preset: webhook"));
+        return messages.push_back(
+            fmt::format("route '{}': a {} from the receiver is replayed to every retry, so the event is lost; {}",
+                        route.name, status,
+                        has_preset ? "remove record.free_statuses to use the statuses of the preset"
+                                   : webhook_preset_remedy(route)));
     }
 }
 
@@ -107,7 +122,7 @@ void warn_about_store(const config::Store& store, std::vector<std::string>& mess
     if (store.url.starts_with("sqlite:") && store.schema != config::Store().schema) {
         messages.emplace_back(
             "store.schema has no effect because the store is SQLite, which replicas do not share; "
-            "set store.url to a PostgreSQL URL, or remove store.schema");
+            "remove store.schema, or set store.url to a PostgreSQL URL and copy the keys with oncegate migrate --from");
     }
     if (!store.url.starts_with("postgres") || store.has_explicit_schema) return;
     messages.push_back(fmt::format(
@@ -124,7 +139,9 @@ void warn_about_upstream(const config::Upstream& upstream, std::vector<std::stri
     if (upstream.protocol == base::Protocol::http2 && upstream.handoff != http::Handoff::automatic)
         warn("handoff has no effect with protocol: http2 because it applies only to HTTP/1.1 connections");
     if (upstream.protocol == base::Protocol::automatic && !upstream.has_https())
-        warn("protocol: auto always selects HTTP/1.1 without TLS; use protocol: http2 for cleartext HTTP/2");
+        warn(
+            "protocol: auto always selects HTTP/1.1 without TLS; use protocol: http1, or http2 if the upstream accepts "
+            "cleartext HTTP/2");
     if (upstream.protocol != base::Protocol::http2 &&
         upstream.max_keyed_streams != config::Upstream().max_keyed_streams)
         warn("max_keyed_streams has no effect because requests share a connection only with protocol: http2");
@@ -134,7 +151,7 @@ void warn_about_upgrade(const Config& config, const Route& route, std::vector<st
     if (const auto& upstream = config.upstreams[route.upstream]; upstream.protocol == base::Protocol::http2) {
         messages.push_back(
             fmt::format("route '{}': upgrade does not work on the HTTP/2 connections of upstream '{}'; use an upstream "
-                        "with protocol: http1 or auto",
+                        "with protocol: http1",
                         route.name, upstream.name));
     }
     if (std::ranges::none_of(config.server.listeners,
@@ -167,8 +184,8 @@ void warn_about_client_ip(const config::Server& server, const Route& route, std:
         if (listener.unix_path().empty() || listener.proxy_protocol) continue;
         messages.push_back(
             fmt::format("route '{}': the scope includes client_ip, but the clients of {} have no address; add unix to "
-                        "server.trusted_proxies",
-                        route.name, listener.bind));
+                        "server.trusted_proxies{}",
+                        route.name, listener.bind, abandons_keys));
     }
 }
 
@@ -205,8 +222,10 @@ void warn_about_probe(const Config& config, const Route& route, std::vector<std:
     }
     const auto rewritten = route.rewrite.apply(ask.get);
     if (rewritten && !route.rewrite.to.empty() && route.rewrite.inverse().apply(ask.get)) {
-        messages.push_back(fmt::format("route '{}': ask.get already starts with rewrite.to, but is rewritten to {}",
-                                       route.name, *rewritten));
+        messages.push_back(
+            fmt::format("route '{}': ask.get already starts with rewrite.to, but is rewritten to {}; "
+                        "if that is the wrong path, set ask.get to the path that a client would send",
+                        route.name, *rewritten));
     }
 }
 
@@ -247,8 +266,8 @@ class RoutePair {
             if (!uses_other_records(method)) continue;
             return fmt::format(
                 "route '{}': a retry of {} {} with other headers uses route '{}' and is executed again; give both "
-                "routes the same id, scope and key.from",
-                route_.name, method, path, other_.name);
+                "routes the same id, scope and key.from{}",
+                route_.name, method, path, other_.name, abandons_keys);
         }
         return std::nullopt;
     }
@@ -300,10 +319,12 @@ class RoutePair {
         const auto setting = unapplied_setting(method);
         if (setting.empty() || !share_a_server(config_, route_, other_)) return std::nullopt;
         if (!selects(other_, method, pattern(other_).text())) return std::nullopt;
+        const bool changes_ids = route_.policy && has_kind(route_.policy->scope, core::ScopePart::Kind::path);
         return fmt::format(
             "route '{}': many frameworks treat {} like {}, but route '{}' skips {}; set match.exact: path if the "
-            "upstream distinguishes them",
-            route_.name, pattern(other_).text(), pattern(route_).text(), other_.name, setting);
+            "upstream distinguishes them{}",
+            route_.name, pattern(other_).text(), pattern(route_).text(), other_.name, setting,
+            changes_ids ? abandons_keys : "");
     }
 
     /// Looks for a request of the protected route that an earlier route takes, although that route is not written as an
@@ -315,10 +336,22 @@ class RoutePair {
         if (setting.empty()) return std::nullopt;
         for (const auto& path : pattern(route_).common_examples(pattern(other_))) {
             if (!selects(other_, method, path)) continue;
-            return fmt::format("route '{}': {} {} uses the earlier route '{}', which skips {}; change their order",
-                               route_.name, method, path, other_.name, setting);
+            return fmt::format("route '{}': {} {} uses the earlier route '{}', which skips {}; {}", route_.name, method,
+                               path, other_.name, setting, order_remedy(method));
         }
         return std::nullopt;
+    }
+
+    /// After a change of the order, the requests no longer have the protections or the records of the other route.
+    std::string order_remedy(std::string_view method) const {
+        std::string remedy = "change their order";
+        if (const auto lost = RoutePair(config_, table_, other_, route_).unapplied_setting(method); !lost.empty())
+            remedy += fmt::format(", and give route '{}' the protections that it would then skip, such as {}",
+                                  route_.name, lost);
+        if (other_.deduplicates(method) &&
+            (!route_.deduplicates(method) || !identity_difference(other_, route_).empty()))
+            remedy += abandons_keys;
+        return remedy;
     }
 
     /// Looks for a HEAD request that would reach the protected GET handler through the other route.
@@ -335,7 +368,8 @@ class RoutePair {
     }
 
     /// Looks for a method with which an event avoids the signature check through a later, more general route. Many
-    /// receivers, such as PHP scripts, ignore the method.
+    /// receivers, such as PHP scripts, ignore the method. Removing `match.methods` is not the remedy, because it also
+    /// changes the methods of the policy, which can lose keys.
     std::optional<std::string> find_unsigned_method() const {
         if (!route_.signature || other_.signature || other_.authorize || &other_ < &route_) return std::nullopt;
         if (!share_a_server(config_, route_, other_) || covers_paths(route_, other_)) return std::nullopt;
@@ -343,9 +377,11 @@ class RoutePair {
             for (const auto method : http::common_methods) {
                 if (route_.match.matches_method(method) || !selects(other_, method, path)) continue;
                 return fmt::format(
-                    "route '{}': {} {} uses route '{}', which skips the signature check; remove match.methods, and run "
-                    "oncegate check before you deploy that change",
-                    route_.name, method, path, other_.name);
+                    "route '{}': {} {} uses route '{}', which skips the signature check; directly after route '{}', "
+                    "add a "
+                    "copy with another name and without match.methods and idempotency; if the sender verifies the "
+                    "endpoint with an unsigned GET, also add an earlier route for only that method and path",
+                    route_.name, method, path, other_.name, route_.name);
             }
         }
         return std::nullopt;

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "async/counters.hpp"
+#include "base/text/ascii.hpp"
 #include "core/key/source.hpp"
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
@@ -225,7 +226,13 @@ class ActiveRequest {
     }
 
     proxy::Rejection variant_rejection(std::string reason) const {
-        process_.log.warn_throttled("rejected a request variant (see match.exact, match.headers and rewrite)", reason);
+        if (base::contains(http::split_target(head_.target).path, "//")) {
+            process_.log.warn_throttled("rejected a request with a double slash in its path",
+                                        reason + " If the client's base URL ends with a slash, remove that slash.");
+        } else {
+            process_.log.warn_throttled("rejected a request variant (see match.exact, match.headers and rewrite)",
+                                        reason);
+        }
         return rejection(ProblemKind::bad_request, std::move(reason));
     }
 
@@ -238,6 +245,12 @@ class ActiveRequest {
         if (bypass) return variant_rejection(std::move(*bypass));
         if (index) return *index;
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
+        // The message omits the path, which can contain a credential.
+        process_.log.warn_throttled(
+            "rejected an ambiguous path",
+            "its route depends on how %2F, a backslash or a NUL is decoded; if IDs contain these characters, replace a "
+            "pattern such as /invoices/{id}/pay with /invoices/**, but only if its policy suits every handler there; "
+            "with receipts, each handler must call once()");
         return close_after(rejection(ProblemKind::bad_request,
                                      "The path is ambiguous: it contains an encoded separator, a backslash or a NUL."));
     }

@@ -33,7 +33,6 @@ constexpr milliseconds duplicate_signal_window{1'000};
 /// The pause after an exception in the handling of a signal. Signals that arrive in the meantime are queued.
 constexpr milliseconds signal_retry_delay{100};
 constexpr milliseconds upstream_probe_timeout{1'000};
-constexpr std::size_t max_admin_connections = 1000;
 
 using Subject = StartupError::Subject;
 
@@ -214,8 +213,7 @@ bool Server::run() {
         }
     }
     const auto accept = [this](std::unique_ptr<net::Stream> stream) {
-        if (admin_connections_.size() < max_admin_connections)
-            admin_connections_.spawn(admin_->serve(std::move(stream)));
+        admin_connections_.spawn(admin_->serve(std::move(stream)));
     };
     services_.require("admin listener", admin_listener_->run(accept));
     services_.every("signal handling", signal_retry_delay, [this] { return handle_signal(); });

@@ -123,6 +123,7 @@ class AdminFixture {
         head.target = std::move(target);
         head.fields = std::move(fields);
         if (!head.fields.contains("Content-Type")) head.fields.add("Content-Type", "application/json");
+        if (!head.fields.contains("Oncegate-Admin")) head.fields.add("Oncegate-Admin", "true");
         return head;
     }
 

@@ -58,6 +58,11 @@ TEST_CASE("the admin token is required except for health and readiness") {
     CHECK(fixture.send("GET", "/metrics", {}, {{"Authorization", "Bearer wrong!"}}).status == 401);
     CHECK(fixture.send("GET", "/metrics", {}, {{"Authorization", "Basic secret"}}).status == 401);
     CHECK(fixture.send("GET", "/metrics", {}, {{"Authorization", "Bearer secret"}}).status == 200);
+    // The token replaces the header Oncegate-Admin, so the request reaches the store.
+    CHECK(fixture
+              .send("GET", "/v1/records/" + test::hex_id(1), {},
+                    {{"Authorization", "Bearer secret"}, {"Oncegate-Admin", "false"}})
+              .status == 404);
     // With a token, any Host is allowed, because a DNS rebinding attacker does not have the token.
     CHECK(fixture.send("GET", "/v1/records", {}, {{"Host", "oncegate.internal"}, {"Authorization", "Bearer secret"}})
               .status == 200);

@@ -25,6 +25,10 @@ def test_partly_failing_upstream():
     run_script("bench/partial_failure.py", binary(), "--seconds", "2")
 
 
+def test_host_routes():
+    run_script("bench/host_routes.py", binary(), "--seconds", "0.2")
+
+
 @pytest.mark.needs("node", "npm")
 @pytest.mark.timeout(1800)
 def test_backlog():

@@ -49,11 +49,11 @@ def compose_schema_errors(objects):
     return json.loads(result.stdout)
 
 
-def check_configuration(text, directory, secrets=(), environment=None):
+def check_configuration(text, directory, secrets=(), environment=None, with_warnings=False):
     """Runs `oncegate check` on `text` and returns its errors, or "" if the configuration is valid.
 
     Each path in `secrets` is replaced by a dummy file in `directory`. The command connects to the store, so the hosts
-    of a PostgreSQL URL are replaced by a closed loopback port.
+    of a PostgreSQL URL are replaced by a closed loopback port. If `with_warnings` is true, warnings count as errors.
     """
     text = re.sub(r"(postgres(?:ql)?://(?:[^@/\s]*@)?)[\w.,:-]*", r"\g<1>127.0.0.1:9", text)
     for index, path in enumerate(secrets):
@@ -65,7 +65,8 @@ def check_configuration(text, directory, secrets=(), environment=None):
     with open(config_path, "w", encoding="utf-8") as file:
         file.write(text)
     result = run_command("check", "-c", config_path, env=environment)
-    return "" if result.returncode == 0 else result.stdout + result.stderr
+    has_failed = result.returncode != 0 or (with_warnings and ": warning: " in result.stderr)
+    return result.stdout + result.stderr if has_failed else ""
 
 
 def seconds(duration):

@@ -24,7 +24,7 @@ def section_commands(title, path="deploy/docs/how-to/store.md"):
 
 @pytest.mark.ci
 class Configurations(unittest.TestCase):
-    def test_every_example_is_valid(self):
+    def test_every_example_is_valid_and_causes_no_warning(self):
         count = 0
         with tempfile.TemporaryDirectory() as directory:
             certificate, key = CertificateAuthority(directory).issue("example")
@@ -33,9 +33,10 @@ class Configurations(unittest.TestCase):
                     text = re.sub(r"/[\w/]+\.crt", certificate, text)
                     text = re.sub(r"/(etc/oncegate|run/secrets/tls)/\w+\.key", key, text)
                     text = text.replace("${ONCEGATE_SCHEMA}", "example")
+                    text = text.replace("unix:/run/oncegate/", f"unix:{directory}/")
                     secrets = re.findall(r"/run/secrets/\S+", text)
                     with self.subTest(path, text=text):
-                        self.assertEqual(check_configuration(text, directory, secrets), "")
+                        self.assertEqual(check_configuration(text, directory, secrets, with_warnings=True), "")
                     count += 1
         self.assertGreater(count, 25)
 

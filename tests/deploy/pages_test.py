@@ -271,9 +271,9 @@ class ReceiptsGuide(WalkthroughCase):
 class WrongPins(PageCase):
     PAGE = "deploy/docs/how-to/receipts.md"
     APPLICATION = """# bank.py
-import time
 from app import *
 from django.core.exceptions import PermissionDenied
+from django.db import connection
 from receipts import once
 
 class Account(models.Model):
@@ -284,7 +284,8 @@ class Account(models.Model):
         app_label = "bank"
 
     def check_pin(self, pin):
-        time.sleep(0.05)  # Without the lock, concurrent guesses would read the same count.
+        # Without the lock, concurrent guesses would read the same count during this delay.
+        connection.cursor().execute("SELECT pg_sleep(0.05)")
         return pin == "1234"
 
 def withdraw(account, amount):

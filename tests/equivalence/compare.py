@@ -35,7 +35,7 @@ RECORDS = """SELECT trace_id, hex(id) AS id, route, state, attempt, fingerprint,
     ORDER BY trace_id, id"""
 ROUTES = "SELECT id, settings FROM routes ORDER BY id"
 VARYING_LOG_FIELDS = ("time", "duration_ms", "upstream_ms", "store_ms", "bytes_in", "bytes_out")
-DATE = re.compile(rb"\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT")
+DATE = re.compile(rb"\w{3}, \d\d \w{3} \d{4} \d\d:\d\d:\d\d GMT|\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
 
 
 class Difference(Exception):

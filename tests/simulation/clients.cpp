@@ -283,8 +283,9 @@ void run_operator() {
 
 std::string admin_request_text(std::string_view request, std::string_view body) {
     return fmt::format(
-        "{} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{}", request,
-        body.size(), body);
+        "{} HTTP/1.1\r\nHost: 127.0.0.1\r\nOncegate-Admin: true\r\nContent-Type: application/json\r\n"
+        "Content-Length: {}\r\n\r\n{}",
+        request, body.size(), body);
 }
 
 void call_admin_api(std::string_view request, std::string_view body, std::function<void(const Message*)> on_end) {

@@ -158,7 +158,8 @@ std::string choose_routes(const Scenario& scenario, Change change) {
     std::string text;
     // Once another instance has enabled the completer, moving its requests requires a configuration that has it too.
     if (change != Change::no_completer && chance(30)) {
-        const auto path = fmt::format("/{}/{}", main_route, one_of({first_target, std::string_view("**")}));
+        const auto with_slash = fmt::format("{}/", first_target);
+        const auto path = fmt::format("/{}/{}", main_route, one_of<std::string_view>({first_target, with_slash, "**"}));
         text = route_settings(scenario, {"added", path, "POST"}, Change::no_completer);
     }
     for (auto& route : routes) {

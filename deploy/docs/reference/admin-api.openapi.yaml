@@ -275,8 +275,14 @@ paths:
     get:
       operationId: getRecord
       summary: Get a record with its response
+      parameters:
+        - name: Oncegate-Admin
+          in: header
+          description: Required unless admin.token_file is set.
+          schema: {type: string, enum: ["true"]}
       responses:
         "200": {$ref: "#/components/responses/Record"}
+        "403": {$ref: "#/components/responses/Problem"}
         default: {$ref: "#/components/responses/Problem"}
   /v1/records/{id}/events:
     parameters: [{$ref: "#/components/parameters/Id"}]

@@ -16,7 +16,7 @@ export const forget_token = () => sessionStorage.removeItem(token_name);
 
 /** Sends a GET request, or a POST request if there is a `payload`. Returns the parsed response or throws ApiError. */
 export async function call_api(path, payload) {
-  const headers = {};
+  const headers = { 'Oncegate-Admin': 'true' };
   if (has_token()) headers.Authorization = `Bearer ${sessionStorage.getItem(token_name)}`;
   if (payload) headers['Content-Type'] = 'application/json';
   const options = { method: payload ? 'POST' : 'GET', headers, body: payload && JSON.stringify(payload) };

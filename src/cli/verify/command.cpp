@@ -13,10 +13,12 @@
 #include <random>
 #include <stdexcept>
 
+#include "base/text/encoding.hpp"
 #include "cli/commands.hpp"
 #include "cli/verify/plan.hpp"
 #include "config/addresses.hpp"
 #include "config/yaml/readers.hpp"
+#include "core/key/randomness.hpp"
 #include "http/field_values.hpp"
 #include "server/server.hpp"
 
@@ -85,6 +87,23 @@ void replace_headers(http::Fields& fields, const http::Fields& replacements) {
         if (!field.value.empty()) fields.add(field.name, field.value);
 }
 
+/// Returns the headers for `--user` (RFC 7617, section 2) and `--cookie`.
+http::Fields credential_headers(const CLI::App& command) {
+    http::Fields fields;
+    for (const auto& user : values_of(command, "--user")) {
+        if (!base::contains(user, ":")) reject("--user", "expected USER:PASSWORD, or USER: for an empty password");
+        fields.add("Authorization", "Basic " + base::encode_base64(user));
+    }
+    const auto cookies = values_of(command, "--cookie");
+    for (const auto& cookie : cookies) {
+        if (!base::contains(cookie, "=") || cookie.starts_with('@') ||
+            std::ranges::any_of(cookie, base::is_invalid_in_field))
+            reject("--cookie", "expected NAME=VALUE; a cookie file is not supported");
+    }
+    if (!cookies.empty()) fields.add("Cookie", base::trim_ows(fmt::to_string(fmt::join(cookies, "; "))));
+    return fields;
+}
+
 /// Returns the body in `option`, which is read as curl reads the option `format`.
 std::string read_body(const CLI::App& command, const std::string& option, std::string_view format) {
     std::vector<std::string> parts;
@@ -145,6 +164,13 @@ std::string make_key(const CLI::App& command, const Placeholders& placeholders) 
     return key;
 }
 
+bool is_random_key(const std::string& key, const Request& request, const Placeholders& placeholders) {
+    const auto uuid = placeholders.expand("{uuid}");
+    const bool is_exposed =
+        base::contains(key, uuid) && (base::contains(request.head.target, uuid) || base::contains(request.body, uuid));
+    return !is_exposed && core::has_random_part(boost::algorithm::replace_all_copy(key, "\"", ""));
+}
+
 /// Returns `first` with the headers of `option`, or nullopt if the option is absent.
 std::optional<Request> with_credential(const CLI::App& command, const std::string& option, const Options& options,
                                        const Request& first) {
@@ -155,7 +181,7 @@ std::optional<Request> with_credential(const CLI::App& command, const std::strin
         const auto original = first.head.fields.combined(field.name);
         return original && original != headers.combined(field.name);
     });
-    if (!replaces_one) reject(option, "must change or remove a header that --header sets");
+    if (!replaces_one) reject(option, "must change or remove a header that --header, --user or --cookie sets");
     auto request = first;
     replace_headers(request.head.fields, headers);
     return request;
@@ -199,6 +225,7 @@ Plan make_plan(const CLI::App& command, const Options& options) {
     const auto body = format.empty() ? "" : read_body(command, format, format);
     const auto make_request = [&](const config::ServiceUrl& url, const Placeholders& values) {
         auto fields = default_headers(url.server, format);
+        replace_headers(fields, credential_headers(command));
         replace_headers(fields, headers);
         fields.set(options.key_header, make_key(command, values));
         return Request{url.server,
@@ -210,6 +237,7 @@ Plan make_plan(const CLI::App& command, const Options& options) {
     const Placeholders placeholders;
     plan.first = make_request(public_url, placeholders);
     plan.key = *plan.first.head.fields.find(options.key_header);
+    plan.has_random_key = is_random_key(plan.key, plan.first, placeholders);
     plan.retries = options.retries;
     plan.timeout = std::chrono::ceil<std::chrono::milliseconds>(std::chrono::duration<double>(options.max_seconds));
     if (command.count("--changed-body") > 0) {
@@ -246,9 +274,11 @@ void add_options(CLI::App& command, Options& options) {
     const auto add = [&](const char* name, const char* type, const std::string& help) {
         return command.add_option(name, CLI::callback_t([](const auto&) { return true; }), help)->type_name(type);
     };
-    add("URL", "", "The URL that your clients use")->required();
+    add("URL,--url", "URL", "The URL that your clients use")->required();
     command.add_option("-X,--request", options.method, "Request method")->type_name("METHOD")->capture_default_str();
     add("-H,--header", "LINE", "Request header as 'Name: value', or @FILE (repeatable)")->take_all();
+    add("-u,--user", "USER:PASSWORD", "Credential for Basic authentication");
+    add("-b,--cookie", "NAME=VALUE", "Cookie (repeatable)")->take_all();
     add("--json", "DATA", "JSON body, or @FILE")->take_all();
     add("-d,--data", "DATA", "Form body, or @FILE without its line breaks")->take_all();
     add("--data-binary", "DATA", "Body, or @FILE")->take_all();
@@ -257,7 +287,10 @@ void add_options(CLI::App& command, Options& options) {
     auto* cert = command.add_option("-E,--cert", options.tls.certificate, "Client certificate")->type_name("FILE");
     command.add_option("--key", options.tls.private_key, "Private key of --cert")->type_name("FILE")->needs(cert);
     command.add_flag("-k,--insecure", options.insecure, "Do not verify the server's certificate");
-    auto* time = command.add_option("-m,--max-time", options.max_seconds, "Timeout of each request");
+    command.add_flag("-L,--location")->description("Ignored; redirects are never followed");
+    for (const auto* name : {"-s,--silent", "-S,--show-error", "-v,--verbose", "-i,--include"})
+        command.add_flag(name)->description("Ignored");
+    auto* time = command.add_option("-m,--max-time", options.max_seconds, "Timeout of each request and count command");
     time->type_name("SECONDS")->capture_default_str()->check(CLI::Range(0.1, 3600.0).description(""));
     auto* header = command.add_option("--key-header", options.key_header, "Header for the idempotency key");
     header->type_name("NAME")->capture_default_str();

@@ -27,15 +27,16 @@ struct RollbackRequests {
 /// A check whose request is absent does not run.
 struct Plan {
     Request first;
-    std::string key;  ///< The idempotency key of all requests to the public URL.
-    int retries = 0;
+    std::string key;              ///< The idempotency key of all requests to the public URL.
+    bool has_random_key = false;  ///< The key ends with a UUID that is in neither the URL nor the body.
+    int retries = 0;              ///< More are sent if the host has more addresses.
     std::optional<Request> changed_body;
     std::optional<Request> refreshed_credential;
     std::optional<Request> other_caller;
     std::optional<Request> to_service;          ///< A second operation, with its own key and an operation ID.
     std::optional<RollbackRequests> rollback;   ///< Requires `count_command`.
     std::optional<std::string> count_command;   ///< A shell command that prints an integer.
-    std::chrono::milliseconds timeout{};        ///< The limit for each request, including the connection attempt.
+    std::chrono::milliseconds timeout{};        ///< The limit for each request, and for each run of `count_command`.
     std::shared_ptr<const net::TlsClient> tls;  ///< Null if no request uses HTTPS.
 };
 

@@ -1,22 +1,29 @@
 // Sends the requests of `oncegate verify`, and prints the result of each check.
 
 #include <fmt/format.h>
-#include <boost/algorithm/string/trim.hpp>
 #include <boost/asio/co_spawn.hpp>
 
-#include <array>
+#include <algorithm>
 #include <cstdio>
+#include <deque>
 #include <functional>
 #include <map>
+#include <thread>
 
 #include "async/with_timeout.hpp"
+#include "cli/verify/count_command.hpp"
 #include "cli/verify/plan.hpp"
 #include "cli/verify/verdict.hpp"
-#include "upstream/pool.hpp"
+#include "codec/http1/client_connection.hpp"
+#include "upstream/connector.hpp"
 
 namespace oncegate::cli::verify {
 
 namespace {
+
+/// The minimum time from the first response to the last retry. A token that a gateway derives from the time in seconds
+/// has changed by then.
+constexpr std::chrono::milliseconds last_retry_delay{1'100};
 
 void print_result(std::string_view label, std::string_view summary, std::string_view advice = {}) {
     fmt::print("{:6}{}\n", label, summary);
@@ -39,26 +46,14 @@ void announce(const Plan& plan) {
     std::fflush(stdout);
 }
 
-/// Runs a shell command, and returns the integer that it prints. Returns nullopt if it fails or prints anything else.
-std::optional<std::int64_t> run_count_command(const std::string& command) {
-    auto* pipe = ::popen(command.c_str(), "re");  // NOLINT(cert-env33-c): the user supplies a shell command
-    if (pipe == nullptr) return std::nullopt;
-    std::array<char, 256> buffer{};
-    const std::string output(buffer.data(), std::fread(buffer.data(), 1, buffer.size(), pipe));
-    if (::pclose(pipe) != 0 || output.size() == buffer.size()) return std::nullopt;
-    return base::parse_integer<std::int64_t>(boost::algorithm::trim_copy(output));
-}
-
-Verdict count_command_failed() {
+Verdict count_command_failed(const Error& error) {
     return {Verdict::Kind::inconclusive, "The count command returned no count, so the result is inconclusive.",
-            "It must print one integer and exit with status 0."};
+            error.message};
 }
 
 /// Unlike upstream::fetch(), this function never sends the request a second time.
-Task<Result<Response, Error>> fetch_once(upstream::Pool& pool, const Request& request, codec::FetchLimits limits) {
-    auto connection = co_await pool.acquire(upstream::Reuse::none);
-    if (!connection) co_return Error{"It was not sent: " + connection.error().text};
-    auto& stream = connection->request();
+Task<Result<Response, Error>> fetch_once(codec::ClientStream& stream, const Request& request,
+                                         codec::FetchLimits limits) {
     auto response = co_await codec::fetch(stream, request.head, request.body, limits);
     if (!response)
         co_return Error{"It may have executed, but " + codec::describe_response_error(response.error().kind, stream)};
@@ -66,15 +61,102 @@ Task<Result<Response, Error>> fetch_once(upstream::Pool& pool, const Request& re
     co_return std::move(*response);
 }
 
+/// Sends each request on a new connection, to the addresses of its host in turn. Host and SNI keep the host's name.
+class Sender {
+ public:
+    explicit Sender(const Plan& plan)
+        : timeout_(plan.timeout), connector_(context_.get_executor(), {plan.tls, {}, {}}) {}
+
+    /// Sends the request at most once. An address that has never accepted a connection is reported as not checked and
+    /// is not used again, unless it is the only one left.
+    Result<Response, Error> fetch(const Request& request) {
+        const auto& server = request.server;
+        auto& addresses = addresses_of(server);
+        last_address_.clear();
+        if (addresses.empty()) {
+            const auto resolved = wait_for(resolver_.resolve(server.host, timeout_));
+            if (!resolved) return Error{"It was not sent: cannot resolve the host name: " + resolved.error().message()};
+            for (const auto& ip : *resolved)
+                if (std::ranges::count(addresses, ip.to_string(), &Address::ip) == 0)
+                    addresses.push_back({ip.to_string()});
+        }
+        for (;;) {
+            const auto address = addresses.front();
+            addresses.pop_front();
+            const auto deadline = std::chrono::steady_clock::now() + timeout_;
+            auto stream = wait_for(connector_.connect(server, timeout_ / 2, base::Protocol::http1, address.ip));
+            if (stream) {
+                if (!addresses.empty()) last_address_ = address.ip;
+                addresses.push_back({address.ip, true});
+                return exchange(std::move(*stream), request, deadline);
+            }
+            const auto& error = stream.error();
+            if (addresses.empty() || address.was_reached || error.kind == upstream::ConnectError::Kind::tls_failed)
+                return Error{fmt::format("It was not sent to {}: {}", address.ip, error.text())};
+            print_result("skip", fmt::format("Not checked: the address {} of {} ({})", address.ip, server.authority,
+                                             error.text()));
+        }
+    }
+
+    /// Returns the number of addresses that are in use for `server`, which must have received a request.
+    int address_count(const base::Endpoint& server) { return static_cast<int>(addresses_of(server).size()); }
+
+    /// Returns the address that received the last request if its host has several, and otherwise an empty string.
+    const std::string& last_address() const { return last_address_; }
+
+ private:
+    struct Address {
+        std::string ip;
+        bool was_reached = false;
+    };
+
+    std::deque<Address>& addresses_of(const base::Endpoint& server) { return addresses_[{server.host, server.port}]; }
+
+    Result<Response, Error> exchange(std::unique_ptr<net::Stream> stream, const Request& request,
+                                     std::chrono::steady_clock::time_point deadline) {
+        net::BufferedStream connection(std::move(stream));
+        const auto opened = codec::http1::open_request(connection);
+        const auto remaining =
+            std::chrono::ceil<std::chrono::milliseconds>(deadline - std::chrono::steady_clock::now());
+        auto response =
+            wait_for(async::with_timeout(remaining, fetch_once(*opened, request, {timeout_, timeout_, 64U << 20})));
+        connection.stream().close();
+        if (!response) return Error{"It may have executed, but the response timed out"};
+        return std::move(*response);
+    }
+
+    template <class T>
+    T wait_for(Task<T> task) {
+        std::optional<T> result;
+        const auto store = [&]() -> Task<void> { result.emplace(co_await std::move(task)); };
+        asio::co_spawn(context_, store(), [&](const std::exception_ptr& error) {
+            context_.stop();
+            if (error) std::rethrow_exception(error);
+        });
+        context_.restart();
+        context_.run();
+        return std::move(result).value();
+    }
+
+    std::chrono::milliseconds timeout_;
+    asio::io_context context_{1};
+    net::Resolver resolver_{context_.get_executor()};
+    upstream::Connector connector_;
+    /// The addresses of each host and port. The first one receives the next request.
+    std::map<std::pair<std::string, std::uint16_t>, std::deque<Address>> addresses_;
+    std::string last_address_;
+};
+
 /// Runs the checks. The function for each check prints its result, and returns true if the check has passed.
 class Checks {
  public:
-    explicit Checks(const Plan& plan) : plan_(plan) {}
+    explicit Checks(const Plan& plan) : plan_(plan), sender_(plan) {}
 
     bool first_request() {
         if (plan_.count_command) {
-            count_ = run_count_command(*plan_.count_command);
-            if (!count_) return report(count_command_failed());
+            const auto count = run_count_command(*plan_.count_command, plan_.timeout);
+            if (!count) return report(count_command_failed(count.error()));
+            count_ = *count;
         }
         return report(
             send("The first request", plan_.first, Role::new_operation, [&](auto subject, const auto& response) {
@@ -84,15 +166,18 @@ class Checks {
     }
 
     bool retries() {
-        for (int replayed = 0; replayed < plan_.retries; ++replayed) {
+        const auto last_retry_time = std::chrono::steady_clock::now() + last_retry_delay;
+        const int total = std::max(plan_.retries, sender_.address_count(plan_.first.server));
+        for (int replayed = 0; replayed < total; ++replayed) {
+            if (replayed + 1 == total) std::this_thread::sleep_for(last_retry_time - std::chrono::steady_clock::now());
             const auto check = [&](auto subject, const auto& response) {
                 return check_retry(subject, response, first_, replayed);
             };
-            const auto name = fmt::format("Retry {} of {}", replayed + 1, plan_.retries);
+            const auto name = fmt::format("Retry {} of {}", replayed + 1, total);
             const auto verdict = send(name, plan_.first, Role::repeat, check);
             if (!verdict.passed()) return report(verdict);
         }
-        print_result("ok", fmt::format("Each retry receives the replay ({0} of {0})", plan_.retries));
+        print_result("ok", fmt::format("Each retry receives the replay ({0} of {0})", total));
         return true;
     }
 
@@ -111,19 +196,28 @@ class Checks {
     }
 
     bool other_caller() {
-        return report(send("The other caller", *plan_.other_caller, Role::other_caller, check_other_caller));
+        const auto check = [&](auto subject, const auto& response) {
+            return check_other_caller(subject, response, plan_.has_random_key);
+        };
+        return report(send("The other caller", *plan_.other_caller, Role::other_caller, check));
     }
 
     bool receipts() {
         auto request = *plan_.to_service;
-        bool is_repeat = false;
+        std::optional<Response> first_attempt;
         const auto check = [&](auto subject, const auto& response) {
-            return check_receipt(subject, response, is_repeat);
+            auto verdict = check_receipt(subject, response, first_attempt ? &*first_attempt : nullptr);
+            if (!first_attempt) first_attempt = response;
+            return verdict;
         };
         if (!report(send("A new operation at the service", request, Role::new_operation, check))) return false;
-        is_repeat = true;
-        request.head.fields.set("Idempotency-Attempt", "2");
-        return report(send("The second attempt of that operation", request, Role::repeat_at_service, check));
+        for (int attempt = 2; attempt <= std::max(2, sender_.address_count(request.server)); ++attempt) {
+            request.head.fields.set("Idempotency-Attempt", std::to_string(attempt));
+            const auto* name =
+                attempt == 2 ? "The second attempt of that operation" : "The attempt at the next address";
+            if (!report(send(name, request, Role::repeat_at_service, check))) return false;
+        }
+        return true;
     }
 
     bool rollback() {
@@ -147,7 +241,15 @@ class Checks {
     using Check = std::function<Verdict(std::string_view subject, const Response&)>;
 
     Verdict send(std::string_view subject, const Request& request, Role role, const Check& check) {
-        const auto response = fetch(request);
+        auto verdict = send_and_count(subject, request, role, check);
+        if (!verdict.passed() && !sender_.last_address().empty())
+            verdict.advice +=
+                fmt::format("\nThe host has several addresses, and this request went to {}.", sender_.last_address());
+        return verdict;
+    }
+
+    Verdict send_and_count(std::string_view subject, const Request& request, Role role, const Check& check) {
+        const auto response = sender_.fetch(request);
         if (!response) {
             return {Verdict::Kind::inconclusive,
                     fmt::format("{} has no usable response, so the result is inconclusive.", subject),
@@ -156,47 +258,25 @@ class Checks {
         auto verdict = check(subject, *response);
         if (!plan_.count_command) return verdict;
 
-        const auto before = *count_;
-        count_ = run_count_command(*plan_.count_command);
-        if (!count_) return verdict.passed() ? count_command_failed() : verdict;
-        if (auto counted = check_count(subject, role, before, *count_); verdict.passed() && !counted.passed()) {
+        const auto count = run_count_command(*plan_.count_command, plan_.timeout);
+        if (!count) return verdict.passed() ? count_command_failed(count.error()) : verdict;
+        const auto before = std::exchange(count_, *count);
+        if (auto counted = check_count(subject, role, before, count_); verdict.passed() && !counted.passed()) {
             verdict = std::move(counted);
             count_has_failed_ = true;
         }
         // Only the user knows how much one execution adds, and can see that a gateway has copied a new operation.
         if (!verdict.passed() || role == Role::new_operation) {
             verdict.advice += fmt::format("{}The count was {} before this request, and {} after it.",
-                                          verdict.advice.empty() ? "" : "\n", before, *count_);
+                                          verdict.advice.empty() ? "" : "\n", before, count_);
         }
         return verdict;
     }
 
-    Result<Response, Error> fetch(const Request& request) {
-        upstream::PoolOptions options;
-        options.servers = {request.server};
-        options.tls = plan_.tls;
-        options.connect = plan_.timeout / 2;  // This leaves time to try a second address.
-        const std::pair origin(request.server.scheme, request.server.authority);
-        auto& pool = pools_.try_emplace(origin, context_.get_executor(), std::move(options)).first->second;
-
-        Result<Response, Error> result = Error{"It may have executed, but the response timed out"};
-        auto task = fetch_once(pool, request, {plan_.timeout, plan_.timeout, 64U << 20});
-        asio::co_spawn(context_, async::with_timeout(plan_.timeout, std::move(task)),
-                       [&](const std::exception_ptr&, auto response) {
-                           if (response) result = std::move(*response);
-                           context_.stop();
-                       });
-        context_.restart();
-        context_.run();
-        return result;
-    }
-
     const Plan& plan_;
-    asio::io_context context_{1};
-    /// A pool is kept between requests, so that they go to each address of the host in turn.
-    std::map<std::pair<base::Endpoint::Scheme, std::string>, upstream::Pool> pools_;
+    Sender sender_;
     Response first_;
-    std::optional<std::int64_t> count_;
+    std::int64_t count_ = 0;
     bool count_has_failed_ = false;
 };
 

@@ -72,6 +72,16 @@ std::optional<Verdict> find_inconclusive(std::string_view subject, const Respons
     return std::nullopt;
 }
 
+/// Compares the decoded bodies. Returns nullopt if their bytes differ and one of them cannot be decoded.
+std::optional<bool> have_same_body(const Response& left, const Response& right) {
+    if (left.body == right.body) return true;
+    std::string left_buffer, right_buffer;
+    const auto left_content = http::readable_content(left.head.fields, left.body, left_buffer);
+    const auto right_content = http::readable_content(right.head.fields, right.body, right_buffer);
+    if (!left_content || !right_content) return std::nullopt;
+    return *left_content == *right_content;
+}
+
 /// Compares no headers, because gateways add request IDs and dates to each response.
 Verdict compare_replay(std::string_view subject, const Response& replay, const Response& first) {
     constexpr auto advice = "Check whether a gateway rewrites responses, or whether the key has two records.";
@@ -79,13 +89,11 @@ Verdict compare_replay(std::string_view subject, const Response& replay, const R
         const auto statuses = fmt::format("{} instead of {}", replay.head.status, first.head.status);
         return failure(subject, "is marked as a replay, but has the status " + statuses, advice);
     }
-    if (replay.body != first.body && replay.head.fields.find("Idempotency-Refreshed") != "true") {
-        std::string replay_buffer, first_buffer;
-        const auto content = http::readable_content(replay.head.fields, replay.body, replay_buffer);
-        const auto expected = http::readable_content(first.head.fields, first.body, first_buffer);
-        if (!content || !expected)
+    if (replay.head.fields.find("Idempotency-Refreshed") != "true") {
+        const auto is_same = have_same_body(replay, first);
+        if (!is_same)
             return inconclusive(subject, replay, "The body cannot be decoded. Omit the header Accept-Encoding.");
-        if (*content != *expected) return failure(subject, "is marked as a replay, but has a different body", advice);
+        if (!*is_same) return failure(subject, "is marked as a replay, but has a different body", advice);
     }
     return pass(subject, "receives the replay");
 }
@@ -94,7 +102,8 @@ std::string causes_of_execution(int replayed) {
     if (replayed > 0) {
         return fmt::format(
             "Retry {} was replayed. Check that all instances use the same store and schema.\n"
-            "Also check that no gateway sends some requests directly to the service.",
+            "Also check that no gateway sends some requests directly to the service,\n"
+            "and that the scope does not depend on a gateway's token that changes over time.",
             replayed);
     }
     return "\"Verify a deployment\" in the manual shows how to find the cause in the logs. Check that:\n"
@@ -187,7 +196,7 @@ Verdict check_refreshed_credential(std::string_view subject, const Response& res
                    fmt::format("The new credential probably selects another record.\n{}", stable_scope));
 }
 
-Verdict check_other_caller(std::string_view subject, const Response& response) {
+Verdict check_other_caller(std::string_view subject, const Response& response, bool has_random_key) {
     if (is_replay(response)) {
         return failure(subject, "received the replay of the first caller's response",
                        "Oncegate cannot distinguish the callers. If a gateway identifies them in a header, add that\n"
@@ -195,17 +204,18 @@ Verdict check_other_caller(std::string_view subject, const Response& response) {
     }
     if (auto verdict = find_inconclusive(subject, response)) return *verdict;
     if (problem_of(response) == ProblemKind::principal_missing) return inconclusive(subject, response, missing_scope);
-    if (problem_of(response) == ProblemKind::credentials_mismatch) {
+    if (!has_random_key && problem_of(response) == ProblemKind::credentials_mismatch) {
         return pass(
             subject, fmt::format("receives no replay ({})", describe(response)),
-            "Notice: if the key is not a UUID, repeat this check with one, for which fewer headers are compared.");
+            "Notice: repeat this check without --key-template, because fewer headers are compared for a random UUID.");
     }
     const bool reached_oncegate = is_success(response) || is_from_oncegate(response);
     return pass(subject, fmt::format("receives no replay ({})", describe(response)),
                 reached_oncegate ? "" : "Notice: a gateway may have refused it. Check that its credential is valid.");
 }
 
-Verdict check_receipt(std::string_view subject, const Response& response, bool is_repeat) {
+Verdict check_receipt(std::string_view subject, const Response& response, const Response* first_attempt) {
+    const bool is_repeat = first_attempt != nullptr;
     constexpr auto before_once = "Check that the handler does not validate or write before `once`, but inside it.";
     if (auto verdict = find_inconclusive(subject, response)) {
         if (is_repeat) verdict->advice += fmt::format("\n{}", before_once);
@@ -223,7 +233,13 @@ Verdict check_receipt(std::string_view subject, const Response& response, bool i
                        "A retry after a crash can execute again. Check that the handler always calls `once`, that\n"
                        "the response hook is installed, and that --service-url does not lead through Oncegate.");
     }
-    return pass(subject, fmt::format("succeeds with `committed` ({})", response.head.status));
+    auto verdict = pass(subject, fmt::format("succeeds with `committed` ({})", response.head.status));
+    if (is_repeat && !have_same_body(response, *first_attempt).value_or(false)) {
+        verdict.advice =
+            "Notice: the bodies of the two attempts differ, so the operation may have executed again.\n"
+            "Use --count-command to find out, and count every table that the handler changes.";
+    }
+    return verdict;
 }
 
 Verdict check_rejected(std::string_view subject, const Response& response) {
@@ -240,7 +256,7 @@ Verdict check_rejected(std::string_view subject, const Response& response) {
 }
 
 Verdict check_control(std::string_view subject, const Response& response) {
-    if (is_success(response)) return check_receipt(subject, response, false);
+    if (is_success(response)) return check_receipt(subject, response, nullptr);
     return inconclusive(
         subject, response,
         fmt::format("It repeats the request whose receipt was to be rejected, with an ordinary operation ID. Either\n"

@@ -36,10 +36,11 @@ Verdict check_changed_body(std::string_view subject, const Response& response, c
 Verdict check_refreshed_credential(std::string_view subject, const Response& response, const Response& first);
 
 /// Passes a response that is not a replay, unless it shows that the other caller was not authenticated.
-Verdict check_other_caller(std::string_view subject, const Response& response);
+Verdict check_other_caller(std::string_view subject, const Response& response, bool has_random_key);
 
-/// Passes a 2xx with `Idempotency-Receipt: committed`. `is_repeat` is true for the operation's second attempt.
-Verdict check_receipt(std::string_view subject, const Response& response, bool is_repeat);
+/// Passes a 2xx with `Idempotency-Receipt: committed`. `first_attempt` is null for a new operation. Otherwise, the
+/// verdict has advice if the two bodies differ.
+Verdict check_receipt(std::string_view subject, const Response& response, const Response* first_attempt);
 
 /// Passes a 5xx, which is the expected response if the user's constraint has rejected the receipt.
 Verdict check_rejected(std::string_view subject, const Response& response);

@@ -65,6 +65,11 @@ Task<JwtResult> verify_with_refresh(const RequestContext& request, std::string_v
         auto claims = request.worker_config.token_cache().verify(query, token_time(), fetched);
         if (claims) co_return std::move(*claims);
 
+        if (claims.error().message == "The token has expired") {
+            request.warn("expired token on route",
+                         "the client received 401 and must renew its token; if this route also matches the endpoint "
+                         "that renews tokens, add an earlier route for that endpoint without jwt or idempotency");
+        }
         const bool needs_keys = claims.error().unknown_key && !providers.empty();
         if (needs_keys && refreshes > 0 && !current) co_return token_keys_unavailable();
         if (!needs_keys || refreshes == max_refreshes) co_return invalid_token(claims.error().message);

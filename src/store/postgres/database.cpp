@@ -126,6 +126,36 @@ StoreResult<FoundSchema> find_schema(BlockingPg& database, const std::string& sc
                        status.error().detail + (database.is_privilege_error() ? privileges_hint : ""));
 }
 
+/// Returns a warning with the GRANT statements for the privileges that the role lacks in `schema` and its partitions.
+/// Returns an empty string if it lacks none, if the schema is not usable yet, or on error.
+std::string privilege_warning(BlockingPg& database, const std::string& schema) {
+    const auto found = read_schema(database, schema);
+    if (found.version < postgres_migrations().front().version) return {};
+    constexpr const char* sql = R"(
+WITH required (names, privileges) AS (VALUES
+    (ARRAY['records', 'responses', 'chunks', 'requests', 'entity_locks', 'record_status', 'live_requests', 'routes',
+           'maintenance_leader'], ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']),
+    (ARRAY['log_secret', 'schema_migrations'], ARRAY['SELECT'])
+), schemas AS (
+    SELECT oid, quote_ident(nspname) AS name FROM pg_namespace WHERE nspname = ANY ({}.partition_schemas() || $1::text)
+), missing (objects, name, privilege) AS (
+    SELECT 'SCHEMA', name, 'USAGE' FROM schemas WHERE NOT has_schema_privilege(oid, 'USAGE')
+    UNION
+    SELECT 'ALL TABLES IN SCHEMA', name, privilege
+    FROM schemas JOIN pg_class ON relnamespace = schemas.oid, required, unnest(privileges) AS privilege
+    WHERE relname = ANY (names) AND NOT has_table_privilege(pg_class.oid, privilege)
+)
+SELECT string_agg(statement, '; ') FROM (
+    SELECT format('GRANT %s ON %s %s TO %I', string_agg(DISTINCT privilege, ', '), objects,
+                  string_agg(DISTINCT name, ', '), current_user) AS statement
+    FROM missing GROUP BY objects) AS grants)";
+    const auto grants = database.query_text(fmt::format(sql, pg_identifier(schema)), schema.c_str());
+    if (grants.empty()) return {};
+    return "the database role lacks privileges, so requests with a key or the deletion of expired records can fail; "
+           "as the owner of the tables, run: " +
+           grants;
+}
+
 AccessError to_access_error(const std::string& message) {
     if (!is_permanent_connection_error(message)) return {AccessError::Kind::unavailable, message};
     const bool lacks_password = base::contains(message, pg_message(PQnoPasswordSupplied));
@@ -185,13 +215,23 @@ class PgDatabase final : public Database {
     }
 
     std::vector<std::string> warnings() override {
-        if (setup_->address.servers()->size() == 1) return {};
         BlockingPg database(connector_.connect(*setup_), setup_->timeout);
-        if (database.query_int("SELECT length(current_setting('synchronous_standby_names'))") != 0) return {};
-        return {
-            "the store URL lists several hosts, but the primary has no synchronous standby, so retries can execute "
-            "again after a failover or when the old primary returns; set synchronous_standby_names on every "
-            "server, and keep an old primary stopped until it is a standby"};
+        if (!database.status()) return {};
+        std::vector<std::string> found;
+        if (setup_->address.servers()->size() > 1 &&
+            database.query_int("SELECT length(current_setting('synchronous_standby_names'))") == 0) {
+            found.emplace_back(
+                "the store URL lists several hosts, but the primary has no synchronous standby; this warning applies "
+                "only if the hosts lead to separate database servers, not to poolers in front of one server; with "
+                "separate servers, retries can execute again after a failover or when the old primary returns, so "
+                "connect a standby, then set synchronous_standby_names on every server (without a standby, it blocks "
+                "all writes), and keep an old primary stopped until it is a standby");
+        }
+        if (auto warning = privilege_warning(database, setup_->schema); !warning.empty())
+            found.push_back(std::move(warning));
+        if (const auto status = database.status(); !status)
+            found.push_back("the database's settings and privileges were not checked: " + status.error().detail);
+        return found;
     }
 
     std::shared_ptr<const Placement> placement() const override { return setup_->placement.get(); }

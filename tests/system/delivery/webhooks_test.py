@@ -346,7 +346,7 @@ class QueueRecipes(RecipeCase):
         with open(f"{self.directory}/key", "w", encoding="ascii") as file:
             file.write(PolarRecipe.SECRET)
         by_path = {"preset": "webhook", "scope": ["route", "path"]}
-        cases = {"subtree": ({"path": "/a/**"}, {}, "add path to the scope"),
+        cases = {"subtree": ({"path": "/a/**"}, {}, "add host and path to the scope"),
                  "signed": ({"path": "/b/{name}"}, signed, "use one route for each literal path"),
                  "hosts": ({"host": "*.example.com", "path": "/c"}, {}, "add host to the scope"),
                  "any_host": ({"path": "/f/**"},

@@ -215,7 +215,7 @@ class Oncegate(HttpEndpoint):
     def admin_request(self, method, path, body=None, fields=(), host=None):
         """Sends an admin API request with `body` encoded as JSON, and returns the response."""
         payload = None if body is None else json.dumps(body).encode()
-        headers = [("Content-Type", "application/json"), *fields]
+        headers = [("Content-Type", "application/json"), ("Oncegate-Admin", "true"), *fields]
         with Connection(self.admin_port) as connection:
             connection.send(request_bytes(method, path, headers, payload, host or f"127.0.0.1:{self.admin_port}"))
             return connection.receive(method)

@@ -8,9 +8,9 @@ from .proxy import run_command
 class RunsVerify:
     """A mixin for test classes. Each of the `phrases` of an assertion must occur in the text that it names."""
 
-    def verify(self, server, *options, target="/pay/1"):
+    def verify(self, server, *options, target="/pay/1", env=None):
         """Runs the command on the loopback port `server.port`, and returns the CompletedProcess."""
-        return run_command("verify", f"http://127.0.0.1:{server.port}{target}", *options)
+        return run_command("verify", f"http://127.0.0.1:{server.port}{target}", *options, env=env)
 
     def assert_passes(self, result, *phrases):
         """Asserts that the command has succeeded. The phrases refer to the results of the checks that ran."""

@@ -83,6 +83,77 @@ class Changes(IdentityCase):
             self.assert_replay_of(first, proxy.post("k"))
             self.assertEqual(readiness(proxy), "")
 
+    def test_trailing_slash_does_not_hide_a_change(self):
+        self.app = self.upstream(unique_response())
+        config = self.config(self.app)
+        slash = {"match": {"path": "/pay/"}}
+        original = with_routes(config, {"match": {"path": "/pay"}})
+        proxy = self.proxy(original)
+        first = proxy.post("k")
+        for change, reason in (({"name": "new"}, "set id: pay"), (NEW_SCOPE, "scope")):
+            changed = with_routes(config, slash | change)
+            self.assertIn(reason, self.run_with_config("check", changed).stderr)
+            proxy.reload(changed, expect="failure")
+            proxy.kill()
+            proxy = self.start_refused(changed, reason)
+            for target in ("/pay", "/pay/"):
+                self.assert_problem(proxy.post("k", target=target), "route-changed")
+            proxy.reload(original)
+            self.assert_replay_of(first, proxy.post("k"))
+        proxy.reload(with_routes(config, slash | {"name": "new", "id": "pay"}))
+        self.assert_replay_of(first, proxy.post("k"))
+        self.assertNotIn(WARNING, proxy.stderr_text())
+
+    def test_route_that_loses_its_trailing_slash_causes_one_warning(self):
+        self.app = self.upstream(unique_response())
+        pay, slash = {"match": {"path": "/pay"}}, {"name": "slash", "match": {"path": "/pay/"}}
+        for routes, is_lost in (([pay, slash], True), ([pay, slash | {"id": "pay"}], False),
+                                ([{"match": {"path": "/pay", "exact": "path"}}], True)):
+            self.use_new_store()
+            config = self.config(self.app)
+            proxy = self.proxy(with_routes(config, pay))
+            proxy.post("k", target="/pay/")
+            changed = with_routes(config, *routes)
+            self.assertEqual(WARNING in self.run_with_config("check", changed).stderr, is_lost, routes)
+            proxy.reload(changed)
+            self.assertEqual(proxy.post("k", target="/pay/").replayed, not is_lost, routes)
+            self.assertNotIn(WARNING, self.run_with_config("check", changed).stderr)
+
+    def test_unchanged_route_keeps_serving_beside_the_row_of_its_removed_variant(self):
+        """Version 1.1.0 leaves these rows after it has accepted a rename from `/pay` to `/pay/`."""
+        self.app = self.upstream(unique_response())
+        config, slash = self.config(self.app), {"name": "slash", "match": {"path": "/pay/"}}
+        proxy = self.proxy(with_routes(config, {"match": {"path": "/pay"}}, slash))
+        proxy.post("old")
+        first = proxy.post("k", target="/pay/")
+        proxy.stop()
+        self.assertIn(WARNING, self.run_with_config("check", with_routes(config, slash)).stderr)
+        self.assert_replay_of(first, self.proxy(with_routes(config, slash)).post("k", target="/pay/"))
+
+    def test_renamed_route_with_a_path_variant_never_executes_a_retry(self):
+        self.app = self.upstream(unique_response())
+        config = self.config(self.app)
+        original = with_routes(config, {"match": {"path": "/{kind}/a/"}})
+        proxy = self.proxy(original)
+        proxy.post("k", target="/pay/a/")
+        for path, expect in (("/{kind}/a", "failure"), ("/pay/a", "failure"), ("/%70ay/a", "failure"),
+                             ("/pay/A/", "success"), ("/pay/a.json", "success"), ("/pay/a;v=1/", "success")):
+            proxy.reload(with_routes(config, {"name": "new", "match": {"path": path}}), expect=expect)
+            self.assertEqual(proxy.post("k", target="/pay/a/").status, 400 if expect == "success" else 201, path)
+            self.assertEqual(self.app.hits(), 1, path)
+            proxy.reload(original)
+
+    def test_routes_that_differ_in_the_trailing_slash_can_be_reloaded(self):
+        self.app = self.upstream(unique_response())
+        config = self.config(self.app)
+        routes = {"match": {"path": "/pay"}}, {"name": "slash", "match": {"path": "/pay/"}}, ORDERS
+        proxy = self.proxy(with_routes(config, *routes, {**ALL, "match": {"path": "/orders/**"}}))
+        responses = {target: proxy.post("k", target=target) for target in ("/pay", "/pay/", "/orders/")}
+        self.assertEqual(proxy.post("k", target="/orders/7").status, 201)
+        proxy.reload(with_routes(config, *routes))
+        for target, first in responses.items():
+            self.assert_replay_of(first, proxy.post("k", target=target))
+
     def test_narrowed_match_or_removed_key_source_only_warns(self):
         proxy, config = self.start()
         first = proxy.post("k")

@@ -85,6 +85,24 @@ class LongWork(SystemCase):
             self.assertEqual(self.writers_of(16 << 20), ["oncegate-work"])
             self.assertTrue(client.receive().body == body)
 
+    @pytest.mark.full
+    @unittest.skipIf(is_sanitized_build(), "the inspection would take minutes")
+    def test_payment_does_not_wait_for_the_inspection_of_a_large_upload(self):
+        self.start()
+        upload = b"--a\n" * (40 << 20)
+
+        def is_inspecting():  # The file of a body counts as memory only during its inspection.
+            return self.gate.metric("oncegate_budget_used", resource="memory") >= len(upload) / 2
+
+        with Connection(self.gate.port) as client:
+            fields = [("Idempotency-Key", "upload"), ("Content-Type", "multipart/mixed; boundary=a")]
+            client.send(request_bytes("POST", "/pay", fields, upload))
+            wait_until(is_inspecting, "the inspection starts")
+            self.assertEqual(self.gate.post(str(uuid.uuid4()), document(40_000)).status, 201)
+            self.assertTrue(is_inspecting())
+            wait_until(lambda: not is_inspecting(), "the inspection ends", 120, 0.1)
+            self.assertEqual(client.receive().status, 201)
+
     def test_large_message_is_signed_for_delivery(self):
         self.start({"preset": "webhook", "key": {"from": "json:/id"}, "delivery": "async"}, is_signed=True)
         body = document(900_000, id="a")

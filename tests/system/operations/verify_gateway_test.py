@@ -121,6 +121,10 @@ class FaultyGateway(GatewayCase):
                           "Retry 1 of 10 received 409", "new token for each request", "credentials.ignore", "Choose a scope")
         self.assert_corrected_by_gateway_policy(proxy, gateway)
 
+    def test_derives_its_token_from_the_time_in_seconds(self):
+        gateway = self.gateway(self.proxy(self.settings()), directives=NEW_TOKEN.replace("request_id", "time_iso8601"))
+        self.assert_fails(self.verify_through(gateway, *ORDER_KEY, executions=2), "was not a replay", "token")
+
     def test_identifies_users_only_by_its_own_header(self):
         proxy = self.proxy(self.settings())
         gateway = self.gateway(proxy, directives=ONLY_MEMBER_ID)

@@ -9,12 +9,16 @@ import re
 import shlex
 import subprocess
 import threading
+import time
 import uuid
+
+import pytest
 
 from harness.cases import SystemCase
 from harness.http import response_bytes
+from harness.mounts import LIBC
 from harness.processes import spawn
-from harness.proxy import binary, run_command
+from harness.proxy import binary, preload, run_command
 from harness.tls_case import TlsCase
 from harness.upstream import CLOSE, RESET, Gate
 from harness.verify import RunsVerify, entries
@@ -39,6 +43,9 @@ CREATED, REPLAY = response(201), response(201, MARKER)
 COMMITTED = response(201, ("Idempotency-Receipt", "committed"))
 # The responses of a protected deployment, in the order of the checks in all_checks().
 PROTECTED = CREATED, REPLAY, response(422), REPLAY, CREATED, COMMITTED, COMMITTED
+# Scripted responses do not depend on the time, so those runs skip the delay of the last retry.
+NO_SLEEP = "int nanosleep(const void* duration, void* remaining) { return 0; }"
+MS_BIND, MNT_DETACH = 0x1000, 2
 
 
 class VerifyCase(RunsVerify, SystemCase):
@@ -58,7 +65,8 @@ class VerifyCase(RunsVerify, SystemCase):
         self.server.requests.clear()
         for steps in responses:
             self.server.respond_once(*(steps if isinstance(steps, tuple) else [steps]))
-        result = self.verify(self.server, *request, "--retries", retries, *options, target=target)
+        result = self.verify(self.server, *request, "--retries", retries, *options, target=target,
+                             env=preload(self.directory, "no_sleep", NO_SLEEP))
         self.assertEqual(self.server.hits(), len(responses), result)
         return result
 
@@ -85,6 +93,15 @@ class WithProxy(VerifyCase):
         result = self.verify(self.start(), *REQUEST, *REFRESHED, *OTHER_CALLER, "--key-template", "order-{random}")
         self.assert_fails(result, "refreshed credential", "executed again", "scope")
         self.assertEqual(self.server.hits(), 2)
+
+    def test_uuid_is_recommended_only_if_the_key_is_not_random(self):
+        refused = response(409, body=b'{"type":"https://example.com/errors#credentials-mismatch"}')
+        for template, body, has_notice in ((None, "{uuid}", False), ('"{uuid}"', "a", False),
+                                           ("{uuid}", "{uuid}", True), ("order-{random}", "a", True)):
+            options = ("--key-template", template) if template else ()
+            result = self.scripted([CREATED, REPLAY, refused], *OTHER_CALLER, *options, request=(*REQUEST[:3], body))
+            self.assert_passes(result, "credentials-mismatch")
+            self.assertEqual("UUID" in result.stdout, has_notice, result)
 
     def test_refreshed_replay_may_have_another_body(self):
         self.server.respond_once(response(201, ("Location", "/pay/1")))
@@ -147,6 +164,21 @@ class Checks(VerifyCase):
                          [COMMITTED, response(409, ("Idempotency-Receipt", "committed"))]):
             with self.subTest(attempts):
                 self.assert_fails(self.scripted([CREATED, REPLAY, *attempts], "--service-url", self.url), "`once`")
+
+    def test_attempts_with_different_bodies_have_a_notice(self):
+        receipt = "Idempotency-Receipt", "committed"
+        for body, has_notice in ((b"pay_3", True), (b"pay_2", False)):
+            attempts = response(201, receipt, body=b"pay_2"), response(201, receipt, GZIP, body=gzip.compress(body))
+            result = self.scripted([CREATED, REPLAY, *attempts], "--service-url", self.url)
+            self.assert_passes(result)
+            self.assertEqual("Notice: the bodies of the two attempts differ" in result.stdout, has_notice, result)
+
+    def test_count_command_times_out(self):
+        # A surviving child process would keep standard error open, so that verify() would not return.
+        for command in ("sleep 100 | cat", "echo 1; exec >&-; sleep 100"):
+            result = self.verify(self.server, "--max-time", 0.2, "--count-command", command)
+            self.assert_inconclusive(result, "count command", "timed out", "--max-time")
+        self.assertEqual(self.server.hits(), 0)
 
     def with_counts(self, *counts, rollback=(response(500), COMMITTED)):
         """Runs all checks. The count is 7 at first, and each request sets the next value.
@@ -239,6 +271,35 @@ class Requests(VerifyCase):
                 subtype = "json" if request[0] == "--json" else "x-www-form-urlencoded"
                 self.assertEqual(self.sent("Content-Type"), [f"application/{subtype}"] * 3)
 
+    def test_curl_credentials_are_sent_and_replaced(self):
+        request = "-u", "Aladdin:open sesame", "-b", f"a={SECRET}", "--cookie", "b=2"
+        basic, cookie = "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==", f"a={SECRET}; b=2"  # RFC 7617, section 2
+        self.assert_passes(self.scripted([CREATED, REPLAY, REPLAY, CREATED], "--refreshed-credential", "Cookie: a=3",
+                                         "--other-caller", "Authorization: Basic Yjo=", request=request))
+        self.assertEqual(self.sent("Authorization"), [basic] * 3 + ["Basic Yjo="])
+        self.assertEqual(self.sent("Cookie"), [cookie, cookie, "a=3", cookie])
+
+    def test_curl_flags_follow_no_redirect_and_print_no_credential(self):
+        self.server.respond_with(response(307, ("Location", f"{self.url}/{SECRET}")))
+        for words in (("-sS", "-L", "--url"), ("-sSLvvi",), ("-sXPUT",), ("-sH", REQUEST[1]), (f"-vu{SECRET}:",),
+                      ("-b", f"a={SECRET}"), ("--silent", "--show-error", "--verbose", "--include", "--location")):
+            self.server.requests.clear()
+            result = run_command("verify", *words, self.url)
+            self.assert_inconclusive(result, "not followed")
+            self.assertNotIn(SECRET, result.stdout + result.stderr)
+            self.assertEqual(self.server.hits(), 1)
+
+    def test_last_retry_comes_more_than_a_second_later(self):
+        times = []
+
+        def respond(_):
+            times.append(time.monotonic())
+            return CREATED if len(times) == 1 else REPLAY
+
+        self.server.respond_with(respond)
+        self.assert_passes(self.verify(self.server, "--retries", 1))
+        self.assertGreater(times[-1] - times[0], 1)
+
     def test_each_retry_is_identical_and_has_a_new_connection(self):
         threads = set()  # The server has one thread for each connection.
 
@@ -308,6 +369,7 @@ class Output(VerifyCase):
                               ("--other-caller", REQUEST[1]), ("--refreshed-credential", f"X-Key: {SECRET}"),
                               ("--changed-body", REQUEST[-1]), ("--data", SECRET), ("--retries", "0"),
                               ("--max-time", "nan"), ("--header", "Transfer-Encoding: chunked"),
+                              ("--user", SECRET), ("--cookie", SECRET), ("--cookie", f"a={SECRET}\r\nb: c"),
                               ("--service-url", f"http://alice:{SECRET}@127.0.0.1")):
             self.assert_refused("verify", self.url, *REQUEST, option, value, cause=option)
         self.assert_refused("verify", self.url.replace("//", f"//alice:{SECRET}@"), cause="URL")
@@ -317,12 +379,16 @@ class Output(VerifyCase):
         self.assert_refused(*command, "--service-url", self.url, cause="requires --count-command")
         self.assert_refused(*command, "--count-command", "echo 1", cause="requires --service-url")
 
+    def test_second_url_is_refused(self):
+        self.assert_refused("verify", self.url, "--url", f"{self.url}/{SECRET}")
+        self.assert_refused("verify", "--url", self.url, f"{self.url}/{SECRET}")
+
     def test_grpc_is_refused(self):
         self.assert_refused("verify", self.url, "-H", "Content-Type: application/grpc", cause="gRPC is not supported")
 
     def test_unknown_arguments_are_not_printed(self):
-        for words in (("-u", f"alice:{SECRET}"), (f"-ualice:{SECRET}",), (f"-kualice:{SECRET}",),
-                      (f"--oauth2-bearer={SECRET}",), ("-sH", REQUEST[1]), ("-H", "Authorization:", "Bearer", SECRET)):
+        for words in (("-U", f"alice:{SECRET}"), (f"-Ualice:{SECRET}",), (f"-kUalice:{SECRET}",),
+                      (f"--oauth2-bearer={SECRET}",), ("-fH", REQUEST[1]), ("-H", "Authorization:", "Bearer", SECRET)):
             self.assert_refused("verify", self.url, *words)
             self.assert_refused("verify", *words, self.url)
 
@@ -338,6 +404,50 @@ class Output(VerifyCase):
 
     def test_password_of_a_certificate_is_not_printed(self):
         self.assert_refused("verify", self.url.replace("http", "https"), "--cert", f"a.pem:{SECRET}", cause="--cert")
+
+
+@pytest.mark.isolated(mounts=True)
+class SeveralAddresses(VerifyCase, TlsCase):
+    """The system resolver reads a private /etc/hosts, in which app.test has the addresses 127.0.0.1 to 127.0.0.3."""
+
+    def setUp(self):
+        super().setUp()
+        hosts = b"".join(b"127.0.0.%d app.test\n" % number for number in (1, 2, 3))
+        for name, content in (("hosts", hosts), ("host.conf", b"multi on\n")):
+            target = f"/etc/{name}".encode()
+            if LIBC.mount(bytes(self.file(name, content)), target, None, MS_BIND, None) == 0:
+                self.addCleanup(LIBC.umount2, target, MNT_DETACH)
+        self.host = f"app.test:{self.server.port}"
+
+    def serve_all(self, *steps):
+        self.server.respond_with(*steps)
+        return [self.server, *(self.upstream(*steps, port=self.server.port, host=f"127.0.0.{n}") for n in (2, 3))]
+
+    def test_separate_store_at_any_address_fails(self):
+        servers = self.serve_all(lambda _: CREATED if servers[0].hits() + servers[1].hits() == 1 else REPLAY)
+        servers[2].respond_with(CREATED)
+        self.assert_fails(run_command("verify", f"http://{self.host}", "--retries", 1), "not a replay", "went to 127.")
+        self.assertEqual({sent.get("Host") for server in servers for sent in server.requests}, {self.host})
+
+    def test_request_is_not_resent_to_another_address(self):
+        servers = self.serve_all(RESET)
+        self.assert_inconclusive(run_command("verify", f"http://{self.host}"), "may have executed")
+        self.assertEqual(sum(server.hits() for server in servers), 1)
+
+    def test_each_address_of_the_service_receives_an_attempt(self):
+        servers, public = self.serve_all(COMMITTED), self.upstream(REPLAY)
+        public.respond_once(CREATED)
+        self.assert_passes(self.verify(public, "--service-url", f"http://{self.host}"))
+        self.assertEqual([server.hits() for server in servers], [1, 1, 1])
+
+    def test_unreachable_addresses_are_not_checked_and_tls_uses_the_name(self):
+        self.certificate, self.key = self.authority.issue("app", "DNS:app.test")
+        port, listener = self.listener()
+        self.proxy(self.config(self.server, server={"listeners": [{**listener, "bind": f"127.0.0.2:{port}"}]}))
+        result = run_command("verify", f"https://app.test:{port}/pay/1", "--cacert", self.authority.certificate)
+        self.assert_passes(result, "10 of 10")
+        self.assertCountEqual(re.findall(r"Not checked: the address (\S+)", result.stdout), ["127.0.0.1", "127.0.0.3"])
+        self.assertEqual(self.server.hits(), 1)
 
 
 class Tls(RunsVerify, TlsCase):

@@ -1,7 +1,9 @@
 """Tests the messages about configurations that would otherwise fail silently, and the remedies that they name."""
 
+import hmac
 import pathlib
 import re
+import time
 
 import pytest
 
@@ -17,6 +19,9 @@ from harness.upstream import CLOSE
 ROUTE_SCOPE = ["route", "caller?"]
 EVENTS = {"preset": "webhook", "scope": ["route"]}
 BODY_ID = {"key": {"from": "json:/id"}}
+SECRET = b"0123456789abcdef0123456789abcdef"
+WRITES = {"methods": ["POST", "PUT", "PATCH", "DELETE"], "path": "/**"}
+CANARY = {"methods": ["POST"], "path": "/hook", "headers": {"X-Canary": "on"}}
 
 
 def route(name, policy, path=None, **settings):
@@ -32,9 +37,24 @@ class WarningCase(SystemCase):
     def setUp(self):
         super().setUp()
         self.app = self.upstream(response_bytes(201))
+        self.signed_at = int(time.time())  # On a route without `signature`, a new signature is another credential.
+
+    def send_signed(self, proxy, method="POST"):
+        """Sends an event with Stripe's signature, and with every key and scope value that these tests use."""
+        body = b'{"id":"17"}'
+        signature = hmac.new(SECRET, b"%d.%s" % (self.signed_at, body), "sha256").hexdigest()
+        fields = {"Content-Type": "application/json", "Stripe-Signature": f"t={self.signed_at},v1={signature}",
+                  "Idempotency-Key": "k", "webhook-id": "w", "Authorization": "a", "Cookie": "session=1",
+                  "X-Canary": "on"}
+        return proxy.request(method, "/hook", fields.items(), body)
 
     def with_routes(self, *routes, **store):
         return {**self.config(self.app, store=store), "routes": routes}
+
+    def signed_route(self, policy, **settings):
+        secret = pathlib.Path(self.directory, "secret")
+        secret.write_bytes(SECRET)
+        return route("hook", policy, signature={"scheme": "stripe", "secret_file": str(secret)}, **settings)
 
     def start_with_warning(self, config, pattern):
         """Asserts that `check` and the startup each give the warning once, and returns the proxy."""
@@ -80,7 +100,8 @@ class Policies(WarningCase):
                     config = self.with_routes(*(route(path, policy, path) for path in paths))
                     if status == 201:
                         self.assert_no_warning(config)
-                    proxy = self.proxy(config) if status == 201 else self.start_with_warning(config, f"17.*add {scope[0]}")
+                    pattern = f"17.*random keys, such as UUIDs, need no change.*add {scope[0]}"
+                    proxy = self.proxy(config) if status == 201 else self.start_with_warning(config, pattern)
                     self.assertEqual([send(proxy, path).status for path in ("/orders", "/refunds")], [201, status])
 
     def test_one_route_with_ids_beside_routes_with_key_headers_is_not_reported(self):
@@ -88,21 +109,6 @@ class Policies(WarningCase):
 
     def test_two_spellings_of_one_endpoint_may_share_their_ids(self):
         self.assert_no_warning(self.with_routes(route("orders", BODY_ID), route("slash", BODY_ID, "/orders/")))
-
-    def signed_route(self, policy):
-        secret = pathlib.Path(self.directory, "secret")
-        secret.write_text("0123456789abcdef0123456789abcdef")
-        return route("hook", policy, signature={"scheme": "stripe", "secret_file": str(secret)})
-
-    def test_signed_route_must_match_all_methods(self):
-        config = self.config(self.app)
-        hook = config["routes"][0] = self.signed_route(EVENTS)
-        proxy = self.start_with_warning(config, "skips the signature check; remove match.methods")
-        self.assertEqual(proxy.request("PUT", "/hook", body=b"{}").status, 201)
-        del hook["match"]["methods"]
-        self.assert_no_warning(config)
-        proxy.reload(config)
-        self.assertEqual(proxy.request("PUT", "/hook", body=b"{}").status, 401)
 
     def test_remedy_ends_the_warning(self):
         ask = {"unknown_outcome": "ask", "ask": {"get": "/pay/{key}"}}
@@ -120,10 +126,113 @@ class Policies(WarningCase):
                 self.assert_no_warning(config)
 
     def test_schema_of_an_sqlite_store_is_reported(self):
-        self.start_with_warning(self.config(self.app, store={"schema": "shop"}), "the store is SQLite")
+        self.start_with_warning(self.config(self.app, store={"schema": "shop"}), "the store is SQLite.*migrate --from")
+
+    def test_cleartext_http2_is_advised_only_for_an_upstream_that_accepts_it(self):
+        self.start_with_warning(self.config(self.app, upstreams={"app": {"protocol": "auto"}}),
+                                "use protocol: http1, or http2 if")
 
     def test_startup_logs_the_other_warnings_of_check(self):
         self.start_with_warning(self.config(self.app, {"store_down": "pass"}), "store_down: pass")
+
+
+class Remedies(WarningCase):
+    """Each test follows a remedy on a running proxy that has a key."""
+
+    def follow(self, pattern, before, after, abandons=False):
+        """Replaces the routes `before` with `after`. Returns the proxy and whether a retry is still replayed."""
+        self.use_new_store()
+        if abandons:
+            pattern += ".*requires store.abandon_keys, and their retries can execute again"
+        proxy = self.start_with_warning(self.with_routes(*before), pattern)
+        self.assertEqual(self.send_signed(proxy).status, 201)
+        (proxy.reload_abandoning_keys if abandons else proxy.reload)(self.with_routes(*after))
+        self.assert_no_warning(self.with_routes(*after))
+        retry = self.send_signed(proxy)
+        self.assertEqual(retry.status, 201)
+        return proxy, retry.replayed
+
+    @pytest.mark.full
+    def test_remedy_that_abandons_keys_says_so(self):
+        def hook(*scope, policy=None, **settings):
+            return route("hook", (policy or {}) | {"scope": scope}, **settings)
+
+        def canary(*scope, **settings):
+            return route("canary", {"scope": scope}, match=CANARY, **settings)
+
+        authorizer = self.upstream(response_bytes(200, fields=[("X-User", "alice")]))
+        auth = {"authorize": {"url": f"http://127.0.0.1:{authorizer.port}/", "forward": ["X-User"]}}
+        events = {"policy": EVENTS | BODY_ID | {"fingerprint": {"include": ["query", "body"]}}}
+        hosts = {"match": {"host": "*.example.com", "path": "/hook"}}
+        unprotected = {"name": "other", "match": {"path": "/Hook"}, "upstream": "app"}
+        api, other = route("api", {"scope": ["route"]}, "/**"), route("other", EVENTS | BODY_ID)
+        only_auth = {"name": "hook", "match": {"path": "/hook"}, "upstream": "app", **auth}
+        by_header = ("caller", "header:X-Canary?")
+        for pattern, before, after in (
+                ("remove caller", [hook("caller", "auth:X-User", **auth)], [hook("auth:X-User", **auth)]),
+                ("or caller", [hook("header:Authorization")], [hook("caller")]),
+                ("or cookie:NAME", [hook("header:Cookie")], [hook("cookie:session")]),
+                ("add host to", [hook("route", **events, **hosts)], [hook("route", "host", **events, **hosts)]),
+                ("add host and path", [hook("route", **events, path="/**")],
+                 [hook("route", "host", "path", **events, path="/**")]),
+                ("each literal path", [self.signed_route(EVENTS, path="/**", id="all")], [self.signed_route(EVENTS)]),
+                ("its own id", [other, hook("route", **events, id="other")], [other, hook("route", **events)]),
+                ("add method and path", [hook("caller", policy=BODY_ID, path="/**")],
+                 [hook("caller", "method", "path", policy=BODY_ID, path="/**")]),
+                ("the same id, scope", [canary("route"), hook("route")], [canary("route", id="hook"), hook("route")]),
+                ("add header:NAME", [canary("caller"), hook("caller")],
+                 [canary(*by_header, id="hook"), hook(*by_header)]),
+                ("match.exact: path", [hook("path"), unprotected],
+                 [hook("path", match={"path": "/hook", "exact": "path"}), unprotected]),
+                ("change their order.*such as the idempotency policy", [api, only_auth],
+                 [only_auth | {"idempotency": {"scope": ["route"]}}, api])):
+            with self.subTest(pattern):
+                proxy, replayed = self.follow(pattern, before, after, abandons=True)
+                # Two of the changes keep the record ID of this particular request.
+                self.assertEqual(replayed, pattern in ("or caller", "match.exact: path"))
+                self.assertTrue(self.send_signed(proxy).replayed)
+
+    def test_trusting_a_unix_socket_abandons_keys(self):
+        server = {"listeners": [{"bind": f"unix:{self.directory}/socket"}]}
+        proxy = self.proxy(self.config(self.app, {"scope": ["client_ip"]}, server=server))
+        self.assertRegex(proxy.stderr_text(), "add unix.*requires store.abandon_keys")
+        proxy.post("k")
+        server["trusted_proxies"] = ["unix"]
+        proxy.reload_abandoning_keys(self.config(self.app, {"scope": ["client_ip"]}, server=server))
+        self.assertEqual(proxy.stderr_text().count("add unix"), 1)
+
+    def test_remedy_for_a_signed_route_keeps_the_keys_unless_it_says_otherwise(self):
+        optional = EVENTS | {"key": {"from": "header:webhook-id", "required": False}}
+        required = EVENTS | {"key": {"from": "header:webhook-id", "required": True}}
+        for pattern, before, after in (
+                (r"preset: webhook with scope: \S+caller\?", {}, {"preset": "webhook", "scope": ["caller?"]}),
+                ("use preset: webhook.*execute again", EVENTS | {"preset": "lenient"}, EVENTS),
+                ("key.required: true if the sender always sends", optional, required),
+                ("a signed event ID.*execute again", optional, EVENTS | BODY_ID),
+                ("json:/id.*execute again", EVENTS | {"key": {"from": "signed_content"}}, EVENTS | BODY_ID)):
+            with self.subTest(pattern):
+                _, replayed = self.follow(pattern, [self.signed_route(before)], [self.signed_route(after)])
+                self.assertEqual(replayed, "execute again" not in pattern)
+
+    def test_sender_that_uses_webhook_id_keeps_its_keys(self):
+        _, replayed = self.follow("header:webhook-id if your sender sends it", [route("hook", EVENTS)],
+                                  [route("hook", EVENTS | {"key": {"from": "header:webhook-id"}})])
+        self.assertTrue(replayed)
+
+    def test_signature_for_other_methods_keeps_the_keys_and_the_endpoint_verification(self):
+        hook, api = self.signed_route(EVENTS), route("api", {"preset": "lenient"}, match={"path": "/**"})
+        proxy = self.start_with_warning(self.with_routes(hook, api),
+                                        "skips the signature check.*add a copy.*unsigned GET")
+        event, payment = self.send_signed(proxy), proxy.post("k")
+        self.assertEqual(proxy.request("PUT", "/hook", body=b"{}").status, 201)
+        copy = {"name": "copy", "match": {"path": "/hook"}, "upstream": "app", "signature": hook["signature"]}
+        verification = {"name": "verification", "match": {"methods": ["GET"], "path": "/hook"}, "upstream": "app"}
+        self.assert_no_warning(config := self.with_routes(verification, hook, copy, api))
+        proxy.reload(config)
+        self.assertEqual(proxy.request("PUT", "/hook", body=b"{}").status, 401)
+        self.assertEqual(proxy.request("GET", "/hook").status, 201)
+        self.assert_replay_of(event, self.send_signed(proxy))
+        self.assert_replay_of(payment, proxy.post("k"))
 
 
 @pytest.mark.ci
@@ -142,7 +251,7 @@ class Store(OnPostgres, WarningCase):
             url = f"postgresql://postgres@127.0.0.1:{free_port()},127.0.0.1:{server.port}/postgres"
             return self.config(self.app, store={"url": url})
 
-        self.start_with_warning(config_for(self.postgres), "no synchronous standby")
+        self.start_with_warning(config_for(self.postgres), "no synchronous standby.* only if .*separate database")
         synchronous = Postgres([*NO_FSYNC, "synchronous_standby_names=standby"]).start()
         self.addCleanup(synchronous.remove)
         self.assert_no_warning(config_for(synchronous))
@@ -165,6 +274,23 @@ class AddedRoutes(WarningCase):
         proxy.reload_abandoning_keys(self.with_routes(hook, api))
         proxy.reload(self.with_routes(hook, api))
         self.assert_replay_of(first, proxy.post("k"))
+
+    def test_put_is_not_reported_as_unprotected_if_a_new_signature_rejects_it(self):
+        api = route("api", {"preset": "lenient"}, match=WRITES)
+        hook = self.signed_route(EVENTS, match={"path": "/hook"})
+        proxy = self.proxy(self.with_routes(api))
+        proxy.post("k")
+        unsigned = route("hook", EVENTS | BODY_ID, match={"path": "/hook"})
+        self.assertIn("PUT /hook has no idempotency policy", self.refusal(unsigned, api))
+        self.assertNotIn("has no idempotency policy", self.refusal(hook, api))
+        proxy.reload_abandoning_keys(self.with_routes(hook, api))
+        self.assertEqual(proxy.request("PUT", "/hook", [("Idempotency-Key", "k")], b"{}").status, 401)
+
+    def test_put_that_was_already_signed_is_reported_if_it_loses_its_policy(self):
+        signed = self.signed_route(EVENTS, match=WRITES) | {"name": "all"}
+        self.send_signed(self.proxy(self.with_routes(signed)), "PUT")
+        self.assertIn("PUT /hook has no idempotency policy",
+                      self.refusal(self.signed_route(EVENTS, match={"path": "/hook"}), signed))
 
     def test_completer_on_one_path_keeps_the_keys_under_the_scope_of_the_chart(self):
         policy = {"preset": "lenient", "scope": ROUTE_SCOPE}

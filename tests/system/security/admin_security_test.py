@@ -1,16 +1,25 @@
 """Tests the admin listener against browser-based attacks and malformed or malicious requests."""
 
 import base64
+import contextlib
 import json
+import re
+import resource
+import select
 
+from harness.blocked import locked_sqlite
 from harness.cases import SystemCase
 from harness.client import Connection
-from harness.http import request_bytes
+from harness.http import request_bytes, response_bytes
+from harness.paths import ROOT
 from harness.upstream import CLOSE
 
 BODY = b'{"amount":100}'
 JSON = ("Content-Type", "application/json")
+ADMIN = ("Oncegate-Admin", "true")
 REASON = {"reason": "r"}
+CONNECTION_LIMIT = 1000
+ROUTES = ROOT / "src/admin/routes.cpp"
 
 
 class AdminSecurity(SystemCase):
@@ -39,6 +48,84 @@ class AdminSecurity(SystemCase):
         for host in ("127.0.0.1", "[::1]:9901", "localhost:9901", "LOCALHOST"):
             self.assertEqual(self.raw_request("GET", "/v1/records", host=host).status, 200, host)
         self.assertEqual(self.raw_request("GET", "/healthz", host="any.name").status, 200)
+
+    def test_reading_a_record_requires_the_admin_header(self):
+        path = f"/v1/records/{self.record}"
+        for method in ("GET", "HEAD"):
+            for fields in ([], [("Oncegate-Admin", "false")], [("Authorization", "Bearer x")], [JSON]):
+                self.assertEqual(self.raw_request(method, path, fields).status, 403, (method, fields))
+            self.assertEqual(self.raw_request(method, path, [ADMIN]).status, 200)
+            self.assertEqual(self.raw_request(method, path, [ADMIN], host="evil.example").status, 403)
+        self.assertIn("Oncegate-Admin: true", self.raw_request("GET", path).json()["detail"])
+
+    def test_no_url_alone_returns_a_message_or_credential(self):
+        """A service that fetches URLs for its users can send a GET to every endpoint, but adds no custom header."""
+        secret = "s3cr3t"
+        self.app.respond_once(response_bytes(201, secret.encode(), [("Set-Cookie", f"session={secret}")]))
+        for suffix in ("", "", "-other"):
+            self.oncegate.post(secret, secret.encode(), f"/pay?token={secret}",
+                               [("Authorization", f"Bearer {secret}{suffix}"), ("Cookie", f"session={secret}")])
+        record, = self.raw_request("GET", "/v1/records?state=completed").json()["records"]
+        self.assertIn(secret.encode(), self.raw_request("GET", f"/v1/records/{record['id']}", [ADMIN]).body)
+        paths = re.findall(r'Endpoint\{"\w+", "([^"]+)"', ROUTES.read_text())
+        self.assertIn("/v1/records/{}", paths)
+        for path in {path.format(record[name]) for path in paths for name in ("id", "key_hash")}:
+            body = self.raw_request("GET", path).body
+            self.assertNotIn(secret.encode(), body, path)
+            self.assertNotIn(base64.b64encode(secret.encode()), body, path)
+
+    @contextlib.contextmanager
+    def many_connections(self, count, prepare=lambda _: None):
+        """Opens `count` admin connections, calls `prepare` on each, and yields them with the oldest first."""
+        limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
+        self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
+        with contextlib.ExitStack() as stack:
+            connections = []
+            for _ in range(count):
+                connections.append(stack.enter_context(Connection(self.oncegate.admin_port)))
+                prepare(connections[-1])
+            yield connections
+
+    def check_health_closes_only(self, expected, connections):
+        self.assertEqual(self.raw_request("GET", "/healthz").status, 200)
+        poll = select.poll()
+        for connection in connections:
+            poll.register(connection.sock, select.POLLRDHUP)
+        self.assertEqual([descriptor for descriptor, _ in poll.poll(1000)], [expected.sock.fileno()])
+
+    def check_oldest_is_closed(self, sent):
+        with self.many_connections(CONNECTION_LIMIT, lambda connection: connection.send(sent)) as connections:
+            self.check_health_closes_only(connections[0], connections)
+
+    def test_connection_limit_closes_an_unused_connection(self):
+        self.check_oldest_is_closed(b"")
+
+    def test_connection_limit_closes_a_partial_head(self):
+        self.check_oldest_is_closed(b"GET /healthz HTTP/1.1\r\nHo")
+
+    def test_connection_limit_closes_a_partial_body(self):
+        path = f"/v1/records/{self.record}/release"
+        self.check_oldest_is_closed(request_bytes("POST", path, [JSON], b'{"reason":"r"} ', "127.0.0.1")[:-1])
+        self.assert_unchanged()
+
+    def test_connection_limit_closes_the_least_recently_used_connection(self):
+        with self.many_connections(CONNECTION_LIMIT, lambda each: each.request("GET", "/healthz")) as connections:
+            self.assertEqual(connections[0].request("GET", "/healthz").status, 200)
+            self.check_health_closes_only(connections[1], connections)
+
+    def test_connection_limit_closes_a_lingering_connection(self):
+        with self.many_connections(CONNECTION_LIMIT, lambda each: each.request("GET", "/", [("Connection", "close")])):
+            self.assertEqual(self.raw_request("GET", "/healthz").status, 200)
+
+    def test_connection_limit_does_not_interrupt_a_change(self):
+        path = f"/v1/records/{self.record}/release"
+        with Connection(self.oncegate.admin_port) as change:
+            with locked_sqlite(self.store_url().removeprefix("sqlite:")):
+                change.send(request_bytes("POST", path, [JSON], json.dumps(REASON).encode(), "127.0.0.1"))
+                with self.many_connections(CONNECTION_LIMIT - 1) as connections:
+                    self.check_health_closes_only(connections[0], [change, *connections])
+            self.assertEqual(change.receive().status, 200)
 
     def test_cross_site_requests_are_rejected(self):
         """An update requires a JSON content type, which HTML forms cannot send, and must not be cross-origin."""
@@ -142,7 +229,7 @@ class AdminSecurity(SystemCase):
                              ("/v1/records?limit=0", 400), ("/v1/records?limit=1e9", 400),
                              ("/v1/records?limit=-1", 400), ("/v1/records/", 404), ("/v1/records/a/b/c", 404),
                              ("/v2/records", 404)):
-            response = self.raw_request("GET", path)
+            response = self.raw_request("GET", path, [ADMIN])
             self.assertEqual((response.status, response.get("Content-Type")), (status, "application/problem+json"),
                              path)
         for cursor in ("x", "0/(1", "9/(0,0)'; DROP TABLE records", "%00", "0/" + "z" * 64):

@@ -292,6 +292,20 @@ class Privileges(AuthCase):
             with self.assertRaisesRegex(AssertionError, f"42501: .*role app needs .*{privilege}"):
                 psql(self.url, self.command("migrate", "--print").stdout)
 
+    def test_check_prints_the_grant_for_missing_privileges(self):
+        self.command("migrate", url=self.owner_url)
+        psql(self.owner_url, 'GRANT USAGE ON SCHEMA "order" TO app')
+        for setup, missing in (('GRANT SELECT ON ALL TABLES IN SCHEMA "order" TO app', "DELETE, INSERT, UPDATE"),
+                               ('REVOKE DELETE ON "order".records FROM app', "DELETE")):
+            psql(self.owner_url, setup)
+            result = self.command("check")
+            self.assertEqual(result.returncode, 0, result)
+            self.assertRegex(result.stderr, f"warning: .*run: GRANT {missing} ON")
+            psql(self.owner_url, result.stderr.partition("run: ")[2].splitlines()[0])
+            self.assertNotIn("privileges", self.command("check").stderr)
+        proxy = self.proxy(self.config(self.upstream(), store={"url": self.url, "schema": "order"}))
+        self.assert_replay_of(proxy.post("k"), proxy.post("k"))
+
     def test_check_fails_if_the_role_cannot_read_the_schema(self):
         self.command("migrate", url=self.owner_url)
         result = self.command("check")
