@@ -11,13 +11,14 @@
 #include <csignal>
 #include <optional>
 
+#include "base/clock.hpp"
 #include "base/text/ascii.hpp"
 
 namespace oncegate::cli::verify {
 
 namespace {
 
-using CountDeadline = std::chrono::steady_clock::time_point;
+using CountDeadline = base::SteadyClock::time_point;
 
 constexpr std::size_t max_count_output = 256;
 constexpr int count_poll_milliseconds = 2;
@@ -42,7 +43,7 @@ std::optional<pid_t> start_shell(std::string command, int output, bool has_own_g
 /// Reads to the end of the output, or until it is too long for a count. Returns nullopt at the deadline.
 std::optional<std::string> read_shell_output(int descriptor, CountDeadline deadline) {
     std::string output;
-    while (std::chrono::steady_clock::now() < deadline) {
+    while (base::SteadyClock::now() < deadline) {
         pollfd event{descriptor, POLLIN, 0};
         if (::poll(&event, 1, count_poll_milliseconds) <= 0) continue;
         std::array<char, max_count_output> buffer{};
@@ -57,7 +58,7 @@ std::optional<std::string> read_shell_output(int descriptor, CountDeadline deadl
 std::optional<int> wait_for_shell(pid_t shell, CountDeadline deadline) {
     int status = -1;
     while (::waitpid(shell, &status, WNOHANG) == 0) {
-        if (std::chrono::steady_clock::now() >= deadline) return std::nullopt;
+        if (base::SteadyClock::now() >= deadline) return std::nullopt;
         ::poll(nullptr, 0, count_poll_milliseconds);
     }
     return status;
@@ -66,7 +67,7 @@ std::optional<int> wait_for_shell(pid_t shell, CountDeadline deadline) {
 }  // namespace
 
 Result<std::int64_t, Error> run_count_command(std::string command, std::chrono::milliseconds timeout) {
-    const auto deadline = std::chrono::steady_clock::now() + timeout;
+    const auto deadline = base::SteadyClock::now() + timeout;
     std::array<int, 2> ends{};
     if (::pipe2(ends.data(), O_CLOEXEC) != 0) return Error{"It could not be started."};
     // In a separate process group, the command could neither prompt for a password nor receive Ctrl-C.

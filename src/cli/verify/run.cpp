@@ -8,9 +8,9 @@
 #include <deque>
 #include <functional>
 #include <map>
-#include <thread>
 
 #include "async/with_timeout.hpp"
+#include "base/clock.hpp"
 #include "cli/verify/count_command.hpp"
 #include "cli/verify/plan.hpp"
 #include "cli/verify/verdict.hpp"
@@ -83,7 +83,7 @@ class Sender {
         for (;;) {
             const auto address = addresses.front();
             addresses.pop_front();
-            const auto deadline = std::chrono::steady_clock::now() + timeout_;
+            const auto deadline = base::SteadyClock::now() + timeout_;
             auto stream = wait_for(connector_.connect(server, timeout_ / 2, base::Protocol::http1, address.ip));
             if (stream) {
                 if (!addresses.empty()) last_address_ = address.ip;
@@ -113,11 +113,10 @@ class Sender {
     std::deque<Address>& addresses_of(const base::Endpoint& server) { return addresses_[{server.host, server.port}]; }
 
     Result<Response, Error> exchange(std::unique_ptr<net::Stream> stream, const Request& request,
-                                     std::chrono::steady_clock::time_point deadline) {
+                                     base::SteadyClock::time_point deadline) {
         net::BufferedStream connection(std::move(stream));
         const auto opened = codec::http1::open_request(connection);
-        const auto remaining =
-            std::chrono::ceil<std::chrono::milliseconds>(deadline - std::chrono::steady_clock::now());
+        const auto remaining = std::chrono::ceil<std::chrono::milliseconds>(deadline - base::SteadyClock::now());
         auto response =
             wait_for(async::with_timeout(remaining, fetch_once(*opened, request, {timeout_, timeout_, 64U << 20})));
         connection.stream().close();
@@ -166,10 +165,11 @@ class Checks {
     }
 
     bool retries() {
-        const auto last_retry_time = std::chrono::steady_clock::now() + last_retry_delay;
+        asio::io_context context;
+        Timer last_retry(context.get_executor(), last_retry_delay);
         const int total = std::max(plan_.retries, sender_.address_count(plan_.first.server));
         for (int replayed = 0; replayed < total; ++replayed) {
-            if (replayed + 1 == total) std::this_thread::sleep_for(last_retry_time - std::chrono::steady_clock::now());
+            if (replayed + 1 == total) last_retry.wait();
             const auto check = [&](auto subject, const auto& response) {
                 return check_retry(subject, response, first_, replayed);
             };

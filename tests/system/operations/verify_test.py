@@ -18,7 +18,7 @@ from harness.cases import SystemCase
 from harness.http import response_bytes
 from harness.mounts import LIBC
 from harness.processes import spawn
-from harness.proxy import binary, preload, run_command
+from harness.proxy import binary, run_command
 from harness.tls_case import TlsCase
 from harness.upstream import CLOSE, RESET, Gate
 from harness.verify import RunsVerify, entries
@@ -43,8 +43,6 @@ CREATED, REPLAY = response(201), response(201, MARKER)
 COMMITTED = response(201, ("Idempotency-Receipt", "committed"))
 # The responses of a protected deployment, in the order of the checks in all_checks().
 PROTECTED = CREATED, REPLAY, response(422), REPLAY, CREATED, COMMITTED, COMMITTED
-# Scripted responses do not depend on the time, so those runs skip the delay of the last retry.
-NO_SLEEP = "int nanosleep(const void* duration, void* remaining) { return 0; }"
 MS_BIND, MNT_DETACH = 0x1000, 2
 
 
@@ -65,8 +63,7 @@ class VerifyCase(RunsVerify, SystemCase):
         self.server.requests.clear()
         for steps in responses:
             self.server.respond_once(*(steps if isinstance(steps, tuple) else [steps]))
-        result = self.verify(self.server, *request, "--retries", retries, *options, target=target,
-                             env=preload(self.directory, "no_sleep", NO_SLEEP))
+        result = self.verify(self.server, *request, "--retries", retries, *options, target=target)
         self.assertEqual(self.server.hits(), len(responses), result)
         return result
 
