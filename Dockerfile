@@ -21,8 +21,9 @@ ARG OPTIMIZE=no
 RUN bash -euc 'source deploy/debian.sh; if [ "$OPTIMIZE" != no ]; then install_training_packages; fi'
 COPY CMakeLists.txt CMakePresets.json ./
 COPY deploy/package/optimize.sh deploy/package/optimize.sh
+COPY tests/__init__.py tests/__init__.py
 COPY tests/bench tests/bench
-COPY tests/system/harness tests/system/harness
+COPY tests/harness tests/harness
 COPY src src
 RUN bash -euc 'source deploy/debian.sh; \
                if [ "$OPTIMIZE" != no ]; then preset=optimized; deploy/package/optimize.sh; \

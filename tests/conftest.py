@@ -14,14 +14,14 @@ from xml.etree import ElementTree
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
-from harness import processes, time_limits
-from harness.cases import OnPostgres
-from harness.mounts import enter_mount_namespace
-from harness.paths import ROOT
-from harness.ports import release_ports
-from harness.postgres import remove_shared_postgres
-from harness.processes import require_program, spawn, stop_children
-from harness.programs import NODE
+from tests.harness import processes, time_limits
+from tests.harness.cases import OnPostgres
+from tests.harness.mounts import enter_mount_namespace
+from tests.harness.paths import ROOT
+from tests.harness.ports import release_ports
+from tests.harness.postgres import remove_shared_postgres
+from tests.harness.processes import require_program, spawn, stop_children
+from tests.harness.programs import NODE
 
 IS_ISOLATED = "ONCEGATE_TEST_ISOLATED" in os.environ
 declared_programs = set()  # The programs in the markers `needs` of all collected tests.
@@ -74,7 +74,7 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker("full")
         if is_in_default_tier(item):
             item.add_marker("default")
-        if folder == "system" and not item.get_closest_marker("full"):
+        if folder in ("system", "harness") and not item.get_closest_marker("full"):
             item.add_marker("every_build")
             if item.path in postgres_files:
                 item.add_marker("postgres")

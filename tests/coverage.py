@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Prints the line coverage of each file in a folder. Usage: coverage.py BUILD FOLDER MIN_PERCENT
 
 A line is covered if any program executed it. The script calls gcov directly, because gcovr 5.2 cannot parse some of

@@ -39,6 +39,6 @@ if [ "$1" != core ]; then
 fi
 for folder in "${folders[@]}"; do
     say "Line coverage of $folder"
-    python3 -B tests/coverage.py build/coverage "$folder" "$min" || status=1
+    python3 -B -m tests.coverage build/coverage "$folder" "$min" || status=1
 done
 exit "$status"

@@ -323,4 +323,4 @@ fi
 if [ "$tier" != full ]; then
     echo "tests/run.sh --full adds long fault runs, fuzzers, packages, Kubernetes, static analysis and coverage."
 fi
-"$python" -B tests/summary.py "${steps[@]/#/build/reports/}" ${selection:+--require-tests}
+"$python" -B -m tests.summary "${steps[@]/#/build/reports/}" ${selection:+--require-tests}

@@ -36,7 +36,7 @@ say "Building the instrumented program"
 build generate "$@"
 say "Training"
 find build/optimized -name '*.gcda' -delete
-/usr/bin/python3 -B tests/bench/train.py build/optimized/src/oncegate
+/usr/bin/python3 -B -m tests.bench.train build/optimized/src/oncegate
 [ -n "$(find build/optimized -name '*.gcda' -print -quit)" ] || fail "the training run wrote no profile"
 say "Building the optimized program"
 build use "$@"

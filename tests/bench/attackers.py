@@ -5,9 +5,9 @@ import select
 import socket
 import time
 
-from harness.frames import (ACK, DATA, END_STREAM, GOAWAY, HEADERS, INITIAL_WINDOW_SIZE, MAX_INT31, PREFACE, RST_STREAM,
-                            SETTINGS, WINDOW_UPDATE, frame, headers, settings, window_update)
-from harness.http import reset
+from tests.harness.frames import (ACK, DATA, END_STREAM, GOAWAY, HEADERS, INITIAL_WINDOW_SIZE, MAX_INT31, PREFACE,
+                                  RST_STREAM, SETTINGS, WINDOW_UPDATE, frame, headers, settings, window_update)
+from tests.harness.http import reset
 
 ADDRESS = "127.0.0.2"
 IP_BIND_ADDRESS_NO_PORT = 24  # Without this option, bind() becomes slow when thousands of ports are in use.

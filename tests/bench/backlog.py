@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures how Oncegate delivers a backlog of events. See tests/bench/README.md."""
 
 import argparse
@@ -15,17 +14,15 @@ import sys
 import tempfile
 import time
 
+from tests.bench import npm_packages
+from tests.bench.report import Figure, Invariant, median, missed_limits, print_figures, progress
+from tests.bench.shared_database import CLIENTS, Servers
+from tests.harness.postgres import psql
+from tests.harness.processes import spawn
+from tests.harness.proxy import Oncegate
+from tests.harness.waiting import let_time_pass, wait_until
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-import npm_packages  # noqa: E402
-from harness.postgres import psql  # noqa: E402
-from harness.processes import spawn  # noqa: E402
-from harness.proxy import Oncegate  # noqa: E402
-from harness.waiting import let_time_pass, wait_until  # noqa: E402
-from report import Figure, Invariant, median, missed_limits, print_figures, progress  # noqa: E402
-from shared_database import CLIENTS, Servers  # noqa: E402
-
 MEMORY_MIB = 256
 NEIGHBOR_RATE = 200
 SLOW_RATE = 100

@@ -4,7 +4,7 @@ import os
 import sqlite3
 import time
 
-from cases import Case
+from tests.bench.cases import Case
 
 
 class PgBench(Case):

@@ -2,51 +2,51 @@
 
 import pytest
 
-from harness.proxy import binary
-from harness.scripts import run_script
+from tests.harness.proxy import binary
+from tests.harness.scripts import run_script
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("nginx", "wrk")]
 
 
 @pytest.mark.every_build
 def test_throughput():
-    run_script("bench/run.py", "--binary", binary(), "--seconds", "1", "--rounds", "1", "--connections", "8")
+    run_script("tests.bench.run", "--binary", binary(), "--seconds", "1", "--rounds", "1", "--connections", "8")
 
 
 @pytest.mark.every_build
 @pytest.mark.parametrize("name", [pytest.param("shared_database", marks=pytest.mark.needs("node", "npm")),
                                   "tls_upstream", "hostile"])
 def test_smoke_run(name):
-    run_script(f"bench/{name}.py", binary(), "--smoke")
+    run_script(f"tests.bench.{name}", binary(), "--smoke")
 
 
 @pytest.mark.every_build
 def test_partly_failing_upstream():
-    run_script("bench/partial_failure.py", binary(), "--seconds", "2")
+    run_script("tests.bench.partial_failure", binary(), "--seconds", "2")
 
 
 def test_host_routes():
-    run_script("bench/host_routes.py", binary(), "--seconds", "0.2")
+    run_script("tests.bench.host_routes", binary(), "--seconds", "0.2")
 
 
 @pytest.mark.needs("node", "npm")
 @pytest.mark.timeout(1800)
 def test_backlog():
-    run_script("bench/backlog.py", binary(), "--smoke")
+    run_script("tests.bench.backlog", binary(), "--smoke")
 
 
 @pytest.mark.needs("node", "pgbouncer", modules=["psycopg"])
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("name", ["fleet", "pool"])
 def test_database_connections(name):
-    run_script(f"bench/{name}.py", binary(), "--old", binary(), "--smoke")
+    run_script(f"tests.bench.{name}", binary(), "--old", binary(), "--smoke")
 
 
 def test_failed_requests_and_missed_targets_are_reported():
-    run_script("bench/controls.py")
+    run_script("tests.bench.controls")
 
 
 @pytest.mark.serial
 @pytest.mark.timeout(1800)
 def test_instruction_and_system_call_counts():
-    run_script("bench/instructions.py", binary(), "--check")
+    run_script("tests.bench.instructions", binary(), "--check")

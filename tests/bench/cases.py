@@ -8,8 +8,8 @@ import statistics
 import subprocess
 import tempfile
 
-from cpu import cpu_seconds, children_cpu_seconds
-from workloads import USERS, default_workload
+from tests.bench.cpu import cpu_seconds, children_cpu_seconds
+from tests.bench.workloads import USERS, default_workload
 
 TIMEOUT_SECONDS = 60  # A slower request counts as failed.
 STREAMS_PER_CONNECTION = 8

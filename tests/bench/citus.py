@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares Oncegate on Citus clusters with Oncegate on one PostgreSQL server. See tests/bench/README.md."""
 
 import argparse
@@ -8,21 +7,17 @@ import itertools
 import math
 import os
 import statistics
-import sys
 import tempfile
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-from cases import wrk  # noqa: E402
-from cpu import CPU_GROUPS, cpu_quota, cpu_seconds  # noqa: E402
-from harness.citus import CITUS_BINDIR, CitusCluster  # noqa: E402
-from harness.postgres import Postgres, psql  # noqa: E402
-from nginx import Nginx  # noqa: E402
-from open_loop import open_loop  # noqa: E402
-from proxies import Proxy  # noqa: E402
-from report import Figure, median, print_figures, progress  # noqa: E402
+from tests.bench.cases import wrk
+from tests.bench.cpu import CPU_GROUPS, cpu_quota, cpu_seconds
+from tests.bench.nginx import Nginx
+from tests.bench.open_loop import open_loop
+from tests.bench.proxies import Proxy
+from tests.bench.report import Figure, median, print_figures, progress
+from tests.harness.citus import CITUS_BINDIR, CitusCluster
+from tests.harness.postgres import Postgres, psql
 
 CLIENTS = 64
 CAPACITY_CLIENTS = 1_024

@@ -7,8 +7,8 @@ import statistics
 import subprocess
 import tempfile
 
-from cpu import cpu_seconds
-from harness.postgres import Postgres
+from tests.bench.cpu import cpu_seconds
+from tests.harness.postgres import Postgres
 
 # pgbench script fragments that generate a random 32-byte key without reading a table.
 RANDOM_KEY = "\n".join(f"\\set k{part} random(0, 9000000000000000000)" for part in range(4))

@@ -2,14 +2,13 @@
 
 import unittest
 
-from instructions import regressions  # Adds the harness to sys.path.
-
-from cases import Case, wrk
-from harness.http import response_bytes
-from harness.upstream import RESET, RecordingUpstream
-from node_peer import check_replays
-from open_loop import open_loop
-from report import Figure, Invariant, Target, missed_limits
+from tests.bench.cases import Case, wrk
+from tests.bench.instructions import regressions
+from tests.bench.node_peer import check_replays
+from tests.bench.open_loop import open_loop
+from tests.bench.report import Figure, Invariant, Target, missed_limits
+from tests.harness.http import response_bytes
+from tests.harness.upstream import RESET, RecordingUpstream
 
 
 class Controls(unittest.TestCase):

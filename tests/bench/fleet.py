@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures the connections and the CPU time that many instances need on one database. See tests/bench/README.md."""
 
 import argparse
@@ -14,23 +13,20 @@ import time
 
 import psycopg
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-from cpu import cpu_seconds  # noqa: E402
-from delay import Delay  # noqa: E402
-from harness.citus import CITUS_BINDIR, CitusCluster  # noqa: E402
-from harness.pgbouncer import PgBouncer  # noqa: E402
-from harness.postgres import psql  # noqa: E402
-from harness.postgres_sessions import IdleSession, LoginError  # noqa: E402
-from harness.programs import PortPrintingServer  # noqa: E402
-from harness.proxy import Oncegate  # noqa: E402
-from harness.waiting import let_time_pass, wait_until  # noqa: E402
-from open_loop import open_loop  # noqa: E402
-from proxies import configuration  # noqa: E402
-from report import Figure, Invariant, median, missed_limits, print_figures, progress  # noqa: E402
-from shared_database import Servers  # noqa: E402
-from workloads import Plain, keyed_route  # noqa: E402
+from tests.bench.cpu import cpu_seconds
+from tests.bench.delay import Delay
+from tests.bench.open_loop import open_loop
+from tests.bench.proxies import configuration
+from tests.bench.report import Figure, Invariant, median, missed_limits, print_figures, progress
+from tests.bench.shared_database import Servers
+from tests.bench.workloads import Plain, keyed_route
+from tests.harness.citus import CITUS_BINDIR, CitusCluster
+from tests.harness.pgbouncer import PgBouncer
+from tests.harness.postgres import psql
+from tests.harness.postgres_sessions import IdleSession, LoginError
+from tests.harness.programs import PortPrintingServer
+from tests.harness.proxy import Oncegate
+from tests.harness.waiting import let_time_pass, wait_until
 
 EVENT_RATE = 30
 RECORDS = 50_000

@@ -1,20 +1,15 @@
-#!/usr/bin/env python3
 """Measures the CPU time of a request whose path has many readings, with many hosts. See tests/bench/README.md."""
 
 import argparse
 import contextlib
 import os
-import sys
 import tempfile
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-from cpu import cpu_seconds  # noqa: E402
-from harness.http import request_bytes  # noqa: E402
-from harness.proxy import Oncegate  # noqa: E402
-from nginx import Nginx  # noqa: E402
+from tests.bench.cpu import cpu_seconds
+from tests.bench.nginx import Nginx
+from tests.harness.http import request_bytes
+from tests.harness.proxy import Oncegate
 
 PATH = r"/a;b/%2e/c%2fd\e//f/%20g/%41/.json"
 METHODS = ["PUT", "PATCH", "DELETE", "POST"]

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures what a hostile client costs the proxy and a well-behaved client. See tests/bench/README.md."""
 
 import argparse
@@ -21,19 +20,16 @@ import tempfile
 import time
 from collections.abc import Callable
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-from attackers import ADDRESS, MAX_STREAMS, Attacker, Http1, Http2, attack  # noqa: E402
-from cpu import cpu_seconds  # noqa: E402
-from harness.cases import merge_config  # noqa: E402
-from harness.client import Connection, keyed  # noqa: E402
-from harness.frames import encode, repeated_field, request_fields  # noqa: E402
-from harness.http import ProtocolError, request_bytes  # noqa: E402
-from harness.programs import ConfiguredServer, find_program  # noqa: E402
-from harness.proxy import Oncegate, run_command  # noqa: E402
-from nginx import Nginx  # noqa: E402
-from report import Figure, print_figures, progress  # noqa: E402
+from tests.bench.attackers import ADDRESS, MAX_STREAMS, Attacker, Http1, Http2, attack
+from tests.bench.cpu import cpu_seconds
+from tests.bench.nginx import Nginx
+from tests.bench.report import Figure, print_figures, progress
+from tests.harness.cases import merge_config
+from tests.harness.client import Connection, keyed
+from tests.harness.frames import encode, repeated_field, request_fields
+from tests.harness.http import ProtocolError, request_bytes
+from tests.harness.programs import ConfiguredServer, find_program
+from tests.harness.proxy import Oncegate, run_command
 
 KIB, MIB = 1 << 10, 1 << 20
 BUDGET = 256 * MIB

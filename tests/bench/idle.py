@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures the memory used by an idle keep-alive connection. See tests/bench/README.md."""
 
 import argparse
@@ -8,16 +7,11 @@ import shutil
 import socket
 import ssl
 import subprocess
-import sys
 import tempfile
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
-sys.path.insert(0, HERE)
-
-from harness.ports import free_port  # noqa: E402
-from harness.proxy import Oncegate  # noqa: E402
-from nginx import Nginx  # noqa: E402
+from tests.bench.nginx import Nginx
+from tests.harness.ports import free_port
+from tests.harness.proxy import Oncegate
 
 REQUEST = b"GET /plain HTTP/1.1\r\nHost: bench.example\r\n\r\n"
 SPARE_DESCRIPTORS = 200

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Counts the instructions and system calls per request of one or more binaries. See tests/bench/README.md."""
 
 import argparse
@@ -10,22 +9,18 @@ import re
 import shutil
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 
+from tests.bench.nginx import Nginx
+from tests.bench.proxies import configuration
+from tests.bench.workloads import USERS, WORKLOADS, make_workload
+from tests.harness.client import Connection
+from tests.harness.postgres import NO_FSYNC, Postgres
+from tests.harness.proxy import Oncegate
+from tests.harness.waiting import wait_until
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
-sys.path.insert(0, HERE)
-
-from harness.client import Connection  # noqa: E402
-from harness.postgres import NO_FSYNC, Postgres  # noqa: E402
-from harness.proxy import Oncegate  # noqa: E402
-from harness.waiting import wait_until  # noqa: E402
-from nginx import Nginx  # noqa: E402
-from proxies import configuration  # noqa: E402
-from workloads import USERS, WORKLOADS, make_workload  # noqa: E402
-
 IDLE_SECONDS = 4  # A multiple of the periods of the proxy's frequent background tasks.
 STORES = ("sqlite", "postgres")
 REFERENCE = os.path.join(HERE, "counts.json")

@@ -6,10 +6,10 @@ import signal
 import socket
 import subprocess
 
-from harness.ports import free_port
-from harness.processes import spawn
-from harness.programs import NGINX
-from harness.waiting import wait_until
+from tests.harness.ports import free_port
+from tests.harness.processes import spawn
+from tests.harness.programs import NGINX
+from tests.harness.waiting import wait_until
 
 CONFIG = """\
 user {user};

@@ -3,13 +3,13 @@
 import os
 import subprocess
 
-import npm_packages
-from cases import Load, wrk
-from harness.client import Connection, keyed
-from harness.http import response_bytes
-from harness.postgres import psql
-from harness.processes import spawn
-from harness.waiting import wait_until
+from tests.bench import npm_packages
+from tests.bench.cases import Load, wrk
+from tests.harness.client import Connection, keyed
+from tests.harness.http import response_bytes
+from tests.harness.postgres import psql
+from tests.harness.processes import spawn
+from tests.harness.waiting import wait_until
 
 NAME = "the Node.js peer"
 PROCESSES = len(os.sched_getaffinity(0))

@@ -10,8 +10,8 @@ import select
 import socket
 import time
 
-from cases import TIMEOUT_SECONDS
-from workloads import default_workload
+from tests.bench.cases import TIMEOUT_SECONDS
+from tests.bench.workloads import default_workload
 
 HEAD = re.compile(rb"HTTP/1.1 (\d+).*?\r\ncontent-length: (\d+)(?=\r\n).*?\r\n\r\n", re.DOTALL | re.IGNORECASE)
 

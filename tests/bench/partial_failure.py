@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares the successful requests behind Oncegate and nginx while the upstream partly fails.
 
 See tests/bench/README.md."""
@@ -9,19 +8,15 @@ import collections
 import contextlib
 import os
 import random
-import sys
 import tempfile
 import time
 import uuid
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-from harness.client import Response, keyed  # noqa: E402
-from harness.http import request_bytes  # noqa: E402
-from harness.programs import Nginx, PortPrintingServer  # noqa: E402
-from harness.proxy_command import ProxyCommand  # noqa: E402
-from report import Figure, print_figures  # noqa: E402
+from tests.bench.report import Figure, print_figures
+from tests.harness.client import Response, keyed
+from tests.harness.http import request_bytes
+from tests.harness.programs import Nginx, PortPrintingServer
+from tests.harness.proxy_command import ProxyCommand
 
 RATE = 30  # Requests per second.
 DELAY_MS = 400  # Twelve requests are in progress at a time.

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares one instance with an earlier version where a small pool of database connections could do harm.
 
 See tests/bench/README.md."""
@@ -8,22 +7,18 @@ import math
 import os
 import signal
 import statistics
-import sys
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-from cases import wrk  # noqa: E402
-from fleet import Fleet, PlainAt, run_cases  # noqa: E402
-from harness.client import Connection, keyed  # noqa: E402
-from harness.http import request_bytes, response_bytes  # noqa: E402
-from harness.postgres import Postgres, psql  # noqa: E402
-from harness.programs import APPS, Gunicorn  # noqa: E402
-from harness.upstream import Gate, RecordingUpstream  # noqa: E402
-from harness.waiting import let_time_pass  # noqa: E402
-from open_loop import open_loop  # noqa: E402
-from report import Figure, median, progress  # noqa: E402
-from shared_database import DEFAULT_THREADS, MODERATE_RATE, Servers, load_beside_locked_records  # noqa: E402
+from tests.bench.cases import wrk
+from tests.bench.fleet import Fleet, PlainAt, run_cases
+from tests.bench.open_loop import open_loop
+from tests.bench.report import Figure, median, progress
+from tests.bench.shared_database import DEFAULT_THREADS, MODERATE_RATE, Servers, load_beside_locked_records
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.postgres import Postgres, psql
+from tests.harness.programs import APPS, Gunicorn
+from tests.harness.upstream import Gate, RecordingUpstream
+from tests.harness.waiting import let_time_pass
 
 LIGHT_RATE = 50
 RUNNING_KEYS = 10
@@ -34,7 +29,7 @@ BUSIEST_SESSION = """SELECT mode() WITHIN GROUP (ORDER BY pid)
     FROM oncegate.records JOIN pg_stat_activity ON pid = claimed_by WHERE route = 'pay'"""
 SYNCHRONOUS_APPLICATION = """
 import random
-from harness.waiting import let_time_pass
+from tests.harness.waiting import let_time_pass
 def application(request, start_response):
     request["wsgi.input"].read()
     let_time_pass(random.uniform(0.01, 0.03), "the handler works")

@@ -2,10 +2,10 @@
 
 import os
 
-from cases import wrk
-from harness.ports import free_port
-from harness.proxy import Oncegate
-from workloads import default_workload, keyed_route
+from tests.bench.cases import wrk
+from tests.bench.workloads import default_workload, keyed_route
+from tests.harness.ports import free_port
+from tests.harness.proxy import Oncegate
 
 INITIAL_SECONDS = 1  # record_keys() doubles this duration until all keys are recorded.
 

@@ -3,9 +3,9 @@
 import os
 import shutil
 
-from harness.ports import free_port
-from nginx import NginxProcess
-from redis_server import RedisServer
+from tests.bench.nginx import NginxProcess
+from tests.harness.ports import free_port
+from tests.peers.redis_server import RedisServer
 
 CONFIG = os.path.join(os.path.dirname(os.path.abspath(__file__)), "nginx-lua.conf")
 MODULES = "/usr/lib/nginx/modules"

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares the cost of a request in Oncegate with nginx, PostgreSQL and SQLite. See tests/bench/README.md."""
 
 import argparse
@@ -7,18 +6,14 @@ import shutil
 import sys
 import tempfile
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
-sys.path.insert(0, HERE)
-
-import size  # noqa: E402
-from cases import Http2Load, Load, Recorded, Storm  # noqa: E402
-from cluster import CLAIM_AND_COMPLETE, READ, Cluster  # noqa: E402
-from harness.certificates import CertificateAuthority  # noqa: E402
-from proxies import Proxy  # noqa: E402
-from nginx import BARE, CACHE, SAME_WORK, SAME_WORK_TO_HTTP2, UPSTREAM, Nginx, with_http2  # noqa: E402
-from report import Target, print_cases, print_targets  # noqa: E402
-from baselines import PgBench, SqliteNaive  # noqa: E402
+from tests.bench import size
+from tests.bench.baselines import PgBench, SqliteNaive
+from tests.bench.cases import Http2Load, Load, Recorded, Storm
+from tests.bench.cluster import CLAIM_AND_COMPLETE, READ, Cluster
+from tests.bench.nginx import BARE, CACHE, SAME_WORK, SAME_WORK_TO_HTTP2, UPSTREAM, Nginx, with_http2
+from tests.bench.proxies import Proxy
+from tests.bench.report import Target, print_cases, print_targets
+from tests.harness.certificates import CertificateAuthority
 
 HOT_KEYS = 200
 COLD_KEYS = 2_000

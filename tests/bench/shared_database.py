@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures Oncegate on a PostgreSQL server that is backed up, locked or far away. See tests/bench/README.md."""
 
 import argparse
@@ -10,33 +9,28 @@ import os
 import random
 import shutil
 import statistics
-import sys
 import tempfile
 import threading
 import time
 import uuid
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-sys.path.append(os.path.join(os.path.dirname(HERE), "peers"))
-
-import node_peer  # noqa: E402
-import redis_peer  # noqa: E402
-from cases import Load, Recorded, wrk  # noqa: E402
-from cluster import Cluster, pgbench  # noqa: E402
-from cpu import cpu_seconds, machine_ticks  # noqa: E402
-from delay import Delay  # noqa: E402
-from harness.client import Connection, keyed  # noqa: E402
-from harness.http import request_bytes, response_bytes  # noqa: E402
-from harness.open_transaction import old_snapshot, open_transaction  # noqa: E402
-from harness.postgres import bin_directory, psql  # noqa: E402
-from harness.processes import spawn  # noqa: E402
-from harness.upstream import Gate, RecordingUpstream  # noqa: E402
-from harness.waiting import wait_until  # noqa: E402
-from nginx import Nginx  # noqa: E402
-from open_loop import open_loop  # noqa: E402
-from proxies import Proxy  # noqa: E402
-from report import Figure, median, print_figures, progress  # noqa: E402
+from tests.bench import node_peer
+from tests.bench import redis_peer
+from tests.bench.cases import Load, Recorded, wrk
+from tests.bench.cluster import Cluster, pgbench
+from tests.bench.cpu import cpu_seconds, machine_ticks
+from tests.bench.delay import Delay
+from tests.bench.nginx import Nginx
+from tests.bench.open_loop import open_loop
+from tests.bench.proxies import Proxy
+from tests.bench.report import Figure, median, print_figures, progress
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.open_transaction import old_snapshot, open_transaction
+from tests.harness.postgres import bin_directory, psql
+from tests.harness.processes import spawn
+from tests.harness.upstream import Gate, RecordingUpstream
+from tests.harness.waiting import wait_until
 
 CLIENTS = 32
 TTL_SECONDS = 10

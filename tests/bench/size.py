@@ -6,10 +6,10 @@ import sys
 import threading
 import time
 
-from cases import wrk
-from cluster import Cluster
-from cpu import cpu_seconds
-from proxies import Proxy
+from tests.bench.cases import wrk
+from tests.bench.cluster import Cluster
+from tests.bench.cpu import cpu_seconds
+from tests.bench.proxies import Proxy
 
 BASELINE_RECORDS = 100_000
 ROUNDS = 2

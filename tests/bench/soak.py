@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Runs one proxy under mixed traffic and faults, and checks that no resource keeps growing. See tests/bench/README.md."""
 
 import argparse
@@ -15,16 +14,14 @@ import tempfile
 import time
 import traceback
 
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.ports import free_port
+from tests.harness.postgres import Postgres
+from tests.harness.processes import spawn
+from tests.harness.proxy import Oncegate
+from tests.harness.waiting import let_time_pass, wait_until
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
-
-from harness.certificates import CertificateAuthority  # noqa: E402
-from harness.ports import free_port  # noqa: E402
-from harness.postgres import Postgres  # noqa: E402
-from harness.processes import spawn  # noqa: E402
-from harness.proxy import Oncegate  # noqa: E402
-from harness.waiting import let_time_pass, wait_until  # noqa: E402
-
 SAMPLE_SECONDS = 10
 RELOAD_SECONDS = 120
 RESTART_SECONDS = 300

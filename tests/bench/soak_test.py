@@ -4,8 +4,8 @@ import csv
 
 import pytest
 
-from harness.proxy import binary
-from harness.scripts import run_script
+from tests.harness.proxy import binary
+from tests.harness.scripts import run_script
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("node")]
 
@@ -19,7 +19,7 @@ def evaluate(directory, column, value_at):
         writer = csv.DictWriter(file, ["minute", *STEADY], lineterminator="\n")
         writer.writeheader()
         writer.writerows({"minute": index / 6, **STEADY, column: value_at(index / 6)} for index in range(1, 541))
-    run_script("bench/soak.py", "--output", directory)
+    run_script("tests.bench.soak", "--output", directory)
 
 
 def sawtooth(minute):
@@ -28,7 +28,7 @@ def sawtooth(minute):
 
 
 def test_smoke_run(tmp_path):
-    run_script("bench/soak.py", binary(), "--minutes", "1", "--output", tmp_path)
+    run_script("tests.bench.soak", binary(), "--minutes", "1", "--output", tmp_path)
     samples = (tmp_path / "samples.csv").read_text()
     assert all(event in samples for event in ("reload", "restart", "failover"))
     assert "File descriptors" in (tmp_path / "soak.svg").read_text()

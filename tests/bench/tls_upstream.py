@@ -1,25 +1,19 @@
-#!/usr/bin/env python3
 """Measures new keys that are sent to a TLS upstream on another host. See tests/bench/README.md."""
 
 import argparse
 import itertools
-import os
-import sys
 import unittest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-from cases import Load, Recorded, wrk  # noqa: E402
-from delay import Delay  # noqa: E402
-from harness.certificates import CertificateAuthority  # noqa: E402
-from harness.client import Connection  # noqa: E402
-from harness.namespace import NetworkNamespace  # noqa: E402
-from harness.waiting import wait_until  # noqa: E402
-from nginx import BARE, UPSTREAM, Nginx, with_http2  # noqa: E402
-from report import progress  # noqa: E402
-from shared_database import CLIENTS, DEFAULT_THREADS, Servers, rate_ratio  # noqa: E402
-from workloads import default_workload  # noqa: E402
+from tests.bench.cases import Load, Recorded, wrk
+from tests.bench.delay import Delay
+from tests.bench.nginx import BARE, UPSTREAM, Nginx, with_http2
+from tests.bench.report import progress
+from tests.bench.shared_database import CLIENTS, DEFAULT_THREADS, Servers, rate_ratio
+from tests.bench.workloads import default_workload
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import Connection
+from tests.harness.namespace import NetworkNamespace
+from tests.harness.waiting import wait_until
 
 ROUND_TRIP_MS = 1
 WARM_UP_SECONDS = 1

@@ -1,22 +1,16 @@
-#!/usr/bin/env python3
 """Sends the load from which deploy/package/optimize.sh records a profile. See tests/bench/README.md."""
 
 import argparse
 import contextlib
 import os
-import sys
 import tempfile
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
-sys.path.insert(0, HERE)
-
-from cases import Http2Load, Load, Storm  # noqa: E402
-from harness.certificates import CertificateAuthority  # noqa: E402
-from harness.postgres import NO_FSYNC, Postgres  # noqa: E402
-from nginx import UPSTREAM, Nginx, with_http2  # noqa: E402
-from proxies import Proxy  # noqa: E402
-from workloads import make_workload  # noqa: E402
+from tests.bench.cases import Http2Load, Load, Storm
+from tests.bench.nginx import UPSTREAM, Nginx, with_http2
+from tests.bench.proxies import Proxy
+from tests.bench.workloads import make_workload
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.postgres import NO_FSYNC, Postgres
 
 CLIENTS = 64
 KEYS = 200

@@ -6,8 +6,8 @@ import json
 import os
 import uuid
 
-from harness.http import request_bytes
-from harness.tokens import EcSigner, RsaSigner, bearer, make_token
+from tests.harness.http import request_bytes
+from tests.harness.tokens import EcSigner, RsaSigner, bearer, make_token
 
 USERS = 200
 ISSUER, AUDIENCE = "https://login.example.com/", "https://api.example.com/"

@@ -2,11 +2,11 @@
 
 import pytest
 
-from harness.scripts import run_script
+from tests.harness.scripts import run_script
 
 
 def run_chaos(options):
-    run_script("chaos/run.py", *options.split())
+    run_script("tests.chaos.run", *options.split())
 
 
 @pytest.mark.every_build

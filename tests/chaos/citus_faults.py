@@ -2,9 +2,8 @@
 
 They run beside the fault schedule, because a shard move has no fixed duration and can wait for a paused proxy."""
 
-
-import plan as plans
-from harness.waiting import let_time_pass
+from tests.chaos import plan as plans
+from tests.harness.waiting import let_time_pass
 
 
 def _interrupt(begin, seconds, end):

@@ -3,11 +3,11 @@
 import itertools
 import threading
 
-from harness.client import Connection, keyed
-from harness.http import ProtocolError
-from harness.waiting import DEFAULT_TIMEOUT
-from history import digest
-from plan import MODES
+from tests.chaos.history import digest
+from tests.chaos.plan import MODES
+from tests.harness.client import Connection, keyed
+from tests.harness.http import ProtocolError
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 MIN_BACKOFF_SECONDS, MAX_BACKOFF_SECONDS = 0.01, 0.2  # The delay doubles after each attempt.
 # The attempts per request during the run. Together they last longer than a lease. Clients.finish() later retries the

@@ -7,19 +7,19 @@ import shutil
 import signal
 import tempfile
 
-import plan as plans
-from harness.blocked import locked_sqlite
-from harness.cases import SANITIZER_MARKERS
-from harness.citus import CitusCluster
-from harness.external_postgres import external_address, external_url_through, new_external_schema
-from harness.http import protocol_errors
-from harness.offset_clock import OffsetClock
-from harness.ports import free_port
-from harness.postgres import NO_FSYNC, Postgres, shared_postgres
-from harness.proxy import Oncegate
-from harness.relay import Relay
-from harness.waiting import wait_until
-from upstream import PlannedUpstream
+from tests.chaos import plan as plans
+from tests.chaos.upstream import PlannedUpstream
+from tests.harness.blocked import locked_sqlite
+from tests.harness.cases import SANITIZER_MARKERS
+from tests.harness.citus import CitusCluster
+from tests.harness.external_postgres import external_address, external_url_through, new_external_schema
+from tests.harness.http import protocol_errors
+from tests.harness.offset_clock import OffsetClock
+from tests.harness.ports import free_port
+from tests.harness.postgres import NO_FSYNC, Postgres, shared_postgres
+from tests.harness.proxy import Oncegate
+from tests.harness.relay import Relay
+from tests.harness.waiting import wait_until
 
 DISK_SIZE = "400M"
 HOUR = 3600

@@ -7,10 +7,10 @@ from unittest import mock
 
 import pytest
 
-import run
-from harness.postgres import shared_postgres
-from harness.proxy import binary
-from plan import Plan
+from tests.chaos import run
+from tests.chaos.plan import Plan
+from tests.harness.postgres import shared_postgres
+from tests.harness.proxy import binary
 
 pytestmark = pytest.mark.full
 

@@ -6,9 +6,9 @@ request is resolved with its response, and any other is released."""
 import base64
 import threading
 
-import plan as plans
-from harness.http import ProtocolError
-from harness.waiting import let_time_pass
+from tests.chaos import plan as plans
+from tests.harness.http import ProtocolError
+from tests.harness.waiting import let_time_pass
 
 POLL_SECONDS = 1.0
 # An interrupted change leaves its record in flight for this long; see change_lease in src/admin/records/update.cpp.

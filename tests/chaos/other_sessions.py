@@ -4,7 +4,7 @@ They run beside the fault schedule, because a fault can block their statements."
 
 import threading
 
-from harness.open_transaction import old_snapshot, open_transaction
+from tests.harness.open_transaction import old_snapshot, open_transaction
 
 # Locks the records with a running or recent attempt, and some of those that expire. Returns their summaries.
 LOCK_RECORDS = """

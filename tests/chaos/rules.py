@@ -1,15 +1,14 @@
-#!/usr/bin/env python3
 """Checks a recorded history against the rules that must hold under any fault.
 
-Usage: python3 -B tests/chaos/rules.py HISTORY"""
+Usage: python3 -B -m tests.chaos.rules HISTORY"""
 
 import collections
 import itertools
 import sys
 from typing import NamedTuple
 
-import history
-from plan import EVENT_ROUTES, STORE_TIMEOUT_SECONDS
+from tests.chaos import history
+from tests.chaos.plan import EVENT_ROUTES, STORE_TIMEOUT_SECONDS
 
 # The (status, problem type) pairs that the proxy may generate during a run.
 DOCUMENTED_ERRORS = {(409, "in-flight"), (409, "outcome-unknown"), (502, "upstream-unreachable"),

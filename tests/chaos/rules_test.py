@@ -3,8 +3,8 @@
 import itertools
 import unittest
 
-import rules
-from plan import MODES, Plan, affected_component
+from tests.chaos import rules
+from tests.chaos.plan import MODES, Plan, affected_component
 
 RUN = {"event": "run", "lease": 1.0, "grace": 2.0, "memory_max": 1000, "descriptors_max": 10, "ttl": 2.0,
        "seconds": 60, "expires": True, "other_sessions": True}

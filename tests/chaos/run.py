@@ -1,9 +1,8 @@
-#!/usr/bin/env python3
 """Injects random faults into proxies, their store, the network and the upstream while clients retry requests.
 
 The run records a history, which rules.py then checks.
 
-    ONCEGATE_BIN=build/release/src/oncegate python3 -B tests/chaos/run.py --seconds 600
+    ONCEGATE_BIN=build/release/src/oncegate python3 -B -m tests.chaos.run --seconds 600
 
 The same --seed and options produce the same plan of faults, requests and upstream responses."""
 
@@ -20,23 +19,19 @@ import sys
 import threading
 import time
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
-sys.path.insert(0, HERE)
-
-import citus_faults
-import history as histories
-import plan as plans
-import rules
-from clients import Clients
-from cluster import Cluster
-from harness.cases import PROTOCOL_PAIRS, PROTOCOLS
-from harness.citus import CITUS_BINDIR
-from harness.external_postgres import EXTERNAL_URL
-from harness.proxy import is_sanitized_build
-from harness.waiting import let_time_pass
-from operators import Operator
-from other_sessions import OtherSessions
+from tests.chaos import citus_faults
+from tests.chaos import history as histories
+from tests.chaos import plan as plans
+from tests.chaos import rules
+from tests.chaos.clients import Clients
+from tests.chaos.cluster import Cluster
+from tests.chaos.operators import Operator
+from tests.chaos.other_sessions import OtherSessions
+from tests.harness.cases import PROTOCOL_PAIRS, PROTOCOLS
+from tests.harness.citus import CITUS_BINDIR
+from tests.harness.external_postgres import EXTERNAL_URL
+from tests.harness.proxy import is_sanitized_build
+from tests.harness.waiting import let_time_pass
 
 MEMORY_MAX = 200 << 20  # Sanitizer builds get a higher limit.
 DESCRIPTORS_MAX, DESCRIPTORS_PER_CLIENT = 100, 2  # Allows for connections that clients have abandoned.

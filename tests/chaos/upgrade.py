@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Upgrades two proxies one at a time and rolls them back, during a chaos run on one PostgreSQL database.
 
-    python3 -B tests/chaos/upgrade.py OLD_PROGRAM build/release/src/oncegate
+    python3 -B -m tests.chaos.upgrade OLD_PROGRAM build/release/src/oncegate
 
 The run fails if its history violates a rule in rules.py, or if a phase did not test what required_counts() lists."""
 
@@ -14,16 +13,13 @@ import os
 import random
 import sys
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), "system"))
-
-import history as histories
-import plan as plans
-import rules
-from clients import Clients, is_final
-from cluster import Cluster
-from harness.waiting import let_time_pass, wait_until
-from run import DELIVERY_SECONDS, EXTENSION_SECONDS, inject_faults, record_end, record_parameters
+from tests.chaos import history as histories
+from tests.chaos import plan as plans
+from tests.chaos import rules
+from tests.chaos.clients import Clients, is_final
+from tests.chaos.cluster import Cluster
+from tests.chaos.run import DELIVERY_SECONDS, EXTENSION_SECONDS, inject_faults, record_end, record_parameters
+from tests.harness.waiting import let_time_pass, wait_until
 
 PHASES = (("old", "old"), ("new", "old"), ("new", "new"), ("old", "new"), ("old", "old"))
 BACKLOG = 40  # The minimum number of undelivered events when a proxy is replaced.

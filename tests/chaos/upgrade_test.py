@@ -4,9 +4,9 @@ import shlex
 
 import pytest
 
-from harness.proxy import binary
-from harness.scripts import run_script
-from history import new_path
+from tests.chaos.history import new_path
+from tests.harness.proxy import binary
+from tests.harness.scripts import run_script
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]
 
@@ -18,7 +18,7 @@ exec %s serve -c "$3.other"
 
 
 def run_upgrade(new, *options):
-    run_script("chaos/upgrade.py", binary(), new, "--seed", "1", "--seconds", "3", *options)
+    run_script("tests.chaos.upgrade", binary(), new, "--seed", "1", "--seconds", "3", *options)
 
 
 def test_program_can_replace_itself():

@@ -7,10 +7,10 @@ import contextlib
 import itertools
 import json
 
-import plan as plans
-from harness.http import response_bytes
-from harness.upstream import CLOSE, RESET, RecordingUpstream
-from history import digest
+from tests.chaos import plan as plans
+from tests.chaos.history import digest
+from tests.harness.http import response_bytes
+from tests.harness.upstream import CLOSE, RESET, RecordingUpstream
 
 LARGE_BYTES = 300 << 10  # Above the proxy's 256 KiB threshold for streaming a response.
 

@@ -8,13 +8,12 @@ from urllib.parse import quote, urlencode
 
 import pytest
 
-from documents import load_document, read_text, repo_path
-
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.deploy.documents import load_document, read_text, repo_path
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 DOCUMENT = load_document("deploy/docs/reference/admin-api.openapi.yaml")
 OPERATIONS = {(method.upper(), path) for path, item in DOCUMENT["paths"].items() for method in item

@@ -9,15 +9,15 @@ import unittest
 
 import pytest
 
-from documents import read_text, repo_path
-from harness.cases import SystemCase
-from harness.certificates import CertificateAuthority
-from harness.http import response_bytes
-from harness.postgres import Postgres
-from harness.processes import spawn
-from harness.programs import Nginx, find_program, run
-from harness.proxy import Oncegate, binary
-from harness.waiting import wait_until
+from tests.deploy.documents import read_text, repo_path
+from tests.harness.cases import SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.http import response_bytes
+from tests.harness.postgres import Postgres
+from tests.harness.processes import spawn
+from tests.harness.programs import Nginx, find_program, run
+from tests.harness.proxy import Oncegate, binary
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.packaging, pytest.mark.needs("dnsmasq", "nginx")]
 

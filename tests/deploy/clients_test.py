@@ -5,13 +5,12 @@ import re
 import uuid
 
 import pytest
-from documents import read_text
-from snippets import read_blocks
-
-from harness.cases import PROBLEM_STATUS, SystemCase
-from harness.http import response_bytes
-from harness.programs import run
-from harness.upstream import CLOSE
+from tests.deploy.documents import read_text
+from tests.deploy.snippets import read_blocks
+from tests.harness.cases import PROBLEM_STATUS, SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.programs import run
+from tests.harness.upstream import CLOSE
 
 PAGE = "deploy/docs/how-to/clients.md"
 PAID = response_bytes(201, b"paid", [("Idempotency-Receipt", "committed")])

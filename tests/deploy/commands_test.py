@@ -13,14 +13,14 @@ import unittest
 
 import pytest
 
-from documents import ROOT, load_document, parse_documents, repo_path, project_version, read_text
-from snippets import read_commands
-
-from harness.cases import OnPostgres, SystemCase
-from harness.http import response_bytes
-from harness.proxy import binary, run_command
-from harness.upstream import CLOSE
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.deploy.documents import load_document, parse_documents, repo_path, project_version, read_text
+from tests.deploy.snippets import read_commands
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.proxy import binary, run_command
+from tests.harness.upstream import CLOSE
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = pytest.mark.ci
 

@@ -6,13 +6,12 @@ import unittest
 
 import pytest
 
-from documents import compose_schema_errors, check_configuration, load_document, repo_path, read_text
-
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import response_bytes
-from harness.postgres import shared_postgres
-from harness.proxy import run_command
+from tests.deploy.documents import compose_schema_errors, check_configuration, load_document, repo_path, read_text
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import response_bytes
+from tests.harness.postgres import shared_postgres
+from tests.harness.proxy import run_command
 
 PROXIES = ("oncegate-1", "oncegate-2")
 SECRETS = ("/run/secrets/admin/token", "/run/secrets/store/url")

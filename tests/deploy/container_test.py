@@ -15,10 +15,11 @@ import unittest
 
 import pytest
 
-from documents import ROOT, project_version, repo_path
-from harness.processes import spawn
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
-from snippets import read_commands
+from tests.deploy.documents import project_version, repo_path
+from tests.deploy.snippets import read_commands
+from tests.harness.paths import ROOT
+from tests.harness.processes import spawn
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.timeout(5400)]
 

@@ -4,12 +4,12 @@ import glob
 
 import pytest
 
-from documents import ROOT, read_text, yaml
-
-from harness.cases import SystemCase
-from harness.http import response_bytes
-from harness.proxy import run_command
-from harness.tokens import HmacSigner, bearer
+from tests.deploy.documents import read_text, yaml
+from tests.harness.cases import SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.proxy import run_command
+from tests.harness.tokens import HmacSigner, bearer
 
 pytestmark = pytest.mark.ci
 

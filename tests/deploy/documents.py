@@ -4,16 +4,11 @@ import json
 import os
 import re
 import subprocess
-import sys
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-ROOT = os.path.dirname(os.path.dirname(HERE))
-sys.path.insert(0, os.path.join(ROOT, "tests", "system"))
-sys.path.append("/usr/lib/python3/dist-packages")  # Fall back to Debian's PyYAML if the interpreter does not have it.
+import yaml
 
-import yaml  # noqa: E402
-
-from harness.proxy import run_command  # noqa: E402
+from tests.harness.paths import ROOT
+from tests.harness.proxy import run_command
 
 
 def repo_path(*parts):
@@ -42,7 +37,7 @@ def project_version():
 
 def compose_schema_errors(objects):
     """Validates Compose documents against the published schema and returns the error messages."""
-    result = subprocess.run(["node", os.path.join(HERE, "node", "validate.mjs")], input=json.dumps(objects), text=True,
+    result = subprocess.run(["node", repo_path("tests/deploy/node/validate.mjs")], input=json.dumps(objects), text=True,
                           capture_output=True, check=False)
     if result.returncode != 0:
         raise AssertionError(result.stderr)

@@ -2,7 +2,8 @@
 
 import glob
 
-from documents import ROOT, load_document, seconds
+from tests.deploy.documents import load_document, seconds
+from tests.harness.paths import ROOT
 
 MARGIN_SECONDS = 5
 

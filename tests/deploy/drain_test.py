@@ -3,9 +3,9 @@
 import re
 import unittest
 
-from documents import load_document, read_text, seconds
-from drain import MARGIN_SECONDS, drain_timeouts
-from snippets import read_commands
+from tests.deploy.documents import load_document, read_text, seconds
+from tests.deploy.drain import MARGIN_SECONDS, drain_timeouts
+from tests.deploy.snippets import read_commands
 
 
 def stop_timeouts():

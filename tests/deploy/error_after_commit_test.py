@@ -5,14 +5,13 @@ import uuid
 
 import pytest
 
-from documents import read_text, yaml
-from snippets import BLOCK
-
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import response_bytes
-from harness.programs import NodeServer
-from harness.waiting import wait_until
+from tests.deploy.documents import read_text, yaml
+from tests.deploy.snippets import BLOCK
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import response_bytes
+from tests.harness.programs import NodeServer
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.needs("node")
 

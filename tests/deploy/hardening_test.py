@@ -5,9 +5,9 @@ import subprocess
 import tempfile
 import unittest
 
-from documents import repo_path
-from harness.programs import run
-from harness.proxy import binary
+from tests.deploy.documents import repo_path
+from tests.harness.programs import run
+from tests.harness.proxy import binary
 
 CHECK = repo_path("deploy/check-hardening.sh")
 UNHARDENED = ("-no-pie", "-fno-stack-protector", "-U_FORTIFY_SOURCE", "-Wl,-z,norelro,-z,lazy,-z,execstack")

@@ -12,8 +12,8 @@ import tempfile
 
 import pytest
 
-from documents import repo_path
-from harness.programs import find_program
+from tests.deploy.documents import repo_path
+from tests.harness.programs import find_program
 
 pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.needs("debootstrap"), pytest.mark.timeout(1800),
               pytest.mark.skipif(os.geteuid() != 0, reason="debootstrap needs root")]

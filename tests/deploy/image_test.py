@@ -5,10 +5,9 @@ import json
 import re
 import unittest
 
-from documents import repo_path, project_version, read_text
-from snippets import parse_commands
-
-from harness.proxy import run_command
+from tests.deploy.documents import repo_path, project_version, read_text
+from tests.deploy.snippets import parse_commands
+from tests.harness.proxy import run_command
 
 
 def instructions():

@@ -9,11 +9,10 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from documents import ROOT
-
-from harness.ports import free_port
-from harness.processes import spawn
-from harness.waiting import wait_until
+from tests.harness.paths import ROOT
+from tests.harness.ports import free_port
+from tests.harness.processes import spawn
+from tests.harness.waiting import wait_until
 
 TOOLS = ("helm", "kubectl", "kube-apiserver", "kube-controller-manager", "etcd", "openssl")
 TIMEOUT_SECONDS = 120

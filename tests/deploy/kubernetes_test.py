@@ -12,17 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from documents import check_configuration, load_document, parse_documents, project_version, read_text, yaml
-from drain import MARGIN_SECONDS, drain_timeouts
-from kubernetes_cluster import Cluster, CommandError
-from pod_rules import SECRETS, ManifestSet, rule_violations, store_schema
-from snippets import read_blocks
-
-from harness.certificates import CertificateAuthority
-from harness.ports import free_port
-from harness.postgres import NO_FSYNC, Postgres
-from harness.tls_case import TlsCase
-from harness.waiting import wait_until
+from tests.deploy.documents import check_configuration, load_document, parse_documents, project_version, read_text, yaml
+from tests.deploy.drain import MARGIN_SECONDS, drain_timeouts
+from tests.deploy.kubernetes_cluster import Cluster, CommandError
+from tests.deploy.pod_rules import SECRETS, ManifestSet, rule_violations, store_schema
+from tests.deploy.snippets import read_blocks
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.ports import free_port
+from tests.harness.postgres import NO_FSYNC, Postgres
+from tests.harness.tls_case import TlsCase
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.full,
               pytest.mark.needs("etcd", "helm", "kube-apiserver", "kube-controller-manager", "kubectl")]

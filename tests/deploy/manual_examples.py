@@ -3,7 +3,7 @@
 import re
 import textwrap
 
-from documents import read_text, yaml
+from tests.deploy.documents import read_text, yaml
 
 ROUTE_KEYS = {"match", "idempotency", "headers", "cors", "authorize", "jwt", "signature"}
 DEFAULT_ROUTE = {"name": "example", "match": {"path": "/**"}, "upstream": "app"}

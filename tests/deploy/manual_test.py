@@ -9,11 +9,12 @@ import unittest
 
 import pytest
 
-from documents import ROOT, check_configuration, read_text
-from harness.cases import OnPostgres, SystemCase
-from harness.certificates import CertificateAuthority
-from harness.http import response_bytes
-from manual_examples import example_configurations
+from tests.deploy.documents import check_configuration, read_text
+from tests.deploy.manual_examples import example_configurations
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.http import response_bytes
+from tests.harness.paths import ROOT
 
 
 def section_commands(title, path="deploy/docs/how-to/store.md"):

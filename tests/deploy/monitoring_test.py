@@ -9,15 +9,14 @@ import urllib.parse
 
 import pytest
 
-from documents import load_document, repo_path, read_text
-
-from harness.cases import OnPostgres, SystemCase
-from harness.client import Connection, keyed
-from harness.ports import free_port
-from harness.processes import spawn
-from harness.programs import run
-from harness.upstream import CLOSE
-from harness.waiting import wait_until
+from tests.deploy.documents import load_document, repo_path, read_text
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.ports import free_port
+from tests.harness.processes import spawn
+from tests.harness.programs import run
+from tests.harness.upstream import CLOSE
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 

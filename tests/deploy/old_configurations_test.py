@@ -8,7 +8,7 @@ import tarfile
 import tempfile
 import unittest
 
-from documents import check_configuration, parse_documents, repo_path
+from tests.deploy.documents import check_configuration, parse_documents, repo_path
 
 
 def shipped_configurations(version):

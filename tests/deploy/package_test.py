@@ -14,10 +14,10 @@ import unittest
 
 import pytest
 
-from documents import project_version, repo_path
-from harness.programs import run
-from harness.proxy import binary, run_command
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.deploy.documents import project_version, repo_path
+from tests.harness.programs import run
+from tests.harness.proxy import binary, run_command
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 pytestmark = [pytest.mark.full, pytest.mark.packaging]
 

@@ -11,20 +11,19 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from documents import read_text, repo_path, yaml
-from snippets import INLINE, read_blocks, read_commands, parse_commands, parse_file_header
-
-from harness.browser import Browser
-from harness.cases import OnPostgres, SystemCase
-from harness.client import Connection, keyed
-from harness.http import response_bytes
-from harness.ports import free_port
-from harness.postgres import psql, shared_postgres
-from harness.processes import spawn
-from harness.programs import Nginx, NodeServer
-from harness.proxy import binary
-from harness.proxy_command import private_home
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.deploy.documents import read_text, repo_path, yaml
+from tests.deploy.snippets import INLINE, read_blocks, read_commands, parse_commands, parse_file_header
+from tests.harness.browser import Browser
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import response_bytes
+from tests.harness.ports import free_port
+from tests.harness.postgres import psql, shared_postgres
+from tests.harness.processes import spawn
+from tests.harness.programs import Nginx, NodeServer
+from tests.harness.proxy import binary
+from tests.harness.proxy_command import private_home
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 # Headers to ignore when comparing output. Date depends on the time, and Content-Length depends on the number of digits
 # in a port number in the body.

@@ -3,8 +3,8 @@
 import re
 from urllib.parse import urlsplit
 
-from documents import parse_documents
-from drain import drain_seconds
+from tests.deploy.documents import parse_documents
+from tests.deploy.drain import drain_seconds
 
 SECRETS = {"admin-token", "store-url"}  # The Secret keys that deploy/docs/how-to/kubernetes.md documents.
 PROXY = "oncegate"

@@ -10,15 +10,14 @@ from datetime import datetime
 
 import pytest
 
-from documents import read_text, yaml
-from manual_examples import DEFAULT_ROUTE
-from snippets import BLOCK, parse_commands
-
-from harness.cases import SystemCase, merge_config
-from harness.http import response_bytes
-from harness.tokens import HmacSigner, bearer
-from harness.upstream import CLOSE
-from harness.waiting import wait_until
+from tests.deploy.documents import read_text, yaml
+from tests.deploy.manual_examples import DEFAULT_ROUTE
+from tests.deploy.snippets import BLOCK, parse_commands
+from tests.harness.cases import SystemCase, merge_config
+from tests.harness.http import response_bytes
+from tests.harness.tokens import HmacSigner, bearer
+from tests.harness.upstream import CLOSE
+from tests.harness.waiting import wait_until
 
 EXECUTED, REPLAYED = (201, "executed"), (201, "replayed")
 KEY_MISSING, KEY_REUSED = (400, "key-missing"), (422, "key-reused")

@@ -9,7 +9,7 @@ import re
 import sys
 import textwrap
 
-from documents import read_text, repo_path, run_command
+from tests.deploy.documents import read_text, repo_path, run_command
 
 # Each page, with the path to which its setting names are relative.
 PAGES = {

@@ -9,13 +9,12 @@ import subprocess
 
 import pytest
 
-from documents import read_text
-from snippets import read_commands
-
-from harness.cases import OnPostgres, SystemCase
-from harness.http import response_bytes
-from harness.proxy import binary
-from harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
+from tests.deploy.documents import read_text
+from tests.deploy.snippets import read_commands
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.proxy import binary
+from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
 
 pytestmark = pytest.mark.ci
 

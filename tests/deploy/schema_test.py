@@ -9,9 +9,10 @@ import unittest
 
 import pytest
 
-from documents import ROOT, check_configuration, load_document, read_text, repo_path, yaml
-from manual_examples import DEFAULT_ROUTE, DEFAULT_SECTIONS, example_configurations
-from reference import PAGES, load_schema, missing_headings, update_page, walk_settings
+from tests.deploy.documents import check_configuration, load_document, read_text, repo_path, yaml
+from tests.deploy.manual_examples import DEFAULT_ROUTE, DEFAULT_SECTIONS, example_configurations
+from tests.deploy.reference import PAGES, load_schema, missing_headings, update_page, walk_settings
+from tests.harness.paths import ROOT
 
 SCHEMA = load_schema()
 SETTINGS = dict(walk_settings(SCHEMA))

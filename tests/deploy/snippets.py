@@ -4,7 +4,7 @@ import re
 import textwrap
 from typing import NamedTuple
 
-from documents import read_text
+from tests.deploy.documents import read_text
 
 BLOCK = re.compile(r"^( *)```(\w*)\n(.*?)^ *```$", re.M | re.S)
 INLINE = re.compile(r"`(oncegate [a-z-]+ -?[^`]+|journalctl -[^`]+|curl [^`]*http[^`]*)`")

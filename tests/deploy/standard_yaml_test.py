@@ -4,7 +4,8 @@ import glob
 import re
 import unittest
 
-from documents import ROOT, load_document, parse_documents, read_text
+from tests.deploy.documents import load_document, parse_documents, read_text
+from tests.harness.paths import ROOT
 
 
 def files(*patterns):

@@ -2,7 +2,7 @@
 
 import unittest
 
-from documents import load_document, parse_documents, run_command
+from tests.deploy.documents import load_document, parse_documents, run_command
 
 FILES = ["config/sidecar.yaml", "config/edge.yaml", "config/quickstart.yaml", "deploy/compose/oncegate.yaml",
          "deploy/kubernetes/edge/oncegate.yaml", "deploy/kubernetes/sidecar/oncegate.yaml",

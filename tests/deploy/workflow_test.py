@@ -6,7 +6,8 @@ import unittest
 
 import pytest
 
-from documents import ROOT, read_text
+from tests.deploy.documents import read_text
+from tests.harness.paths import ROOT
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("actionlint")]
 

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-import services
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import request_bytes
-from harness.processes import spawn
-from harness.waiting import let_time_pass, wait_until
-from proxies import NginxProxy, oncegates
+from tests.differential import services
+from tests.differential.proxies import NginxProxy, oncegates
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes
+from tests.harness.processes import spawn
+from tests.harness.waiting import let_time_pass, wait_until
 
 pytestmark = pytest.mark.needs("nginx")
 

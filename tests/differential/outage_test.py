@@ -13,13 +13,14 @@ import uuid
 import pytest
 import yaml
 
-from harness.cases import SystemCase
-from harness.load import report
-from harness.namespace import NetworkNamespace
-from harness.restarts import NGINX_COMMAND, Application, final_result, nginx_config, pay
-from harness.waiting import let_time_pass, wait_until
-from proxies import ROOT, SHORTEST, NginxProxy
-from snippets import read_blocks
+from tests.deploy.snippets import read_blocks
+from tests.differential.proxies import SHORTEST, NginxProxy
+from tests.harness.cases import SystemCase
+from tests.harness.load import report
+from tests.harness.namespace import NetworkNamespace
+from tests.harness.paths import ROOT
+from tests.harness.restarts import NGINX_COMMAND, Application, final_result, nginx_config, pay
+from tests.harness.waiting import let_time_pass, wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.needs("nginx")]
 

@@ -2,18 +2,14 @@
 file in config."""
 
 import json
-import sys
-from pathlib import Path
 
 import yaml
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/system"))
-
-from harness.client import HttpEndpoint
-from harness.programs import Nginx
-from harness.proxy import Oncegate
-from harness.proxy_command import ProxyCommand
+from tests.harness.client import HttpEndpoint
+from tests.harness.paths import ROOT
+from tests.harness.programs import Nginx
+from tests.harness.proxy import Oncegate
+from tests.harness.proxy_command import ProxyCommand
 
 # These settings remove the limits that nginx has by default on uploads, streams and WebSockets.
 NGINX = """

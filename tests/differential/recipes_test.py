@@ -8,11 +8,11 @@ import uuid
 import pytest
 import yaml
 
-from harness.http import response_bytes
-from harness.programs import APPS, ConfiguredServer, Nginx
-from harness.proxy_command import ProxyCommandCase
-from proxies import ROOT
-from services import Apache, ClientError, NodeService, run
+from tests.differential.services import Apache, ClientError, NodeService, run
+from tests.harness.http import response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.programs import APPS, ConfiguredServer, Nginx
+from tests.harness.proxy_command import ProxyCommandCase
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("nginx")]
 

@@ -12,12 +12,11 @@ import tempfile
 import uuid
 from pathlib import Path
 
-from proxies import ROOT  # Adds the harness to sys.path.
-
-from harness.client import Connection
-from harness.ports import free_port
-from harness.programs import ConfiguredServer, Nginx, PortPrintingServer, find_program
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.harness.client import Connection
+from tests.harness.paths import ROOT
+from tests.harness.ports import free_port
+from tests.harness.programs import ConfiguredServer, Nginx, PortPrintingServer, find_program
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 PACKAGES = ROOT / "tests/differential/packages"
 MEGABYTE = 1_000_000

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compares how two programs route, refuse and record generated requests. See tests/README.md."""
 
 import argparse
@@ -16,15 +15,12 @@ import subprocess
 import sys
 import tempfile
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-from configurations import Choices, RouteGenerator  # noqa: E402
-from echo_upstream import EchoUpstream, read_body, read_head  # noqa: E402
-from harness.ports import free_port  # noqa: E402
-from harness.proxy import Oncegate  # noqa: E402
-from harness.waiting import DEFAULT_TIMEOUT, wait_until  # noqa: E402
-from traffic import Tokens, Traffic  # noqa: E402
+from tests.equivalence.configurations import Choices, RouteGenerator
+from tests.equivalence.echo_upstream import EchoUpstream, read_body, read_head
+from tests.equivalence.traffic import Tokens, Traffic
+from tests.harness.ports import free_port
+from tests.harness.proxy import Oncegate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 REQUESTS_BEFORE_RELOAD, REQUESTS_AFTER_RELOAD = 250, 100
 MAX_FAILED_CONFIGURATIONS = 3

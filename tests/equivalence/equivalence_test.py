@@ -4,14 +4,14 @@ import pathlib
 
 import pytest
 
-from harness.proxy import binary
-from harness.scripts import run_script
+from tests.harness.proxy import binary
+from tests.harness.scripts import run_script
 
 pytestmark = pytest.mark.full
 
 
 def test_program_equals_itself(capsys):
-    run_script("equivalence/compare.py", binary(), binary(), "--pairs", "5000")
+    run_script("tests.equivalence.compare", binary(), binary(), "--pairs", "5000")
     output = capsys.readouterr().out
     for result in ("outcome: forwarded", "outcome: replayed", "outcome: passthrough", "refusal: 400", "refusal: 401",
                    "refusal: 409", "refusal: 422", "stored: records with an operation ID", "stored: routes"):
@@ -27,6 +27,6 @@ def test_changed_string_in_the_program_is_reported(text, report, tmp_path, capsy
     changed.write_bytes(content.replace(text, text[:1] + b"z" + text[2:]))
     changed.chmod(0o755)
     with pytest.raises(pytest.fail.Exception, match="exited with status 1"):
-        run_script("equivalence/compare.py", binary(), changed, "--pairs", "5000")
+        run_script("tests.equivalence.compare", binary(), changed, "--pairs", "5000")
     output = capsys.readouterr().out
     assert f": {report}\n" in output, output

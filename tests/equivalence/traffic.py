@@ -9,9 +9,9 @@ import urllib.parse
 import uuid
 import zlib
 
-from configurations import ISSUER, PATHS
-from harness.http import request_bytes
-from harness.tokens import EcSigner, HmacSigner, RsaSigner, make_token
+from tests.equivalence.configurations import ISSUER, PATHS
+from tests.harness.http import request_bytes
+from tests.harness.tokens import EcSigner, HmacSigner, RsaSigner, make_token
 
 HOSTS = ("api.example.com", "API.Example.com", "api.example.com:8443", "api.example.com.", "shop.example.com",
          "a.b.example.com", "example.com", "gateway", "gateway.internal", "10.0.0.1", "[::1]:80")

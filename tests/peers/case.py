@@ -3,7 +3,7 @@
 import itertools
 from typing import Callable, NamedTuple
 
-from harness.waiting import wait_until
+from tests.harness.waiting import wait_until
 
 
 class Case(NamedTuple):

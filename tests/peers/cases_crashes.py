@@ -3,14 +3,14 @@
 import contextlib
 import select
 
-from case import Case, CaseFailure, expect
-from cases_forwarding import ROUNDS
-from cases_retries import PAYMENT_RESPONSE, classify, retry_while_in_flight
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import Gate
-from harness.waiting import wait_until
-from peer import response_or_none
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
+from tests.peers.case import Case, CaseFailure, expect
+from tests.peers.cases_forwarding import ROUNDS
+from tests.peers.cases_retries import PAYMENT_RESPONSE, classify, retry_while_in_flight
+from tests.peers.peer import response_or_none
 
 BODY = b'{"amount":100}'
 MAX_ATTEMPTS = 50

@@ -5,11 +5,11 @@ that check more than that are marked "optional"."""
 
 import collections
 
-from case import Case, CaseFailure, expect, expect_no_errors
-from harness.responses import BINARY, DATE, RESPONSES, upstream_fields
-from harness.client import FRAMING_HEADERS, keyed
-from harness.http import ProtocolError, request_bytes, response_bytes
-from harness.upstream import CLOSE, RESET
+from tests.harness.client import FRAMING_HEADERS, keyed
+from tests.harness.http import ProtocolError, request_bytes, response_bytes
+from tests.harness.responses import BINARY, DATE, RESPONSES, upstream_fields
+from tests.harness.upstream import CLOSE, RESET
+from tests.peers.case import Case, CaseFailure, expect, expect_no_errors
 
 # Parsing and reserializing this document changes its numbers, escapes, whitespace and duplicate member.
 JSON = b'{ "amount" : 9007199254740993,"amount":1.10 ,\t"note":"caf\\u00e9 \xc3\xa9", "none":null,"e":1E400 }\r\n'

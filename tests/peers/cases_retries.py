@@ -3,14 +3,14 @@
 import contextlib
 import select
 
-from case import Case, expect
-from cases_forwarding import JSON, ROUNDS, compare_headers
-from harness.responses import BINARY, DATE
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
-from peer import response_or_none
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.responses import BINARY, DATE
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
+from tests.peers.case import Case, expect
+from tests.peers.cases_forwarding import JSON, ROUNDS, compare_headers
+from tests.peers.peer import response_or_none
 
 JSON_TYPE = ("Content-Type", "application/json")
 FIELDS = [DATE, JSON_TYPE, ("Location", "/pay/7"), ("Set-Cookie", "a=1"), ("X-Order", "7"),

@@ -4,15 +4,14 @@ import contextlib
 import sys
 import tempfile
 
-from run import GROUPS, run_case  # Adds the harness to sys.path.
-
-import cases_crashes
-import cases_forwarding as forwarding
-import cases_retries as retries
-from case import Fixture
-from definitions import nginx
-from harness.upstream import RecordingUpstream
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.harness.upstream import RecordingUpstream
+from tests.harness.waiting import DEFAULT_TIMEOUT
+from tests.peers import cases_crashes
+from tests.peers import cases_forwarding as forwarding
+from tests.peers import cases_retries as retries
+from tests.peers.case import Fixture
+from tests.peers.definitions import nginx
+from tests.peers.run import GROUPS, run_case
 
 FIXED_RESPONSE = "return 201 x;"
 CACHE = "proxy_cache all; proxy_cache_methods POST; proxy_cache_valid any 1h; proxy_ignore_headers Set-Cookie;"

@@ -1,10 +1,10 @@
 """Installs peers. Debian packages are installed without starting services, and npm packages go in a given directory."""
 
-import os
 import shutil
 import subprocess
 
-ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+from tests.harness.paths import ROOT
+
 
 
 def missing_packages(peer_class):

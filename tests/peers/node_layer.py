@@ -4,8 +4,8 @@ import contextlib
 import json
 import os
 
-from peer import Program
-from redis_server import RedisServer
+from tests.peers.peer import Program
+from tests.peers.redis_server import RedisServer
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 

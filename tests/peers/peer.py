@@ -4,11 +4,11 @@ import os
 import signal
 import subprocess
 
-from harness.client import HttpEndpoint
-from harness.http import ProtocolError
-from harness.ports import free_port
-from harness.processes import spawn
-from harness.waiting import wait_until
+from tests.harness.client import HttpEndpoint
+from tests.harness.http import ProtocolError
+from tests.harness.ports import free_port
+from tests.harness.processes import spawn
+from tests.harness.waiting import wait_until
 
 RESPONSE_TIMEOUT = 5.0  # Seconds to wait for a response from a third-party peer.
 

@@ -2,14 +2,14 @@
 
 import pytest
 
-from harness.scripts import run_script
+from tests.harness.scripts import run_script
 
 
 @pytest.mark.every_build
 def test_oncegate_passes_every_case():
-    run_script("peers/run.py", "oncegate")
+    run_script("tests.peers.run", "oncegate")
 
 
 @pytest.mark.full
 def test_every_case_can_fail():
-    run_script("peers/controls.py")
+    run_script("tests.peers.controls")

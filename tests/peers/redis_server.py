@@ -4,9 +4,9 @@ import contextlib
 import socket
 import subprocess
 
-from harness.ports import free_port
-from harness.processes import spawn
-from harness.waiting import wait_until
+from tests.harness.ports import free_port
+from tests.harness.processes import spawn
+from tests.harness.waiting import wait_until
 
 
 class RedisServer:

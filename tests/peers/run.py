@@ -1,8 +1,8 @@
 """Runs the same test cases against Oncegate and other proxies.
 
-    python3 -B tests/peers/run.py [--with debian] [--with node] [PEER...]
+    python3 -B -m tests.peers.run [--with debian] [--with node] [PEER...]
         PEER is a name from --list or the path of a definition. By default, all available peers are tested.
-    python3 -B tests/peers/run.py --proxy HOST:PORT --upstream-port N [--keyed]
+    python3 -B -m tests.peers.run --proxy HOST:PORT --upstream-port N [--keyed]
         Tests a running local proxy that forwards all requests to 127.0.0.1:N.
 
 Set ONCEGATE_BIN to the Oncegate binary. Exits with 1 if Oncegate fails a case or a requested peer cannot run."""
@@ -15,19 +15,17 @@ import shutil
 import sys
 import tempfile
 
+from tests.harness.http import ProtocolError, response_bytes
+from tests.harness.upstream import RecordingUpstream
+from tests.peers import cases_crashes
+from tests.peers import cases_forwarding
+from tests.peers import cases_retries
+from tests.peers import install
+from tests.peers import table
+from tests.peers.case import CaseFailure, Fixture
+from tests.peers.peer import Peer
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [HERE, os.path.join(os.path.dirname(HERE), "system")]
-
-import cases_forwarding
-import cases_crashes
-import cases_retries
-import install
-import table
-from case import CaseFailure, Fixture
-from harness.http import ProtocolError, response_bytes
-from harness.upstream import RecordingUpstream
-from peer import Peer
-
 GROUPS = (("Forwarding", cases_forwarding.CASES), ("Retries", cases_retries.CASES),
           ("Crashes and store outages", cases_crashes.CASES))
 DEFINITIONS = os.path.join(HERE, "definitions")
@@ -148,7 +146,8 @@ def main():
         reports, all_ran = run_peers(args)
     print("\n".join(report.summary() for report in reports))
     if args.markdown:
-        table.write(args.markdown, GROUPS, reports, shlex.join(["python3", "-B", "tests/peers/run.py", *sys.argv[1:]]))
+        command = shlex.join(["python3", "-B", "-m", "tests.peers.run", *sys.argv[1:]])
+        table.write(args.markdown, GROUPS, reports, command)
     failed = [report for report in reports if report.peer.must_pass and any(report.results.values())]
     return 1 if failed or not all_ran or not reports else 0
 

@@ -51,7 +51,7 @@ step_replay() {
     tar -xzf "$dist"/*.tar.gz --strip-components=1 -C "$dist/unpacked"
     # The emulator receives no sysroot, so the archive must contain every library.
     sed -i 's/^exec /exec qemu-aarch64 -cpu neoverse-n1 /' "$dist/unpacked/oncegate"
-    ONCEGATE_OTHER_BIN=$dist/unpacked/oncegate /usr/bin/python3 -B tests/platforms/shared_records.py
+    ONCEGATE_OTHER_BIN=$dist/unpacked/oncegate /usr/bin/python3 -B -m tests.platforms.shared_records
 }
 
 step_unit() {

@@ -10,7 +10,7 @@ commands=$(sed -n '/^## Build without apt or root$/,/^```$/p' deploy/docs/how-to
 bash -euxc "$commands"
 
 export ONCEGATE_BIN=$PWD/build/conda/src/oncegate
-ONCEGATE_OTHER_BIN=${ONCEGATE_OTHER_BIN:-$ONCEGATE_BIN} python3 -B tests/platforms/shared_records.py -k OnSqlite
+ONCEGATE_OTHER_BIN=${ONCEGATE_OTHER_BIN:-$ONCEGATE_BIN} python3 -B -m tests.platforms.shared_records -k OnSqlite
 
 # conda-forge's CLI11 has a newer help format than Debian's.
 page=$(deploy/package/manual.sh "$ONCEGATE_BIN")

@@ -7,14 +7,11 @@ list of names would have a different order if it were sorted by signed bytes.
 import base64
 import os
 import pathlib
-import sys
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "system"))
-
-from harness.cases import SystemCase, on_both_stores
-from harness.http import response_bytes
-from harness.proxy import Oncegate, binary
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.http import response_bytes
+from tests.harness.proxy import Oncegate, binary
 
 ALL_BYTES = bytes(range(256))
 JSON = '{"é":1.10,"z":{"😀":1e400,"a":-0.1,"€":"ü"},"order":"Ä-1","' + "ß" * 100 + '":null}'

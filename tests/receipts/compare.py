@@ -6,7 +6,7 @@ deploy/examples/receipts/crash-test.sh runs this script. It fails unless receipt
 import contextlib
 import sys
 
-from workload import RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
+from tests.receipts.workload import RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
 
 OPERATIONS, FAULTS = 1000, 10
 POLICIES = {

@@ -2,9 +2,9 @@
 
 import pytest
 
-from harness.scripts import run_script
+from tests.harness.scripts import run_script
 
 
 @pytest.mark.full
 def test_receipts_prevent_duplicates_and_blocked_keys():
-    run_script("receipts/compare.py")
+    run_script("tests.receipts.compare")

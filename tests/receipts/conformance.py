@@ -8,10 +8,10 @@ import signal
 import subprocess
 import uuid
 
-from harness.waiting import wait_until
-from probe import (ROLLBACK, TABLE, Probe, action, catch, has_response, once, query, sql, throw, transaction, value,
-                   with_and_without_key)
-from stacks import Postgresql
+from tests.harness.waiting import wait_until
+from tests.receipts.probe import (ROLLBACK, TABLE, Probe, action, catch, has_response, once, query, sql, throw,
+                                  transaction, value, with_and_without_key)
+from tests.receipts.stacks import Postgresql
 
 # This number of concurrent requests exceeds the threads and the pooled connections of every example.
 MANY = 30

@@ -7,9 +7,9 @@ import unittest
 
 import pytest
 
-from conformance import OnMariadb, OnMysql, OnPostgres, OnSqlite
-from probe import Probe
-from stacks import EXAMPLES, PROBE_MODULES, Mariadb, Mysql, Postgresql, Service, Sqlite
+from tests.receipts.conformance import OnMariadb, OnMysql, OnPostgres, OnSqlite
+from tests.receipts.probe import Probe
+from tests.receipts.stacks import EXAMPLES, PROBE_MODULES, Mariadb, Mysql, Postgresql, Service, Sqlite
 
 COMMAND = os.environ.get("RECEIPTS_COMMAND")
 DATABASE, CASES = {

@@ -5,11 +5,11 @@ import unittest
 
 import pytest
 
-from conformance import OnPostgres, OnSqlite
-from examples import FromExample, StartsExample
-from harness.programs import run
-from probe import ROLLBACK, TABLE, action, catch, once, throw, transaction, with_and_without_key
-from stacks import AUTHORIZATION, EXAMPLES, TOKEN
+from tests.harness.programs import run
+from tests.receipts.conformance import OnPostgres, OnSqlite
+from tests.receipts.examples import FromExample, StartsExample
+from tests.receipts.probe import ROLLBACK, TABLE, action, catch, once, throw, transaction, with_and_without_key
+from tests.receipts.stacks import AUTHORIZATION, EXAMPLES, TOKEN
 
 REQUEST_IN_TEST_CASE = """
 import app

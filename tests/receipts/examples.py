@@ -3,10 +3,10 @@
 import datetime
 import uuid
 
-from harness.proxy import Oncegate
-from harness.waiting import wait_until
-from probe import ROLLBACK, TABLE, Probe, catch, once, throw, transaction
-from stacks import AUTHORIZATION, STACKS, Example
+from tests.harness.proxy import Oncegate
+from tests.harness.waiting import wait_until
+from tests.receipts.probe import ROLLBACK, TABLE, Probe, catch, once, throw, transaction
+from tests.receipts.stacks import AUTHORIZATION, STACKS, Example
 
 
 class StartsExample(Probe):

@@ -4,11 +4,11 @@ import unittest
 
 import pytest
 
-from conformance import OnPostgres
-from examples import FromExample
-from harness.waiting import wait_until
-from probe import ROLLBACK, action, catch, once, query, sql, throw, transaction, with_and_without_key
-from stacks import EXAMPLES
+from tests.harness.waiting import wait_until
+from tests.receipts.conformance import OnPostgres
+from tests.receipts.examples import FromExample
+from tests.receipts.probe import ROLLBACK, action, catch, once, query, sql, throw, transaction, with_and_without_key
+from tests.receipts.stacks import EXAMPLES
 
 pytestmark = [pytest.mark.full, pytest.mark.needs(modules=["fastapi", "uvicorn"])]
 COMMIT, SESSION_ROLLBACK = action("session-commit"), action("session-rollback")

@@ -5,11 +5,12 @@ import unittest
 
 import pytest
 
-from harness.ports import free_port
-from harness.programs import find_program
-from harness.waiting import wait_until
-from stacks import HERE, RECOVERY_SECONDS, STACKS, TOKEN, Postgresql, Program, Sqlite, temporary_directory
-from workload import RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
+from tests.harness.ports import free_port
+from tests.harness.programs import find_program
+from tests.harness.waiting import wait_until
+from tests.receipts.stacks import (HERE, RECOVERY_SECONDS, STACKS, TOKEN, Postgresql, Program, Sqlite,
+                                   temporary_directory)
+from tests.receipts.workload import RECEIPTS, Clients, Deployment, Result, count_payments, run_with_faults
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.needs("nginx")]
 

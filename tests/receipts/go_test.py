@@ -4,9 +4,9 @@ import unittest
 
 import pytest
 
-from conformance import OnPostgres, OnSqlite
-from examples import FromExample
-from probe import ROLLBACK, action, catch, once, throw, transaction, with_and_without_key
+from tests.receipts.conformance import OnPostgres, OnSqlite
+from tests.receipts.examples import FromExample
+from tests.receipts.probe import ROLLBACK, action, catch, once, throw, transaction, with_and_without_key
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("go")]
 PANIC = action("panic")

@@ -8,10 +8,10 @@ import select
 import socket
 import uuid
 
-from harness.http import request_bytes
-from harness.relay import Relay
-from harness.waiting import wait_until
-from stacks import AUTHORIZATION, temporary_directory
+from tests.harness.http import request_bytes
+from tests.harness.relay import Relay
+from tests.harness.waiting import wait_until
+from tests.receipts.stacks import AUTHORIZATION, temporary_directory
 
 TABLE = "payment_receipts"  # No statement of a service may depend on the default name.
 ROLLBACK = {"do": "rollback"}

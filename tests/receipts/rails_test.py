@@ -6,12 +6,12 @@ import unittest
 
 import pytest
 
-from conformance import MANY, OnPostgres
-from examples import FromExample
-from harness.programs import run
-from harness.waiting import wait_until
-from probe import ROLLBACK, TABLE, action, catch, once, sql, throw, transaction, with_and_without_key
-from stacks import EXAMPLES, PROBES
+from tests.harness.programs import run
+from tests.harness.waiting import wait_until
+from tests.receipts.conformance import MANY, OnPostgres
+from tests.receipts.examples import FromExample
+from tests.receipts.probe import ROLLBACK, TABLE, action, catch, once, sql, throw, transaction, with_and_without_key
+from tests.receipts.stacks import EXAMPLES, PROBES
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("puma")]
 

@@ -4,10 +4,10 @@ import unittest
 
 import pytest
 
-from conformance import OnMariadb, OnMysql, OnPostgres
-from examples import FromExample
-from harness.waiting import wait_until
-from probe import ROLLBACK, action, catch, once, query, sql, throw, transaction, with_and_without_key
+from tests.harness.waiting import wait_until
+from tests.receipts.conformance import OnMariadb, OnMysql, OnPostgres
+from tests.receipts.examples import FromExample
+from tests.receipts.probe import ROLLBACK, action, catch, once, query, sql, throw, transaction, with_and_without_key
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("javac")]
 

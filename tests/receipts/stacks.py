@@ -18,16 +18,14 @@ import subprocess
 import sys
 import tempfile
 
+from tests.harness.client import HttpEndpoint
+from tests.harness.ports import free_port
+from tests.harness.postgres import NO_FSYNC, Postgres, bin_directory
+from tests.harness.processes import spawn
+from tests.harness.programs import find_program, run
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
+
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.append(str(HERE.parent / "system"))
-
-from harness.client import HttpEndpoint
-from harness.ports import free_port
-from harness.postgres import NO_FSYNC, Postgres, bin_directory
-from harness.processes import spawn
-from harness.programs import find_program, run
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
-
 EXAMPLES = HERE.parents[1] / "deploy/examples/receipts"
 MYSQLD = os.environ.get("ONCEGATE_TEST_MYSQLD", f"{HERE.parents[1]}/build/tools/mysql-server-9/bin/mysqld")
 PROBES = HERE / "probes"

@@ -7,15 +7,15 @@ import unittest
 
 import pytest
 
-from examples import StartsExample
-from harness.paths import ROOT
-from harness.postgres import bin_directory
-from harness.programs import Nginx
-from harness.proxy import Oncegate
-from harness.verify import RunsVerify
-from harness.waiting import wait_until
-from probe import TABLE, action, once, sql, transaction
-from stacks import AUTHORIZATION
+from tests.harness.paths import ROOT
+from tests.harness.postgres import bin_directory
+from tests.harness.programs import Nginx
+from tests.harness.proxy import Oncegate
+from tests.harness.verify import RunsVerify
+from tests.harness.waiting import wait_until
+from tests.receipts.examples import StartsExample
+from tests.receipts.probe import TABLE, action, once, sql, transaction
+from tests.receipts.stacks import AUTHORIZATION
 
 PAY = sql("INSERT INTO payments (reference, amount) VALUES ('order-{random}', 100)")
 CHARGE_FEE = sql("INSERT INTO payments (reference, amount) VALUES ('order-{random}', 1)")

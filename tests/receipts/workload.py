@@ -10,13 +10,12 @@ import threading
 import time
 import uuid
 
-from stacks import AUTHORIZATION, RECOVERY_SECONDS, STACKS, Example, Postgresql, temporary_directory
-
-from harness.client import HttpEndpoint
-from harness.http import ProtocolError
-from harness.programs import Nginx
-from harness.proxy import Oncegate
-from harness.waiting import wait_until
+from tests.harness.client import HttpEndpoint
+from tests.harness.http import ProtocolError
+from tests.harness.programs import Nginx
+from tests.harness.proxy import Oncegate
+from tests.harness.waiting import wait_until
+from tests.receipts.stacks import AUTHORIZATION, RECOVERY_SECONDS, STACKS, Example, Postgresql, temporary_directory
 
 RECEIPTS = {"preset": "receipts"}
 CLIENTS = 16

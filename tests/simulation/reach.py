@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Measures how much of the keyed path the default seeds of the simulation reach.
 
 usage: reach.py coverage CLANG_BUILD        reports the line and branch coverage, and lists the uncovered branches

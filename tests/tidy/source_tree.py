@@ -4,7 +4,8 @@ import os
 import pathlib
 from typing import Iterator, NamedTuple
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+from tests.harness.paths import ROOT
+
 CPP = (".cpp", ".hpp")
 SKIPPED_FOLDERS = {".git", "build", "node_modules", "__pycache__"}
 

@@ -5,8 +5,8 @@ import unittest
 
 import pytest
 
-from cpp_tokens import tokenize
-from source_tree import CPP, Finding, files, report, read_text
+from tests.tidy.cpp_tokens import tokenize
+from tests.tidy.source_tree import CPP, Finding, files, report, read_text
 
 pytestmark = pytest.mark.ci
 
@@ -48,7 +48,7 @@ PYTHON_SLEEP = re.compile(r"\btime\.sleep\(|\bEvent\(\)\.wait\([^)]|wait_until\(
 # Only the polling helpers may sleep, the applications whose handlers simulate work, a benchmark of an idle proxy, and
 # load generators that keep a rate.
 PYTHON_SLEEP_ALLOWED = re.compile(
-    r"tests/(system|store|support)/(.*/)?wait\w*\.py$|tests/system/apps/ledger\.py$"
+    r"tests/harness/waiting\.py$|tests/system/apps/ledger\.py$"
     r"|tests/bench/(instructions|attackers|hostile|shared_database)\.py$")
 
 
@@ -123,7 +123,3 @@ class BannedCalls(unittest.TestCase):
         findings = [f for path in files("src", "tests", suffixes=CPP) for f in cpp_findings(path, read_text(path))]
         findings += [f for path in files("tests", suffixes=(".py",)) for f in python_findings(path, read_text(path))]
         self.assertEqual(findings, [], report(findings))
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -17,8 +17,8 @@ from typing import Iterator
 
 import pytest
 
-from cpp_tokens import Token, brace_kind, find_closing, tokenize
-from source_tree import CPP, Finding, files, report, read_text
+from tests.tidy.cpp_tokens import Token, brace_kind, find_closing, tokenize
+from tests.tidy.source_tree import CPP, Finding, files, report, read_text
 
 pytestmark = pytest.mark.ci
 
@@ -177,7 +177,3 @@ class CoroutineTraps(unittest.TestCase):
     def test_sources_contain_no_miscompiled_expressions(self):
         findings = [f for path in files("src", "tests", suffixes=CPP) for f in trap_findings(path, read_text(path))]
         self.assertEqual(findings, [], report(findings))
-
-
-if __name__ == "__main__":
-    unittest.main()

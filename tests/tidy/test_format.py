@@ -7,7 +7,8 @@ import unittest
 
 import pytest
 
-from source_tree import CPP, ROOT, files
+from tests.harness.paths import ROOT
+from tests.tidy.source_tree import CPP, files
 
 pytestmark = pytest.mark.ci
 
@@ -34,7 +35,3 @@ class Format(unittest.TestCase):
     def test_sources_are_formatted(self):
         result = self.check(*files("src", "tests", suffixes=CPP))
         self.assertEqual(result.returncode, 0, "\n" + result.stderr)
-
-
-if __name__ == "__main__":
-    unittest.main()

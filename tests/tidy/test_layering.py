@@ -10,7 +10,7 @@ import re
 import unittest
 from typing import Iterable, Iterator
 
-from source_tree import CPP, Finding, files, report, read_text
+from tests.tidy.source_tree import CPP, Finding, files, report, read_text
 
 MAX_MODULES_PER_FOLDER = 17
 
@@ -152,7 +152,3 @@ class Layering(unittest.TestCase):
 
     def test_no_folder_has_too_many_modules(self):
         self.assertEqual(oversized_folders(self.sources), {})
-
-
-if __name__ == "__main__":
-    unittest.main()

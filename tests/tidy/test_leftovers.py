@@ -5,7 +5,7 @@ import unittest
 
 import pytest
 
-from source_tree import CPP, Finding, files, report, read_text
+from tests.tidy.source_tree import CPP, Finding, files, report, read_text
 
 pytestmark = pytest.mark.ci
 
@@ -73,7 +73,3 @@ class Leftovers(unittest.TestCase):
         paths = files("src", "tests", "deploy", suffixes=COMMENTED)
         findings = [f for path in paths for f in opening_findings(path, read_text(path))]
         self.assertEqual(findings, [], report(findings))
-
-
-if __name__ == "__main__":
-    unittest.main()

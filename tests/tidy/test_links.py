@@ -6,7 +6,8 @@ import unittest
 
 import pytest
 
-from source_tree import ROOT, Finding, files, report, read_text
+from tests.harness.paths import ROOT
+from tests.tidy.source_tree import Finding, files, report, read_text
 
 CODE = re.compile(r"^```.*?^```|`[^`\n]*`", re.S | re.M)
 LINK = re.compile(r"\]\(([^)\s]+)\)")
@@ -48,7 +49,3 @@ class Links(unittest.TestCase):
     def test_documents_have_no_broken_links(self):
         findings = [f for path in files(suffixes=(".md",)) for f in broken_links(path, read_text(path))]
         self.assertEqual(findings, [], report(findings))
-
-
-if __name__ == "__main__":
-    unittest.main()

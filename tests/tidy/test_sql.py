@@ -3,7 +3,7 @@
 import re
 import unittest
 
-from source_tree import Finding, files, read_text, report
+from tests.tidy.source_tree import Finding, files, read_text, report
 
 # An asterisk in a select list precedes a comma, FROM or the end. That of count(*) or of a product does not.
 ALL_COLUMNS = r"\*\s*(,|;|FROM\b|\Z)|\.\*|RETURNING\s+\*"

@@ -8,19 +8,13 @@ import unittest
 
 import pytest
 
-from source_tree import ROOT, files, read_text
+from tests.harness.paths import ROOT
+from tests.tidy.source_tree import files, read_text
 
 TOP_LEVEL = {
     "CMakeLists.txt", "CMakePresets.json", "CHANGELOG.md", "Dockerfile", "LICENSE", "README.md",
     "config", "deploy", "src", "tests",
 }
-COMMANDS = ("deploy/quickstart.sh", "deploy/check-image.sh", "deploy/sbom.sh", "deploy/package/manual.sh",
-            "deploy/package/optimize.sh", "tests/run.sh", "tests/analysis.sh", "tests/coverage.sh", "tests/fuzz/run.sh",
-            "deploy/package/archive.sh", "deploy/package/launcher.sh", ".ci/run",
-            "deploy/arm64/setup.sh", "deploy/arm64/emulate.sh", "tests/platforms/arm64.sh", "tests/platforms/conda.sh",
-            "deploy/examples/receipts/crash-test.sh")
-SCRIPTS = (*COMMANDS, "deploy/debian.sh", "tests/deploy/tools.sh", "deploy/package/postinst", "deploy/package/prerm",
-           "deploy/package/postrm")
 VAGUE = re.compile(r"(^|[/_])(utils?|common|helpers?|misc)([/_.]|$)")
 
 
@@ -29,12 +23,19 @@ def is_ignored(name: str) -> bool:
     return name.startswith(".") or name == "build" or name.startswith("build-")
 
 
+def shell_scripts() -> list[str]:
+    """Returns the files that end in .sh or whose first line names a shell."""
+    return [path for path in files() if path.endswith(".sh") or re.match(r"#!.*\b(ba)?sh\b", read_text(path))]
+
+
 class Tree(unittest.TestCase):
     def test_root_contains_only_the_expected_entries(self):
         self.assertEqual({name for name in os.listdir(ROOT) if not is_ignored(name)}, TOP_LEVEL)
 
     def test_commands_are_executable(self):
-        for path in COMMANDS:
+        commands = [path for path in shell_scripts() if read_text(path).startswith("#!")]
+        self.assertIn(".ci/run", commands)
+        for path in commands:
             self.assertTrue(os.access(ROOT / path, os.X_OK), path)
 
     def test_ci_runs_the_same_command_as_a_developer(self):
@@ -49,13 +50,14 @@ class Tree(unittest.TestCase):
         self.assertIn("--step citus-verified", read_text(".github/workflows/release.yml"))
 
     def test_scripts_have_valid_syntax(self):
-        for path in SCRIPTS:
+        for path in shell_scripts():
             result = subprocess.run(["bash", "-n", str(ROOT / path)], capture_output=True, text=True, check=False)
             self.assertEqual(result.returncode, 0, result.stderr)
 
     @pytest.mark.needs("shellcheck")
     def test_scripts_pass_shellcheck(self):
-        result = subprocess.run(["shellcheck", "-x", *SCRIPTS], cwd=ROOT, capture_output=True, text=True, check=False)
+        result = subprocess.run(["shellcheck", "-x", *shell_scripts()], cwd=ROOT, capture_output=True, text=True,
+                                check=False)
         self.assertEqual(result.returncode, 0, result.stdout)
 
     def test_no_file_has_a_generic_name(self):
@@ -63,13 +65,13 @@ class Tree(unittest.TestCase):
         self.assertEqual([path for path in files("src", "tests", "config", "deploy") if VAGUE.search(path)], [])
 
     def test_npm_lock_files_have_checksums_and_no_registry_urls(self):
-        for folder in ("tests/system/node", "tests/deploy/node", "tests/differential/packages",
-                       "tests/receipts/outbox", "tests/bench/packages", "deploy/examples/receipts/express",
-                       "tests/receipts/probes/node"):
-            packages = json.loads(read_text(f"{folder}/package-lock.json"))["packages"]
+        locks = list(files(suffixes=("package-lock.json",)))
+        self.assertIn("tests/system/node/package-lock.json", locks)
+        for path in locks:
+            packages = json.loads(read_text(path))["packages"]
             self.assertEqual([name for name, package in packages.items() if "resolved" in package], [])
             self.assertTrue(all(package.get("integrity") for name, package in packages.items() if name))
 
-
-if __name__ == "__main__":
-    unittest.main()
+    def test_no_test_changes_the_import_path(self):
+        self.assertEqual([path for path in files("tests", suffixes=(".py",))
+                          if re.search(r"\bsys\.path\b", read_text(path))], [])

@@ -18,4 +18,4 @@ else
     cmake --build build/release --target oncegate -j "$(build_jobs)"
     export ONCEGATE_BIN=$PWD/build/release/src/oncegate
 fi
-exec /usr/bin/python3 -B tests/receipts/compare.py
+exec /usr/bin/python3 -B -m tests.receipts.compare

@@ -2,7 +2,7 @@
 
 import os
 
-from peer import Program, command_output
+from tests.peers.peer import Program, command_output
 
 CONFIG = """ServerRoot @directory@
 ServerName localhost

@@ -1,6 +1,6 @@
 """Caddy as a reverse proxy, with automatic HTTPS disabled."""
 
-from peer import Program, command_output
+from tests.peers.peer import Program, command_output
 
 CADDYFILE = """{
   admin off

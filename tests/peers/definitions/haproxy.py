@@ -1,6 +1,6 @@
 """HAProxy as a reverse proxy in HTTP mode."""
 
-from peer import Program, command_output
+from tests.peers.peer import Program, command_output
 
 CONFIG = """global
   maxconn 1000

@@ -1,7 +1,7 @@
 """nginx as a reverse proxy with keep-alive connections to the upstream."""
 
-from harness.programs import NGINX, NGINX_CONFIG
-from peer import Program, command_output
+from tests.harness.programs import NGINX, NGINX_CONFIG
+from tests.peers.peer import Program, command_output
 
 SERVER = """upstream app { server 127.0.0.1:@upstream@; keepalive 16; }
   server { listen 127.0.0.1:@port@;

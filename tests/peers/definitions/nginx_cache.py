@@ -1,7 +1,7 @@
 """nginx configured to approximate idempotency with a cache lock and a cache keyed by caller and Idempotency-Key."""
 
-from definitions.nginx import Definition as Nginx
-from definitions.nginx import configuration
+from tests.peers.definitions.nginx import Definition as Nginx
+from tests.peers.definitions.nginx import configuration
 
 SERVER = """proxy_cache_path @directory@/cache keys_zone=responses:10m inactive=24h;
   upstream app { server 127.0.0.1:@upstream@; keepalive 16; }

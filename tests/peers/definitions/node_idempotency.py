@@ -1,6 +1,6 @@
 """@node-idempotency/nestjs with its Redis adapter."""
 
-from node_layer import NodeLayer
+from tests.peers.node_layer import NodeLayer
 
 
 class Definition(NodeLayer):

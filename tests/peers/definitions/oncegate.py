@@ -2,10 +2,10 @@
 
 import os
 
-from harness.blocked import locked_sqlite
-from harness.proxy import Oncegate, run_command
-from harness.waiting import DEFAULT_TIMEOUT
-from peer import Peer
+from tests.harness.blocked import locked_sqlite
+from tests.harness.proxy import Oncegate, run_command
+from tests.harness.waiting import DEFAULT_TIMEOUT
+from tests.peers.peer import Peer
 
 
 class Definition(Peer):

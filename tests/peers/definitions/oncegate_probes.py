@@ -1,8 +1,8 @@
 """Oncegate with PostgreSQL and outcome probes (`unknown_outcome: ask`)."""
 
-from definitions.oncegate import Definition as DefaultOncegate
-from harness.blocked import paused_postgres
-from harness.postgres import shared_postgres
+from tests.harness.blocked import paused_postgres
+from tests.harness.postgres import shared_postgres
+from tests.peers.definitions.oncegate import Definition as DefaultOncegate
 
 
 class Definition(DefaultOncegate):

@@ -1,6 +1,6 @@
 """Varnish with one backend and the built-in VCL, which forwards POST requests without caching."""
 
-from peer import Program, command_output
+from tests.peers.peer import Program, command_output
 
 VCL = """vcl 4.1;
 backend app { .host = "127.0.0.1"; .port = "@upstream@"; }

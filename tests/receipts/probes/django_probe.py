@@ -18,7 +18,7 @@ from django.urls import path
 from django.utils.deprecation import MiddlewareMixin
 
 from app import Payment, post_payment, urlpatterns
-from harness.waiting import let_time_pass, wait_until
+from tests.harness.waiting import let_time_pass, wait_until
 from receipts import OnceMixin, once
 
 settings.SECRET_KEY = "probe"

@@ -18,7 +18,7 @@ from fastapi.responses import JSONResponse, StreamingResponse
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from harness.waiting import let_time_pass
+from tests.harness.waiting import let_time_pass
 from receipts import ReceiptMiddleware, once
 
 IS_SYNC = "PROBE_SYNC" in os.environ

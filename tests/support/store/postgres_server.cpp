@@ -50,7 +50,7 @@ fs::path postgres_bin_dir() {
 }
 
 /// Reserves a port until the process exits, by locking the byte at offset `port` in a file that all test processes of
-/// this user share (see tests/system/harness/ports.py).
+/// this user share (see tests/harness/ports.py).
 bool reserve_port(int port) {
     static const int file =
         ::open((fs::temp_directory_path() / ("oncegate-test-ports-" + std::to_string(::getuid()))).c_str(),

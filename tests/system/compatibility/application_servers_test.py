@@ -5,11 +5,11 @@ import concurrent.futures
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes
-from harness.programs import APPS, GoServer, PortPrintingServer
-from harness.waiting import let_time_pass
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes
+from tests.harness.programs import APPS, GoServer, PortPrintingServer
+from tests.harness.waiting import let_time_pass
 
 pytestmark = pytest.mark.full
 

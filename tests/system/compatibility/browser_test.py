@@ -7,13 +7,13 @@ import uuid
 
 import pytest
 
-from harness.browser import Browser
-from harness.cases import SystemCase
-from harness.certificates import CertificateAuthority
-from harness.ports import free_port
-from harness.programs import Gunicorn, Nginx
-from harness.proxy_command import ProxyCommand
-from harness.waiting import wait_until
+from tests.harness.browser import Browser
+from tests.harness.cases import SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.ports import free_port
+from tests.harness.programs import Gunicorn, Nginx
+from tests.harness.proxy_command import ProxyCommand
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.needs("chromium", "nginx", "node", modules=["corsheaders"])
 

@@ -4,11 +4,11 @@ import subprocess
 
 import pytest
 
-from harness.ports import free_port
-from harness.processes import spawn
-from harness.programs import run
-from harness.proxy_command import ProxyCommandCase
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.ports import free_port
+from tests.harness.processes import spawn
+from tests.harness.programs import run
+from tests.harness.proxy_command import ProxyCommandCase
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("etcd", "etcdctl")]
 

@@ -11,15 +11,15 @@ import ssl
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.certificates import CertificateAuthority
-from harness.client import Connection, HttpEndpoint, keyed
-from harness.http import SocketReader, request_bytes, response_bytes
-from harness.paths import ROOT
-from harness.programs import Caddy, Haproxy, Nginx, NodeServer, Traefik, node
-from harness.proxy_command import ProxyCommand
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import Connection, HttpEndpoint, keyed
+from tests.harness.http import SocketReader, request_bytes, response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.programs import Caddy, Haproxy, Nginx, NodeServer, Traefik, node
+from tests.harness.proxy_command import ProxyCommand
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 DEPLOY = ROOT / "deploy"
 FILES = {Nginx: "nginx.conf", Haproxy: "haproxy.cfg", Caddy: "Caddyfile", Traefik: "traefik-routes.toml"}

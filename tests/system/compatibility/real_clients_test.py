@@ -9,12 +9,12 @@ import subprocess
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import Response, keyed
-from harness.http import request_bytes, response_bytes
-from harness.programs import NODE, node, run
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import Response, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.programs import NODE, node, run
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 pytestmark = pytest.mark.early
 

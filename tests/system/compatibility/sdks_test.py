@@ -6,11 +6,11 @@ import uuid
 
 import pytest
 
-from harness.certificates import CertificateAuthority
-from harness.http import response_bytes
-from harness.paths import ROOT
-from harness.programs import run
-from harness.proxy_command import ProxyCommandCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.http import response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.programs import run
+from tests.harness.proxy_command import ProxyCommandCase
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("node")]
 

@@ -9,10 +9,10 @@ import time
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.http import ProtocolError, response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.http import ProtocolError, response_bytes
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
 
 pytestmark = [pytest.mark.postgres18, pytest.mark.early]
 

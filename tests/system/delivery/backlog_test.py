@@ -7,12 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import response_bytes
-from harness.open_transaction import open_transaction
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import response_bytes
+from tests.harness.open_transaction import open_transaction
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
 
 pytestmark = pytest.mark.ci
 

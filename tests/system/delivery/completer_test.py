@@ -1,13 +1,12 @@
 """Tests the completer, which resends interrupted requests that the client does not retry, even after `kill -9`."""
 
-
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 FAST_COMPLETER = {

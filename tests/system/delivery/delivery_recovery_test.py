@@ -7,11 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.http import response_bytes
-from harness.relay import Relay
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.http import response_bytes
+from tests.harness.relay import Relay
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.early
 

@@ -9,12 +9,12 @@ import time
 import pytest
 import yaml
 
-from harness.cases import SystemCase, on_both_stores
-from harness.http import response_bytes
-from harness.paths import ROOT
-from harness.programs import Nginx
-from harness.upstream import Gate
-from harness.waiting import let_time_pass, wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.http import response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.programs import Nginx
+from tests.harness.upstream import Gate
+from tests.harness.waiting import let_time_pass, wait_until
 
 SECRET = b"whsec_sample"
 NO_ATTEMPT = ("Proxy-Status", "gateway; error=connection_timeout; attempts=0")

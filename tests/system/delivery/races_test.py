@@ -7,12 +7,12 @@ import os
 
 import pytest
 
-from harness.http import response_bytes
-from harness.open_transaction import open_transaction
-from harness.race_case import RaceCase
-from harness.records_case import AUDIT_FIELDS
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.http import response_bytes
+from tests.harness.open_transaction import open_transaction
+from tests.harness.race_case import RaceCase
+from tests.harness.records_case import AUDIT_FIELDS
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.ci, pytest.mark.early]
 

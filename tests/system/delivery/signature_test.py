@@ -10,13 +10,13 @@ import unittest
 
 import pytest
 
-from harness.blocked import blocked_store
-from harness.cases import SystemCase, on_both_stores
-from harness.client import Connection
-from harness.http import request_bytes, response_bytes
-from harness.programs import NodeServer
-from harness.proxy import run_command
-from harness.waiting import wait_until
+from tests.harness.blocked import blocked_store
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import Connection
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.programs import NodeServer
+from tests.harness.proxy import run_command
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.early
 

@@ -9,13 +9,13 @@ import time
 import pytest
 import yaml
 
-from harness.cases import SystemCase
-from harness.client import Connection
-from harness.http import Head, request_bytes, response_bytes
-from harness.paths import ROOT
-from harness.programs import NodeServer
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection
+from tests.harness.http import Head, request_bytes, response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.programs import NodeServer
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 MESSAGES = os.path.join(ROOT, "tests", "data", "webhooks")
 GUIDE = os.path.join(ROOT, "deploy", "docs", "how-to", "webhooks.md")

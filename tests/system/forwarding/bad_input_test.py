@@ -3,11 +3,11 @@
 import contextlib
 import random
 
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import ProtocolError, request_bytes
-from harness.malformed import INVALID_BODIES, INVALID_FRAMING, INVALID_HEADS, post
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import ProtocolError, request_bytes
+from tests.harness.malformed import INVALID_BODIES, INVALID_FRAMING, INVALID_HEADS, post
+from tests.harness.waiting import wait_until
 
 REJECTION_STATUSES = {400, 405, 408, 413, 414, 431, 501, 505}
 

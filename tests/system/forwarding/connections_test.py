@@ -5,12 +5,12 @@ import threading
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.ports import free_port
-from harness.upstream import Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.upstream import Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 BODY = b'{"amount":100}'
 MIB = 1 << 20

@@ -10,12 +10,12 @@ import signal
 import grpc
 import pytest
 
-from harness.grpc_case import KEYED, PAY, GrpcCase, Service, paying
-from harness.paths import ROOT
-from harness.programs import NODE, Nginx, run
-from harness.restarts import Application
-from harness.tls_case import TlsCase
-from harness.waiting import wait_until
+from tests.harness.grpc_case import KEYED, PAY, GrpcCase, Service, paying
+from tests.harness.paths import ROOT
+from tests.harness.programs import NODE, Nginx, run
+from tests.harness.restarts import Application
+from tests.harness.tls_case import TlsCase
+from tests.harness.waiting import wait_until
 
 CREATED, BLOCKED = (201, None), (409, "outcome-unknown")
 REMOTE = "https://192.0.2.1"  # No test sends a request to this documentation address (RFC 5737).

@@ -3,12 +3,12 @@
 import json
 import os
 
-from harness.cases import SystemCase
-from harness.client import Connection
-from harness.http import response_bytes
-from harness.ports import free_port
-from harness.programs import run
-from harness.proxy import run_command
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection
+from tests.harness.http import response_bytes
+from tests.harness.ports import free_port
+from tests.harness.programs import run
+from tests.harness.proxy import run_command
 
 
 class RouteOptions(SystemCase):

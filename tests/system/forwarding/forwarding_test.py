@@ -1,9 +1,8 @@
 """Tests forwarding headers, hop-by-hop headers, route matching and load balancing."""
 
-
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.ports import free_port
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.ports import free_port
 
 BODY = b'{"amount":100}'
 

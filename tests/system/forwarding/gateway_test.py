@@ -5,14 +5,14 @@ import socket
 import stat
 import subprocess
 
-from harness.cases import SystemCase
-from harness.certificates import CertificateAuthority
-from harness.client import Connection, keyed
-from harness.http import SocketReader, request_bytes, response_bytes
-from harness.ports import free_port
-from harness.proxy import EXIT_STARTUP_FAILED, Oncegate, run_command
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import Connection, keyed
+from tests.harness.http import SocketReader, request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.proxy import EXIT_STARTUP_FAILED, Oncegate, run_command
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 EVENTS = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n"
 

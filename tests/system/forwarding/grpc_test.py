@@ -9,12 +9,12 @@ import threading
 import grpc
 from grpc import StatusCode
 
-from harness.cases import SystemCase, on_both_stores
-from harness.grpc_case import PAY, GrpcCase, outcome, paying
-from harness.http import response_bytes
-from harness.responses import chunked
-from harness.upstream import RESET, Gate, RecordingUpstream
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.grpc_case import PAY, GrpcCase, outcome, paying
+from tests.harness.http import response_bytes
+from tests.harness.responses import chunked
+from tests.harness.upstream import RESET, Gate, RecordingUpstream
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 LARGE = random.Random(1).randbytes(600_000)  # Exceeds 256 KiB, so it is streamed and stored in chunks.
 RETRY_UNAVAILABLE = json.dumps({"methodConfig": [{"name": [{}], "retryPolicy": {

@@ -7,16 +7,16 @@ import struct
 
 import hpack
 
-from harness.frames import (ACK, COMPRESSION_ERROR, CONTINUATION, DATA, ENABLE_PUSH, END_HEADERS, END_STREAM,
-                            FLOW_CONTROL_ERROR, FRAME_SIZE_ERROR, GOAWAY, HAS_PRIORITY, HEADER_TABLE_SIZE, HEADERS,
-                            INITIAL_WINDOW_SIZE, MAX_CONCURRENT_STREAMS, MAX_FRAME_SIZE, MAX_INT31, MAX_PAYLOAD, PADDED,
-                            PING, PREFACE, PRIORITY, PROTOCOL_ERROR, PUSH_PROMISE, REFUSED_STREAM, RST_STREAM, SETTINGS,
-                            STREAM_CLOSED, WINDOW_UPDATE, FrameClient, data, encode, frame, goaway, headers,
-                            request_fields, rst_stream, settings, window_update)
-from harness.http import response_bytes
-from harness.ports import free_port
-from harness.tls_case import TlsCase
-from harness.upstream import Gate
+from tests.harness.frames import (ACK, COMPRESSION_ERROR, CONTINUATION, DATA, ENABLE_PUSH, END_HEADERS, END_STREAM,
+                                  FLOW_CONTROL_ERROR, FRAME_SIZE_ERROR, GOAWAY, HAS_PRIORITY, HEADER_TABLE_SIZE,
+                                  HEADERS, INITIAL_WINDOW_SIZE, MAX_CONCURRENT_STREAMS, MAX_FRAME_SIZE, MAX_INT31,
+                                  MAX_PAYLOAD, PADDED, PING, PREFACE, PRIORITY, PROTOCOL_ERROR, PUSH_PROMISE,
+                                  REFUSED_STREAM, RST_STREAM, SETTINGS, STREAM_CLOSED, WINDOW_UPDATE, FrameClient, data,
+                                  encode, frame, goaway, headers, request_fields, rst_stream, settings, window_update)
+from tests.harness.http import response_bytes
+from tests.harness.ports import free_port
+from tests.harness.tls_case import TlsCase
+from tests.harness.upstream import Gate
 
 BODY = b"hello"
 FIELDS = request_fields()

@@ -10,15 +10,16 @@ import h2.connection
 import h2.events
 import hpack
 
-from harness.cases import SystemCase, merge_config
-from harness.frames import (CONTINUATION, END_HEADERS, END_STREAM, ENHANCE_YOUR_CALM, FLOW_CONTROL_ERROR, HEADERS,
-                            INITIAL_WINDOW_SIZE, MAX_CONCURRENT_STREAMS, MAX_INT31, MAX_PAYLOAD, NO_ERROR, PING, PREFACE,
-                            PROTOCOL_ERROR, PUSH_PROMISE, REFUSED_STREAM, FrameClient, FrameUpstream, data, encode,
-                            frame, headers, keyed_post, request_fields, rst_stream, settings, window_update)
-from harness.http import ProtocolError, response_bytes
-from harness.proxy import is_sanitized_build
-from harness.upstream import Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase, merge_config
+from tests.harness.frames import (CONTINUATION, END_HEADERS, END_STREAM, ENHANCE_YOUR_CALM, FLOW_CONTROL_ERROR, HEADERS,
+                                  INITIAL_WINDOW_SIZE, MAX_CONCURRENT_STREAMS, MAX_INT31, MAX_PAYLOAD, NO_ERROR, PING,
+                                  PREFACE, PROTOCOL_ERROR, PUSH_PROMISE, REFUSED_STREAM, FrameClient, FrameUpstream,
+                                  data, encode, frame, headers, keyed_post, request_fields, rst_stream, settings,
+                                  window_update)
+from tests.harness.http import ProtocolError, response_bytes
+from tests.harness.proxy import is_sanitized_build
+from tests.harness.upstream import Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 MIB = 1 << 20
 MAX_MEMORY_GROWTH = 16 * MIB

@@ -10,18 +10,18 @@ import subprocess
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.frames import (CANCEL, INITIAL_WINDOW_SIZE, INTERNAL_ERROR, MAX_INT31, NO_ERROR, PING, PREFACE,
-                            REFUSED_STREAM, FrameClient, FrameUpstream, data, frame, goaway, headers, keyed_post,
-                            request_fields, rst_stream, settings, window_update)
-from harness.http import request_bytes, response_bytes
-from harness.http2_case import Http2Case
-from harness.ports import free_port
-from harness.programs import NODE, Nginx, NodeServer, node, run
-from harness.tls_case import TlsCase
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.frames import (CANCEL, INITIAL_WINDOW_SIZE, INTERNAL_ERROR, MAX_INT31, NO_ERROR, PING, PREFACE,
+                                  REFUSED_STREAM, FrameClient, FrameUpstream, data, frame, goaway, headers, keyed_post,
+                                  request_fields, rst_stream, settings, window_update)
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.http2_case import Http2Case
+from tests.harness.ports import free_port
+from tests.harness.programs import NODE, Nginx, NodeServer, node, run
+from tests.harness.tls_case import TlsCase
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.early
 

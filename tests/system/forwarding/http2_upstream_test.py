@@ -8,15 +8,15 @@ import pytest
 
 from grpc import StatusCode
 
-from harness.frames import (MAX_CONCURRENT_STREAMS, FrameClient, FrameUpstream, data, headers, keyed_post,
-                            request_fields, rst_stream, settings)
-from harness.grpc_case import GrpcCase, Service, outcome, paying
-from harness.http import response_bytes
-from harness.http2_case import Http2Case
-from harness.programs import Haproxy, Nginx, NodeServer
-from harness.relay import Relay
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
+from tests.harness.frames import (MAX_CONCURRENT_STREAMS, FrameClient, FrameUpstream, data, headers, keyed_post,
+                                  request_fields, rst_stream, settings)
+from tests.harness.grpc_case import GrpcCase, Service, outcome, paying
+from tests.harness.http import response_bytes
+from tests.harness.http2_case import Http2Case
+from tests.harness.programs import Haproxy, Nginx, NodeServer
+from tests.harness.relay import Relay
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
 
 GRPC = ("content-type", "application/grpc")
 GRPC_MESSAGE = b"\0\0\0\0\x011"

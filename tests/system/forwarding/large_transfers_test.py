@@ -4,12 +4,12 @@ import threading
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.http import SocketReader, close_quietly, request_bytes
-from harness.http2 import Session
-from harness.ports import listen
-from harness.proxy import is_sanitized_build
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.http import SocketReader, close_quietly, request_bytes
+from tests.harness.http2 import Session
+from tests.harness.ports import listen
+from tests.harness.proxy import is_sanitized_build
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = [pytest.mark.protocols, pytest.mark.ci]
 

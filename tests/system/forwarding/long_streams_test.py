@@ -1,11 +1,10 @@
 """Tests that streams and tunnels do not keep other requests from the upstream's connection pool."""
 
-
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 STREAM = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n"
 END = b"1\r\nb\r\n0\r\n\r\n"

@@ -7,11 +7,11 @@ import re
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.http import response_bytes
-from harness.mounts import LIBC
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.mounts import LIBC
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 MS_BIND, MNT_DETACH = 0x1000, 2
 ADDRESSES = ("127.0.0.2", "127.0.0.3", "127.0.0.4")

@@ -1,12 +1,11 @@
 """Tests that bodies are streamed without delay in constant memory, and that clients can detect truncation."""
 
-
 import pytest
 
-from harness.cases import SystemCase
-from harness.http import ProtocolError, request_bytes
-from harness.proxy import SANITIZER_OPTIONS
-from harness.upstream import CLOSE, RESET, Gate
+from tests.harness.cases import SystemCase
+from tests.harness.http import ProtocolError, request_bytes
+from tests.harness.proxy import SANITIZER_OPTIONS
+from tests.harness.upstream import CLOSE, RESET, Gate
 
 MIB = 1 << 20
 

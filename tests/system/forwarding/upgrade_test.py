@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.http import request_bytes
-from harness.programs import NodeServer, node
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.http import request_bytes
+from tests.harness.programs import NodeServer, node
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 MIB = 1 << 20
 UPGRADE_REQUEST = request_bytes("GET", "/ws/raw", [("Connection", "Upgrade"), ("Upgrade", "websocket")])

@@ -5,8 +5,8 @@ import os
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.programs import Nginx, NodeServer
+from tests.harness.cases import SystemCase
+from tests.harness.programs import Nginx, NodeServer
 
 TEXT = b"a line of text\n" * 1000
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.http import response_bytes
-from harness.load import unique_response
-from harness.proxy_command import ProxyCommand, ProxyCommandCase
-from harness.upstream import CLOSE
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.http import response_bytes
+from tests.harness.load import unique_response
+from tests.harness.proxy_command import ProxyCommand, ProxyCommandCase
+from tests.harness.upstream import CLOSE
+from tests.harness.waiting import wait_until
 
 COMMITTED = response_bytes(201, b"{}", [("Idempotency-Receipt", "committed")])
 CALLER = [("Authorization", "Bearer a")]

@@ -8,8 +8,8 @@ import zlib
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.proxy import is_sanitized_build
+from tests.harness.cases import SystemCase
+from tests.harness.proxy import is_sanitized_build
 
 BODY = b'{"id":"a","amount":100,"note":"%s"}' % (b"0123456789" * 10_000)
 JSON = ("Content-Type", "application/json")

@@ -3,9 +3,9 @@
 import gzip
 import json
 
-from harness.cases import SystemCase
-from harness.http import response_bytes
-from harness.upstream import CLOSE
+from tests.harness.cases import SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.upstream import CLOSE
 
 JSON = "application/json"
 FORM = "application/x-www-form-urlencoded"

@@ -2,8 +2,8 @@
 
 import json
 
-from harness.cases import SystemCase
-from harness.http import request_bytes, response_bytes
+from tests.harness.cases import SystemCase
+from tests.harness.http import request_bytes, response_bytes
 
 JSON = ("Content-Type", "application/json")
 FORM = ("Content-Type", "application/x-www-form-urlencoded")

@@ -1,8 +1,7 @@
 """Tests key syntax, scopes and fingerprints from the client's point of view."""
 
-
-from harness.cases import SystemCase
-from harness.client import keyed
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
 
 VALID_STRINGS = {
     '"8e03978e-40d5-43e8-bc93-6894a57f9324"': '"8e03978e-40d5-43e8-bc93-6894a57f9324"',

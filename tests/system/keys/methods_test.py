@@ -1,10 +1,9 @@
 """Tests for request methods, optional keys and event streams on keyed routes."""
 
-
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import Gate
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import Gate
 
 BODY = b'{"amount":100}'
 ALL_METHODS = ["GET", "HEAD", "OPTIONS", "TRACE", "POST", "PUT", "PATCH", "DELETE", "PURGE"]

@@ -4,11 +4,11 @@ import subprocess
 
 import pytest
 
-from harness.client import keyed
-from harness.http import response_bytes
-from harness.proxy_command import ProxyCommandCase
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.client import keyed
+from tests.harness.http import response_bytes
+from tests.harness.proxy_command import ProxyCommandCase
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 COMMITTED = response_bytes(201, b"{}", [("Idempotency-Receipt", "committed")])
 KEY = "8e03978e-40d5-43e8-bc93-6894a57f9324"

@@ -1,7 +1,6 @@
 """Tests that `key.reject_personal_data` rejects keys that contain personal data without echoing or logging them."""
 
-
-from harness.cases import SystemCase
+from tests.harness.cases import SystemCase
 
 BODY = b'{"amount":100}'
 

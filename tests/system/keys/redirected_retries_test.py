@@ -15,15 +15,15 @@ import uuid
 import pytest
 import yaml
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.paths import ROOT
-from harness.programs import Gunicorn, Nginx
-from harness.proxy_command import ProxyCommand
-from harness.upstream import CLOSE, Gate
-from harness.variants import with_long_variant
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.programs import Gunicorn, Nginx
+from tests.harness.proxy_command import ProxyCommand
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.variants import with_long_variant
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 SHIPPED = ("config/edge.yaml", "config/quickstart.yaml", "config/sidecar.yaml", "deploy/compose/oncegate.yaml",
            "deploy/kubernetes/edge/oncegate.yaml", "deploy/kubernetes/sidecar/oncegate.yaml")

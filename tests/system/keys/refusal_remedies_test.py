@@ -5,12 +5,12 @@ import time
 
 import yaml
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes
-from harness.paths import ROOT
-from harness.tokens import RsaSigner, bearer
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes
+from tests.harness.paths import ROOT
+from tests.harness.tokens import RsaSigner, bearer
+from tests.harness.waiting import wait_until
 
 SECRET = "secret-of-the-client"
 

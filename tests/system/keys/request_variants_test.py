@@ -10,13 +10,13 @@ import uuid
 import pytest
 import yaml
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import Connection, keyed
-from harness.http import request_bytes, response_bytes
-from harness.paths import ROOT
-from harness.ports import free_port
-from harness.programs import NodeServer
-from harness.proxy import run_command
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.ports import free_port
+from tests.harness.programs import NodeServer
+from tests.harness.proxy import run_command
 
 HOST = "api.example.com"
 PAYMENT_VARIANTS = (

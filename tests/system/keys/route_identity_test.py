@@ -8,11 +8,11 @@ import threading
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, merge_config, on_both_stores
-from harness.client import keyed
-from harness.http import response_bytes
-from harness.load import PAUSE_SECONDS, unique_response
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase, merge_config, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import response_bytes
+from tests.harness.load import PAUSE_SECONDS, unique_response
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.early
 

@@ -12,11 +12,11 @@ import random
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import Connection
-from harness.http import request_bytes, response_bytes
-from harness.programs import GoServer, Gunicorn, NodeServer
-from harness.variants import with_long_variant
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.programs import GoServer, Gunicorn, NodeServer
+from tests.harness.variants import with_long_variant
 
 pytestmark = pytest.mark.needs("node")
 

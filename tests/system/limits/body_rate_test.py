@@ -2,9 +2,9 @@
 
 import select
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes
 
 
 def trickle(connection, data, times):

@@ -6,11 +6,11 @@ import re
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import request_bytes, response_bytes
-from harness.malformed import CHUNKED, KEY, post
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.malformed import CHUNKED, KEY, post
+from tests.harness.waiting import wait_until
 
 
 class Limits(SystemCase):

@@ -13,11 +13,11 @@ from unittest import mock
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import request_bytes, response_bytes
-from harness.proxy import AS_ROOT, is_sanitized_build
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.proxy import AS_ROOT, is_sanitized_build
+from tests.harness.waiting import wait_until
 
 GZIP = [("Content-Encoding", "gzip")]
 SECRET = "s" * 32
@@ -65,7 +65,7 @@ class LongWork(SystemCase):
         self.assertEqual(self.gate.post(key, document(500_000)).status, 422)
 
     @unittest.skipUnless(os.path.exists("/proc/self/io"), "the kernel does not count I/O")
-    @mock.patch("harness.proxy.LAUNCHER", AS_ROOT)
+    @mock.patch("tests.harness.proxy.LAUNCHER", AS_ROOT)
     def test_event_loop_does_not_write_request_bodies_to_disk(self):
         self.start()
         body = os.urandom(8 << 20)
@@ -74,7 +74,7 @@ class LongWork(SystemCase):
         self.assertEqual(self.writers_of(len(body)), ["oncegate-work"])
 
     @unittest.skipUnless(os.path.exists("/proc/self/io"), "the kernel does not count I/O")
-    @mock.patch("harness.proxy.LAUNCHER", AS_ROOT)
+    @mock.patch("tests.harness.proxy.LAUNCHER", AS_ROOT)
     def test_event_loop_does_not_write_responses_to_disk(self):
         self.start({"record": {"body_limit": "1MiB"}})
         body = os.urandom(40 << 20)

@@ -5,17 +5,17 @@ import select
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.certificates import CertificateAuthority
-from harness.client import Connection, keyed
-from harness.frames import (INITIAL_WINDOW_SIZE, MAX_INT31, FrameClient, data, encode, headers, keyed_post,
-                            request_fields, window_update)
-from harness.http import request_bytes, response_bytes
-from harness.ports import free_port
-from harness.programs import Haproxy
-from harness.tokens import HmacSigner, bearer
-from harness.upstream import Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import Connection, keyed
+from tests.harness.frames import (INITIAL_WINDOW_SIZE, MAX_INT31, FrameClient, data, encode, headers, keyed_post,
+                                  request_fields, window_update)
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.programs import Haproxy
+from tests.harness.tokens import HmacSigner, bearer
+from tests.harness.upstream import Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 LARGE, SMALL = "127.0.0.2", "127.0.0.3"  # The addresses of the client that holds most, and of another client.
 LIMIT = 8

@@ -1,13 +1,12 @@
 """Tests `max_in_flight_per_scope`."""
 
-
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.tokens import HmacSigner, bearer
-from harness.upstream import CLOSE, Gate
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.tokens import HmacSigner, bearer
+from tests.harness.upstream import CLOSE, Gate
 
 ALICE, BOB = [("X-Tenant", "alice")], [("X-Tenant", "bob")]
 

@@ -7,10 +7,10 @@ import uuid
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import Connection, keyed
-from harness.http import response_bytes
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import Connection, keyed
+from tests.harness.http import response_bytes
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 MAX_SIZE = 8 << 20
 PAGE = response_bytes(404, os.urandom(60_000))  # The store would compress a repetitive page.

@@ -6,11 +6,11 @@ import resource
 import unittest
 import uuid
 
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import request_bytes, response_bytes
-from harness.proxy import Oncegate, is_sanitized_build
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.proxy import Oncegate, is_sanitized_build
+from tests.harness.waiting import wait_until
 
 LARGE_BODY = bytes(3 << 20)
 

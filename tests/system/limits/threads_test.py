@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
+from tests.harness.cases import OnPostgres, SystemCase
 
 
 def workers(proxy):

@@ -10,10 +10,10 @@ import sqlite3
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.paths import ROOT
-from harness.pgbouncer import PgBouncer
-from harness.ports import free_port
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.paths import ROOT
+from tests.harness.pgbouncer import PgBouncer
+from tests.harness.ports import free_port
 
 NEW_SCOPE = {"scope": ["route", "method"]}
 

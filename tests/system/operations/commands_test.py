@@ -5,14 +5,14 @@ import os
 import re
 import subprocess
 
-from harness.cases import OnPostgres, SystemCase
-from harness.certificates import CertificateAuthority
-from harness.client import Connection, keyed
-from harness.http import response_bytes
-from harness.ports import free_port
-from harness.processes import spawn
-from harness.proxy import binary, run_command
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import Connection, keyed
+from tests.harness.http import response_bytes
+from tests.harness.ports import free_port
+from tests.harness.processes import spawn
+from tests.harness.proxy import binary, run_command
+from tests.harness.waiting import wait_until
 
 VALID_CONFIG = """\
 server:

@@ -10,13 +10,13 @@ import h2.config
 import h2.connection
 import pytest
 
-from harness.browser import Browser
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import request_bytes, response_bytes
-from harness.programs import NODE
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.browser import Browser
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.programs import NODE
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.early
 

@@ -14,16 +14,16 @@ import psycopg
 import pytest
 import yaml
 
-from harness.cases import SystemCase
-from harness.client import HttpEndpoint
-from harness.http import request_bytes, response_bytes
-from harness.paths import ROOT
-from harness.ports import listen
-from harness.postgres import shared_postgres
-from harness.processes import spawn
-from harness.proxy import SANITIZER_OPTIONS, binary
-from harness.upstream import CLOSE, Gate, RecordingUpstream
-from harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import HttpEndpoint
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.ports import listen
+from tests.harness.postgres import shared_postgres
+from tests.harness.processes import spawn
+from tests.harness.proxy import SANITIZER_OPTIONS, binary
+from tests.harness.upstream import CLOSE, Gate, RecordingUpstream
+from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
 
 pytestmark = pytest.mark.early
 

@@ -17,13 +17,13 @@ from urllib.parse import quote, urlencode
 
 import pytest
 
-from harness.cases import on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.proxy import binary, run_command
-from harness.records_case import RecordsCase, audit_events
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, let_time_pass
+from tests.harness.cases import on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.proxy import binary, run_command
+from tests.harness.records_case import RecordsCase, audit_events
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass
 
 LABELS = {"record": {"labels": {"order": "json:/order", "account": "header:X-Account"}}}
 RETRY = {**LABELS, "unknown_outcome": "retry"}

@@ -7,10 +7,10 @@ import subprocess
 
 import yaml
 
-from harness.cases import SystemCase
-from harness.certificates import CertificateAuthority
-from harness.proxy import binary, run_command
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.proxy import binary, run_command
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 REQUIRED_HEADER = {"parameters": [{"name": "Idempotency-Key", "in": "header", "required": True}]}
 OPTIONAL_HEADER = {"parameters": [{"name": "X-Idempotency-Key", "in": "header"}]}

@@ -7,14 +7,14 @@ import socket
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import Connection, keyed
-from harness.external_postgres import EXTERNAL_URL, new_external_schema
-from harness.http import request_bytes, response_bytes
-from harness.ports import free_port
-from harness.proxy import run_command
-from harness.upstream import Gate
-from harness.waiting import let_time_pass, wait_until
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import Connection, keyed
+from tests.harness.external_postgres import EXTERNAL_URL, new_external_schema
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.proxy import run_command
+from tests.harness.upstream import Gate
+from tests.harness.waiting import let_time_pass, wait_until
 
 BODY = b'{"amount":100}'
 

@@ -6,11 +6,11 @@ import os
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 LOG_FIELDS = ["time", "route", "method", "path", "status", "outcome", "key_hash", "fingerprint", "attempt", "replayed",
               "bytes_in", "bytes_out", "duration_ms", "upstream_ms", "store_ms", "trace_id", "client"]

@@ -2,11 +2,11 @@
 
 import re
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.load import unique_response
-from harness.upstream import Gate
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.load import unique_response
+from tests.harness.upstream import Gate
 
 BODY = b'{"amount":100}'
 

@@ -8,12 +8,12 @@ import os
 import pytest
 import yaml
 
-from harness.client import Connection
-from harness.http import request_bytes, response_bytes
-from harness.programs import Nginx
-from harness.proxy_command import ProxyCommandCase
-from harness.upstream import Gate
-from harness.waiting import let_time_pass, wait_until
+from tests.harness.client import Connection
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.programs import Nginx
+from tests.harness.proxy_command import ProxyCommandCase
+from tests.harness.upstream import Gate
+from tests.harness.waiting import let_time_pass, wait_until
 
 ALICE = [("Authorization", "Bearer secret-of-alice")]
 BOB = [("Authorization", "Bearer secret-of-bob")]

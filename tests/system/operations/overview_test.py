@@ -4,14 +4,14 @@ import json
 
 import pytest
 
-from harness.blocked import blocked_store
-from harness.browser import Browser
-from harness.cases import OnPostgres, SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.relay import Relay
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.blocked import blocked_store
+from tests.harness.browser import Browser
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.relay import Relay
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 ERROR = response_bytes(500, b"read-only")
 COUNTER = "oncegate_recorded_errors_total"

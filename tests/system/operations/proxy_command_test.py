@@ -10,13 +10,13 @@ import unittest
 
 import pytest
 
-from harness.http import request_bytes
-from harness.paths import ROOT
-from harness.ports import free_port
-from harness.programs import NodeServer, node, run
-from harness.proxy import Oncegate, binary, run_command
-from harness.proxy_command import ProxyCommand, ProxyCommandCase, private_home
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.http import request_bytes
+from tests.harness.paths import ROOT
+from tests.harness.ports import free_port
+from tests.harness.programs import NodeServer, node, run
+from tests.harness.proxy import Oncegate, binary, run_command
+from tests.harness.proxy_command import ProxyCommand, ProxyCommandCase, private_home
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = pytest.mark.early
 

@@ -5,10 +5,10 @@ import os
 import stat
 
 import yaml
-from harness.cases import OnPostgres
-from harness.http import response_bytes
-from harness.proxy import run_command
-from harness.proxy_command import ProxyCommand, ProxyCommandCase, private_home
+from tests.harness.cases import OnPostgres
+from tests.harness.http import response_bytes
+from tests.harness.proxy import run_command
+from tests.harness.proxy_command import ProxyCommand, ProxyCommandCase, private_home
 
 TO = ("--to", "http://127.0.0.1:9")
 

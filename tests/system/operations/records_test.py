@@ -6,13 +6,13 @@ import time
 
 import pytest
 
-from harness.cases import OnPostgres, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.proxy import run_command
-from harness.records_case import AUDIT_FIELDS, RecordsCase, audit_events
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.proxy import run_command
+from tests.harness.records_case import AUDIT_FIELDS, RecordsCase, audit_events
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.postgres18
 

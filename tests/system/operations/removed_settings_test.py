@@ -3,9 +3,9 @@
 import json
 import pathlib
 
-from harness.proxy import run_command
-from harness.proxy_command import ProxyCommandCase
-from harness.upstream import CLOSE
+from tests.harness.proxy import run_command
+from tests.harness.proxy_command import ProxyCommandCase
+from tests.harness.upstream import CLOSE
 
 USE_A_KEY = "was removed.*send a key.*an ID in the body"
 

@@ -11,12 +11,12 @@ from urllib.parse import quote
 
 import pytest
 
-from harness.cases import OnPostgres, on_both_stores
-from harness.http import response_bytes
-from harness.proxy import binary, run_command
-from harness.records_case import RecordsCase
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.harness.cases import OnPostgres, on_both_stores
+from tests.harness.http import response_bytes
+from tests.harness.proxy import binary, run_command
+from tests.harness.records_case import RecordsCase
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 LABEL = {"record": {"labels": {"name": "header:X-Name"}}}
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"

@@ -8,14 +8,14 @@ import unittest
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.certificates import CertificateAuthority
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.ports import free_port
-from harness.proxy import is_sanitized_build
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.proxy import is_sanitized_build
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 

@@ -7,11 +7,11 @@ import uuid
 import pytest
 import yaml
 
-from harness.cases import OnPostgres, SystemCase
-from harness.http import response_bytes
-from harness.proxy_command import ProxyCommandCase
-from harness.tokens import HmacSigner, bearer
-from harness.upstream import CLOSE
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.proxy_command import ProxyCommandCase
+from tests.harness.tokens import HmacSigner, bearer
+from tests.harness.upstream import CLOSE
 
 pytestmark = pytest.mark.ci
 

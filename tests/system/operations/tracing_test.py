@@ -6,14 +6,14 @@ import threading
 import types
 from unittest import mock
 
-from harness.cases import SystemCase, on_both_stores
-from harness.certificates import CertificateAuthority
-from harness.client import keyed
-from harness.collector import CLIENT, Collector
-from harness.http import request_bytes, response_bytes
-from harness.ports import free_port
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import keyed
+from tests.harness.collector import CLIENT, Collector
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 CALLER = "00f067aa0ba902b7"

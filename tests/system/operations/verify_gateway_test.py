@@ -7,9 +7,9 @@ import tempfile
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.programs import Nginx
-from harness.verify import RunsVerify
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.programs import Nginx
+from tests.harness.verify import RunsVerify
 
 pytestmark = pytest.mark.needs("nginx")
 

@@ -14,15 +14,15 @@ import uuid
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.http import response_bytes
-from harness.mounts import LIBC
-from harness.processes import spawn
-from harness.proxy import binary, run_command
-from harness.tls_case import TlsCase
-from harness.upstream import CLOSE, RESET, Gate
-from harness.verify import RunsVerify, entries
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.harness.cases import SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.mounts import LIBC
+from tests.harness.processes import spawn
+from tests.harness.proxy import binary, run_command
+from tests.harness.tls_case import TlsCase
+from tests.harness.upstream import CLOSE, RESET, Gate
+from tests.harness.verify import RunsVerify, entries
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 SECRET = "hunter2"
 REQUEST = "-H", f"Authorization: Bearer {SECRET}-alice", "--json", '{"amount":100}'

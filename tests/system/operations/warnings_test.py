@@ -7,14 +7,14 @@ import time
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.http import response_bytes
-from harness.ports import free_port
-from harness.postgres import NO_FSYNC, Postgres
-from harness.programs import Nginx
-from harness.proxy import run_command
-from harness.proxy_command import ProxyCommandCase
-from harness.upstream import CLOSE
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.ports import free_port
+from tests.harness.postgres import NO_FSYNC, Postgres
+from tests.harness.programs import Nginx
+from tests.harness.proxy import run_command
+from tests.harness.proxy_command import ProxyCommandCase
+from tests.harness.upstream import CLOSE
 
 ROUTE_SCOPE = ["route", "caller?"]
 EVENTS = {"preset": "webhook", "scope": ["route"]}

@@ -3,11 +3,11 @@
 import select
 import time
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 BODY = b'{"amount":100}'
 MAX_WAITERS = 100

@@ -2,10 +2,10 @@
 
 import pytest
 
-from harness.http import response_bytes
-from harness.race_case import RaceCase
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.http import response_bytes
+from tests.harness.race_case import RaceCase
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 

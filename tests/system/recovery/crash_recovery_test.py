@@ -10,14 +10,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import ProtocolError, request_bytes
-from harness.programs import Gunicorn
-from harness.proxy_command import ProxyCommandCase
-from harness.upstream import CLOSE, Gate
-from harness.variants import with_long_variant
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import ProtocolError, request_bytes
+from tests.harness.programs import Gunicorn
+from tests.harness.proxy_command import ProxyCommandCase
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.variants import with_long_variant
+from tests.harness.waiting import wait_until
 
 CLIENTS = 8
 CALLER = [("Authorization", "Bearer alice")]

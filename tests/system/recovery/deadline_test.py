@@ -4,9 +4,9 @@ import time
 import uuid
 from datetime import datetime
 
-from harness.cases import SystemCase, on_both_stores
-from harness.http import response_bytes
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.http import response_bytes
+from tests.harness.waiting import wait_until
 
 TTL_SECONDS = 3600
 

@@ -5,14 +5,14 @@ import types
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.paths import ROOT
-from harness.ports import free_port
-from harness.programs import Haproxy, Nginx, NodeServer, Varnish
-from harness.upstream import CLOSE, RESET, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.ports import free_port
+from tests.harness.programs import Haproxy, Nginx, NodeServer, Varnish
+from tests.harness.upstream import CLOSE, RESET, Gate
+from tests.harness.waiting import wait_until
 
 GATEWAYS = os.path.join(ROOT, "deploy", "gateways", "behind")
 NO_ATTEMPT = ("Proxy-Status", "inner; error=connection_refused; attempts=0")

@@ -5,11 +5,11 @@ import http.server
 import select
 import socket
 
-from harness.cases import OnPostgres
-from harness.handoff_case import BODY, HandoffCase, peek
-from harness.http import SocketReader, reset, response_bytes
-from harness.ports import free_port
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import OnPostgres
+from tests.harness.handoff_case import BODY, HandoffCase, peek
+from tests.harness.http import SocketReader, reset, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 
 class Confirm(HandoffCase):

@@ -7,11 +7,11 @@ import ssl
 import sys
 from unittest import mock
 
-from harness import proxy
-from harness.certificates import CertificateAuthority
-from harness.handoff_case import BODY, HandoffCase, peek
-from harness.ports import free_port
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.harness import proxy
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.handoff_case import BODY, HandoffCase, peek
+from tests.harness.ports import free_port
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 # Runs a command with the seccomp rule that systemd installs if RestrictAddressFamilies omits AF_NETLINK.
 WITHOUT_NETLINK = """

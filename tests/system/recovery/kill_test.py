@@ -6,12 +6,12 @@ import random
 
 import pytest
 
-from harness.blocked import blocked_store
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import ProtocolError, request_bytes, response_bytes
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.blocked import blocked_store
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import ProtocolError, request_bytes, response_bytes
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.protocols, pytest.mark.early]
 

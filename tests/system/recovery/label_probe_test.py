@@ -7,13 +7,13 @@ import pathlib
 
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import response_bytes
-from harness.programs import NodeServer
-from harness.proxy import run_command
-from harness.upstream import CLOSE
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import response_bytes
+from tests.harness.programs import NodeServer
+from tests.harness.proxy import run_command
+from tests.harness.upstream import CLOSE
+from tests.harness.waiting import wait_until
 
 ASK = {"get": "/pay?order_id={order}", "result": "/results/*/order_id", "not_done_after": "0s"}
 RELEASING = {**ASK, "release_if_empty": True}

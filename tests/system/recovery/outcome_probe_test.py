@@ -7,12 +7,12 @@ from urllib.parse import unquote
 
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.ports import free_port
-from harness.upstream import CLOSE, RESET, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.upstream import CLOSE, RESET, Gate
+from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 PREFIX = "/payments/by-key/"

@@ -4,9 +4,9 @@ import uuid
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.namespace import NetworkNamespace
-from harness.restarts import NGINX_COMMAND, Application, nginx_config
+from tests.harness.cases import SystemCase
+from tests.harness.namespace import NetworkNamespace
+from tests.harness.restarts import NGINX_COMMAND, Application, nginx_config
 
 pytestmark = pytest.mark.needs("nginx")
 

@@ -5,10 +5,10 @@ import sqlite3
 
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.http import response_bytes
-from harness.upstream import CLOSE
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.http import response_bytes
+from tests.harness.upstream import CLOSE
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 TRUNCATED = (b"HTTP/1.1 201 Cre", CLOSE)
 RECEIPTS = {"receipts": True}

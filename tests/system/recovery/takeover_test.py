@@ -6,11 +6,11 @@ import re
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import ProtocolError, request_bytes, response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import ProtocolError, request_bytes, response_bytes
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 

@@ -11,15 +11,15 @@ import ssl
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.certificates import CertificateAuthority
-from harness.client import keyed
-from harness.http import request_bytes
-from harness.load import report
-from harness.namespace import NetworkNamespace
-from harness.programs import HAPROXY_DEFAULTS, NODE, build_go, find_program
-from harness.restarts import NGINX_COMMAND, Application, final_result, nginx_config, run_under_load
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes
+from tests.harness.load import report
+from tests.harness.namespace import NetworkNamespace
+from tests.harness.programs import HAPROXY_DEFAULTS, NODE, build_go, find_program
+from tests.harness.restarts import NGINX_COMMAND, Application, final_result, nginx_config, run_under_load
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("go", "haproxy", "nginx", "node")]
 

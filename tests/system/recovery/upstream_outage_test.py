@@ -6,11 +6,11 @@ import uuid
 
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 GATEWAY_FILE = "deploy/gateways/behind/nginx.conf"
 BAD_GATEWAY = response_bytes(502)

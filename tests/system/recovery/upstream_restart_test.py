@@ -12,13 +12,13 @@ import uuid
 import pytest
 import yaml
 
-from harness.cases import SystemCase
-from harness.load import report
-from harness.paths import ROOT
-from harness.programs import NODE
-from harness.restarts import NGINX_COMMAND, Application, nginx_config, pay, run_under_load
-from harness.variants import with_long_variant
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.load import report
+from tests.harness.paths import ROOT
+from tests.harness.programs import NODE
+from tests.harness.restarts import NGINX_COMMAND, Application, nginx_config, pay, run_under_load
+from tests.harness.variants import with_long_variant
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.needs("node")
 

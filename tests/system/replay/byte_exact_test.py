@@ -4,11 +4,11 @@ import random
 
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import FRAMING_HEADERS, Connection, keyed
-from harness.http import as_bytes, request_bytes, response_bytes
-from harness.responses import ALL_BYTES, BINARY, DATE, HEAD, RESPONSES, chunked, upstream_fields
-from harness.upstream import CLOSE
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import FRAMING_HEADERS, Connection, keyed
+from tests.harness.http import as_bytes, request_bytes, response_bytes
+from tests.harness.responses import ALL_BYTES, BINARY, DATE, HEAD, RESPONSES, chunked, upstream_fields
+from tests.harness.upstream import CLOSE
 
 pytestmark = [pytest.mark.protocols, pytest.mark.postgres18]
 

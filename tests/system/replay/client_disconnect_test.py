@@ -1,13 +1,12 @@
 """Tests client disconnects and incomplete requests."""
 
-
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 
 @on_both_stores

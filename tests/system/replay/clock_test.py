@@ -1,14 +1,13 @@
 """Tests that leases and TTLs depend only on the database clock, even if the proxy hosts have clock skew."""
 
-
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.offset_clock import OffsetClock
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.offset_clock import OffsetClock
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 

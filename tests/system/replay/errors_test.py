@@ -3,12 +3,12 @@
 import os
 import xml.etree.ElementTree
 
-from harness.cases import SystemCase
-from harness.http import response_bytes
-from harness.ports import free_port
-from harness.proxy import run_command
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.ports import free_port
+from tests.harness.proxy import run_command
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 TEMPLATE = {
     "content_type": "application/vnd.api+json",

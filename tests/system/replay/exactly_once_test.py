@@ -4,10 +4,10 @@ import itertools
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.upstream import Gate
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import Gate
 
 pytestmark = [pytest.mark.protocols, pytest.mark.postgres18]
 

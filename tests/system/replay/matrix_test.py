@@ -6,11 +6,11 @@ The expected values come from deploy/docs/reference/policy.md and from the API t
 import itertools
 import unittest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import REPLAY_HEADER
-from harness.http import request_bytes, response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import REPLAY_HEADER
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 # Each row of TABLE gives the expected result for the last request of one of these scenarios.
 SCENARIOS = {

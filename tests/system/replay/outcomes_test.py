@@ -1,14 +1,13 @@
 """Tests how the result of an attempt determines whether its key is completed, released or marked unknown."""
 
-
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import ProtocolError, request_bytes, response_bytes
-from harness.ports import free_port
-from harness.upstream import CLOSE, RESET, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import ProtocolError, request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.upstream import CLOSE, RESET, Gate
+from tests.harness.waiting import wait_until
 
 RECORDED = [200, 201, 202, 204, 206, 301, 302, 303, 400, 402, 404, 405, 406, 410, 411, 412, 413, 415, 422, 424, 428,
             431, 451, 500, 501, 505, 507, 511, 599, 600, 999]

@@ -4,9 +4,9 @@ import gzip
 
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.http import response_bytes
-from harness.upstream import CLOSE
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.http import response_bytes
+from tests.harness.upstream import CLOSE
 
 OLD_DATE = "Sun, 06 Nov 1994 08:49:37 GMT"
 

@@ -2,7 +2,7 @@
 
 import html.parser
 
-from harness.cases import SystemCase
+from tests.harness.cases import SystemCase
 
 PAGE = "/.well-known/idempotency"
 VOID_ELEMENTS = {"meta", "br", "link"}

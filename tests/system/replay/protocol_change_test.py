@@ -2,10 +2,10 @@
 
 import itertools
 
-from harness.cases import SystemCase
-from harness.client import FRAMING_HEADERS, REPLAY_HEADER, keyed
-from harness.http import request_bytes
-from harness.responses import BINARY, RESPONSES, chunked
+from tests.harness.cases import SystemCase
+from tests.harness.client import FRAMING_HEADERS, REPLAY_HEADER, keyed
+from tests.harness.http import request_bytes
+from tests.harness.responses import BINARY, RESPONSES, chunked
 
 DIRECTIONS = (("http1", "http2"), ("http2", "http1"))
 BODY = b'{"amount":100,"currency":"eur"}'

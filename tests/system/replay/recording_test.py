@@ -4,10 +4,10 @@ import random
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import ProtocolError, request_bytes, response_bytes
-from harness.upstream import CLOSE, Gate
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import ProtocolError, request_bytes, response_bytes
+from tests.harness.upstream import CLOSE, Gate
 
 REQUEST = request_bytes("POST", "/pay", keyed('"k"'), b'{"amount":100}')
 LARGE_BODY = random.Random(1).randbytes(16 << 20)

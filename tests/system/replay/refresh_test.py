@@ -1,11 +1,10 @@
 """Tests `replay.mode: refresh`, in which a retry receives the current state of the created resource."""
 
-
-from harness.cases import SystemCase
-from harness.client import REPLAY_HEADER
-from harness.http import response_bytes
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import REPLAY_HEADER
+from tests.harness.http import response_bytes
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 REFRESH = {"replay": {"mode": "refresh"}}

@@ -3,12 +3,12 @@
 import gzip
 import json
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes
-from harness.proxy import run_command
-from harness.tokens import HmacSigner, bearer
-from harness.upstream import Gate
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes
+from tests.harness.proxy import run_command
+from tests.harness.tokens import HmacSigner, bearer
+from tests.harness.upstream import Gate
 
 ORDER = b'{"order_id":7001}'
 LABELS = {"order": "json:/order_id", "account": "header:X-Account", "key": "key"}

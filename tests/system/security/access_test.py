@@ -6,13 +6,13 @@ import time
 
 import pytest
 
-from harness.cases import SystemCase, merge_config
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.ports import free_port
-from harness.tokens import HmacSigner, RsaSigner, bearer
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, merge_config
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.tokens import HmacSigner, RsaSigner, bearer
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 

@@ -7,12 +7,12 @@ import re
 import resource
 import select
 
-from harness.blocked import locked_sqlite
-from harness.cases import SystemCase
-from harness.client import Connection
-from harness.http import request_bytes, response_bytes
-from harness.paths import ROOT
-from harness.upstream import CLOSE
+from tests.harness.blocked import locked_sqlite
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.upstream import CLOSE
 
 BODY = b'{"amount":100}'
 JSON = ("Content-Type", "application/json")

@@ -10,12 +10,12 @@ import threading
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import response_bytes
-from harness.processes import spawn
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import response_bytes
+from tests.harness.processes import spawn
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 SHOP, BACK_OFFICE = "https://shop.example", "http://localhost:3000"
 ALLOW_HEADERS = ("Access-Control-Allow-Origin", "Access-Control-Allow-Methods", "Access-Control-Allow-Headers",

@@ -5,14 +5,14 @@ import uuid
 
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.programs import node
-from harness.proxy import run_command
-from harness.tokens import HmacSigner, bearer
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.programs import node
+from tests.harness.proxy import run_command
+from tests.harness.tokens import HmacSigner, bearer
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 ALICE, BOB = [("Cookie", "session=alice")], [("Cookie", "session=bob")]
 PRIVATE = response_bytes(201, b"private", [("Location", "/pay/7")])

@@ -8,12 +8,12 @@ import pathlib
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.proxy import run_command
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.proxy import run_command
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 SECRET = b"plainly-recognizable-secret"
 BODY = b'{"amount":100}'

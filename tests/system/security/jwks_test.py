@@ -6,15 +6,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.certificates import CertificateAuthority
-from harness.client import Connection
-from harness.http import response_bytes
-from harness.programs import NodeServer
-from harness.proxy import run_command
-from harness.tokens import HmacSigner, RsaSigner, bearer, make_token
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import Connection
+from tests.harness.http import response_bytes
+from tests.harness.programs import NodeServer
+from tests.harness.proxy import run_command
+from tests.harness.tokens import HmacSigner, RsaSigner, bearer, make_token
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 
 class Provider(NodeServer):

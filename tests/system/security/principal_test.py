@@ -8,8 +8,8 @@ import json
 import secrets
 import time
 
-from harness.cases import SystemCase
-from harness.http import response_bytes
+from tests.harness.cases import SystemCase
+from tests.harness.http import response_bytes
 
 BODY = b'{"amount":100}'
 ISSUER = "https://login.example.com"

@@ -1,8 +1,7 @@
 """Tests that a policy does not interfere with redirects or OAuth token requests."""
 
-
-from harness.cases import SystemCase
-from harness.http import response_bytes
+from tests.harness.cases import SystemCase
+from tests.harness.http import response_bytes
 
 BODY = b'{"amount":100}'
 

@@ -9,14 +9,14 @@ import ssl
 
 import pytest
 
-from harness.certificates import CertificateAuthority
-from harness.client import Connection, keyed
-from harness.http import request_bytes, response_bytes
-from harness.ports import free_port
-from harness.programs import Haproxy, NodeServer, node, run
-from harness.tls_case import TlsCase
-from harness.upstream import CLOSE
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.ports import free_port
+from tests.harness.programs import Haproxy, NodeServer, node, run
+from tests.harness.tls_case import TlsCase
+from tests.harness.upstream import CLOSE
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 
 class TlsClients(TlsCase):

@@ -4,10 +4,10 @@ import copy
 import json
 import time
 
-from harness.cases import SystemCase
-from harness.http import response_bytes
-from harness.tokens import HmacSigner, RsaSigner, bearer
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.tokens import HmacSigner, RsaSigner, bearer
+from tests.harness.waiting import wait_until
 
 LEEWAY_SECONDS = 60
 CACHED_TOKENS = 1024

@@ -7,12 +7,12 @@ import socket
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.proxy import preload
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.proxy import preload
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 

@@ -3,11 +3,11 @@
 import collections
 import time
 
-from harness.citus import DATABASE
-from harness.citus_case import DIRECTLY, UNAVAILABLE, CitusCase, new_keys, post_all, response_with_key
-from harness.http import response_bytes
-from harness.load import Load
-from harness.waiting import wait_until
+from tests.harness.citus import DATABASE
+from tests.harness.citus_case import DIRECTLY, UNAVAILABLE, CitusCase, new_keys, post_all, response_with_key
+from tests.harness.http import response_bytes
+from tests.harness.load import Load
+from tests.harness.waiting import wait_until
 
 SECONDS_WITHOUT_ERRORS = 10  # This spans several rounds of each periodic task.
 

@@ -5,14 +5,14 @@ import os
 import tempfile
 import time
 
-from harness.citus import DATABASE, PASSWORDS, ROLE, CitusCluster
-from harness.citus_case import DIRECTLY, THROUGH_COORDINATOR, CitusCase, new_keys
-from harness.client import keyed
-from harness.http import request_bytes
-from harness.load import BODY, Load
-from harness.offset_clock import OffsetClock
-from harness.proxy import preload
-from harness.upstream import Gate
+from tests.harness.citus import DATABASE, PASSWORDS, ROLE, CitusCluster
+from tests.harness.citus_case import DIRECTLY, THROUGH_COORDINATOR, CitusCase, new_keys
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes
+from tests.harness.load import BODY, Load
+from tests.harness.offset_clock import OffsetClock
+from tests.harness.proxy import preload
+from tests.harness.upstream import Gate
 
 # This preloaded library connects to the port TO instead of the port FROM, as address translation would.
 REDIRECT = r"""

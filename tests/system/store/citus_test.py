@@ -3,16 +3,16 @@
 import json
 import pathlib
 
-from harness.citus import DATABASE
-from harness.citus_case import DIRECTLY, CitusCase, new_keys, post_all
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.load import BODY
-from harness.open_transaction import open_transaction
-from harness.postgres import shared_postgres
-from harness.proxy import run_command
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.citus import DATABASE
+from tests.harness.citus_case import DIRECTLY, CitusCase, new_keys, post_all
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.load import BODY
+from tests.harness.open_transaction import open_transaction
+from tests.harness.postgres import shared_postgres
+from tests.harness.proxy import run_command
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 LARGE = bytes(range(256)) * 5000  # It is stored in chunks.
 

@@ -5,14 +5,14 @@ import time
 
 import pytest
 
-from harness.client import keyed
-from harness.fleet_case import FleetCase
-from harness.http import response_bytes
-from harness.load import BODY, Load
-from harness.postgres_sessions import exhaust_connections
-from harness.time_limits import assert_time_limit
-from harness.upstream import Gate
-from harness.waiting import DEFAULT_TIMEOUT, let_time_pass
+from tests.harness.client import keyed
+from tests.harness.fleet_case import FleetCase
+from tests.harness.http import response_bytes
+from tests.harness.load import BODY, Load
+from tests.harness.postgres_sessions import exhaust_connections
+from tests.harness.time_limits import assert_time_limit
+from tests.harness.upstream import Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass
 
 pytestmark = [pytest.mark.early, pytest.mark.ci]
 

@@ -4,10 +4,10 @@ import hashlib
 
 import pytest
 
-from harness.cases import SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes
-from harness.proxy import is_sanitized_build
+from tests.harness.cases import SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes
+from tests.harness.proxy import is_sanitized_build
 
 pytestmark = [pytest.mark.early, pytest.mark.ci]
 

@@ -9,14 +9,14 @@ import subprocess
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.http import response_bytes
-from harness.offset_clock import OffsetClock
-from harness.postgres import bin_directory, psql
-from harness.processes import spawn
-from harness.proxy import binary, run_command
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.http import response_bytes
+from tests.harness.offset_clock import OffsetClock
+from tests.harness.postgres import bin_directory, psql
+from tests.harness.processes import spawn
+from tests.harness.proxy import binary, run_command
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.early, pytest.mark.ci]
 

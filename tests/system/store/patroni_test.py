@@ -5,9 +5,9 @@ import time
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.load import Load, report, unique_response
-from harness.patroni import Patroni
+from tests.harness.cases import SystemCase
+from tests.harness.load import Load, report, unique_response
+from tests.harness.patroni import Patroni
 
 pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.timed, pytest.mark.needs("etcd", "patroni")]
 

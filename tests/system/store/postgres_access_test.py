@@ -7,13 +7,13 @@ from urllib.parse import quote
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.certificates import CertificateAuthority
-from harness.load import BODY, Load, report, unique_response
-from harness.ports import free_port
-from harness.postgres import NO_FSYNC, Postgres, psql
-from harness.proxy import EXIT_STARTUP_FAILED, run_command
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.certificates import CertificateAuthority
+from tests.harness.load import BODY, Load, report, unique_response
+from tests.harness.ports import free_port
+from tests.harness.postgres import NO_FSYNC, Postgres, psql
+from tests.harness.proxy import EXIT_STARTUP_FAILED, run_command
+from tests.harness.waiting import wait_until
 
 OLD_PASSWORD, NEW_PASSWORD = "f0rst-s3cret", "s3cond-s3cret"
 

@@ -1,13 +1,12 @@
 """Tests that an operation rejected by PostgreSQL does not fail the other operations in its batch."""
 
-
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.client import Connection, keyed
-from harness.http import request_bytes, response_bytes
-from harness.load import BODY
-from harness.upstream import Gate
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.load import BODY
+from tests.harness.upstream import Gate
 
 pytestmark = pytest.mark.ci
 

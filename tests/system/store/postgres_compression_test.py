@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.http import response_bytes
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.http import response_bytes
 
 pytestmark = pytest.mark.ci
 

@@ -6,15 +6,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.load import BODY, Load, ResourceMonitor, report, unique_response
-from harness.open_transaction import open_transaction
-from harness.postgres import NO_FSYNC, Postgres
-from harness.time_limits import assert_time_limit
-from harness.upstream import CLOSE, Gate
-from harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.load import BODY, Load, ResourceMonitor, report, unique_response
+from tests.harness.open_transaction import open_transaction
+from tests.harness.postgres import NO_FSYNC, Postgres
+from tests.harness.time_limits import assert_time_limit
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = [pytest.mark.early, pytest.mark.ci]
 

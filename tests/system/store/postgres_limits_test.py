@@ -9,17 +9,17 @@ import unittest
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import request_bytes, response_bytes
-from harness.load import BODY, Load, RequestResult, ResourceMonitor, report, unique_response
-from harness.postgres import NO_FSYNC, Postgres
-from harness.postgres_sessions import exhaust_connections
-from harness.proxy import is_sanitized_build
-from harness.relay import Relay
-from harness.time_limits import assert_time_limit
-from harness.upstream import Gate
-from harness.waiting import let_time_pass, wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.load import BODY, Load, RequestResult, ResourceMonitor, report, unique_response
+from tests.harness.postgres import NO_FSYNC, Postgres
+from tests.harness.postgres_sessions import exhaust_connections
+from tests.harness.proxy import is_sanitized_build
+from tests.harness.relay import Relay
+from tests.harness.time_limits import assert_time_limit
+from tests.harness.upstream import Gate
+from tests.harness.waiting import let_time_pass, wait_until
 
 # These tests have 300 concurrent clients, for which an instrumented program needs the whole machine.
 pytestmark = [pytest.mark.serial_with_sanitizers, pytest.mark.early, pytest.mark.ci]

@@ -4,11 +4,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import psycopg
-from harness.cases import OnPostgres, SystemCase
-from harness.external_postgres import external_is_citus
-from harness.http import response_bytes
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.external_postgres import external_is_citus
+from tests.harness.http import response_bytes
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 

@@ -4,13 +4,13 @@ import signal
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.load import BODY, Load, unique_response
-from harness.postgres import bin_directory
-from harness.programs import run
-from harness.proxy import preload
-from harness.proxy_command import ProxyCommand
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.load import BODY, Load, unique_response
+from tests.harness.postgres import bin_directory
+from tests.harness.programs import run
+from tests.harness.proxy import preload
+from tests.harness.proxy_command import ProxyCommand
+from tests.harness.waiting import wait_until
 
 HANGING_DNS = """
 #define _GNU_SOURCE

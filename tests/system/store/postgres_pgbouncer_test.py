@@ -4,13 +4,13 @@ import time
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import Connection, keyed
-from harness.http import request_bytes
-from harness.load import BODY, Load, report, unique_response
-from harness.pgbouncer import PgBouncer
-from harness.postgres import NO_FSYNC, Postgres, psql
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes
+from tests.harness.load import BODY, Load, report, unique_response
+from tests.harness.pgbouncer import PgBouncer
+from tests.harness.postgres import NO_FSYNC, Postgres, psql
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.postgres18, pytest.mark.needs("pgbouncer")]
 

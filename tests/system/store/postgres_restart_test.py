@@ -6,11 +6,11 @@ import time
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.load import Load, ResourceMonitor, report, unique_response
-from harness.postgres import NO_FSYNC, Postgres
-from harness.time_limits import assert_time_limit
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.load import Load, ResourceMonitor, report, unique_response
+from tests.harness.postgres import NO_FSYNC, Postgres
+from tests.harness.time_limits import assert_time_limit
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.ci
 

@@ -5,14 +5,14 @@ import signal
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.load import BODY, unique_response
-from harness.pgbouncer import PgBouncer
-from harness.postgres import NO_FSYNC, Postgres, psql
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.load import BODY, unique_response
+from tests.harness.pgbouncer import PgBouncer
+from tests.harness.postgres import NO_FSYNC, Postgres, psql
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.postgres18, pytest.mark.ci]
 

@@ -6,12 +6,12 @@ Never change the dumps of an earlier release, or the requests and responses belo
 
 import os
 
-from harness.client import Response
-from harness.http import response_bytes
-from harness.proxy import EXIT_STARTUP_FAILED
-from harness.saved_stores import STORES, SavedCitusCase, SavedPostgresCase, SavedSqliteCase, saved_request, send
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.client import Response
+from tests.harness.http import response_bytes
+from tests.harness.proxy import EXIT_STARTUP_FAILED
+from tests.harness.saved_stores import STORES, SavedCitusCase, SavedPostgresCase, SavedSqliteCase, saved_request, send
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 UNSUPPORTED = "0.5.0"
 CONVERTED = "0.5.0-converted"  # The same store after `oncegate migrate` of 1.0.0.

@@ -6,13 +6,13 @@ import unittest
 
 import pytest
 
-from harness.fleet_case import FleetCase
-from harness.http import response_bytes
-from harness.open_transaction import open_transaction
-from harness.saved_stores import SavedPostgresCase, send
-from harness.time_limits import assert_time_limit
-from harness.upstream import CLOSE
-from harness.waiting import DEFAULT_TIMEOUT
+from tests.harness.fleet_case import FleetCase
+from tests.harness.http import response_bytes
+from tests.harness.open_transaction import open_transaction
+from tests.harness.saved_stores import SavedPostgresCase, send
+from tests.harness.time_limits import assert_time_limit
+from tests.harness.upstream import CLOSE
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 pytestmark = pytest.mark.ci
 

@@ -8,14 +8,14 @@ import uuid
 
 import pytest
 
-from harness.cases import SystemCase
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.mounts import LIBC
-from harness.offset_clock import OffsetClock
-from harness.proxy import run_command
-from harness.upstream import Gate
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.mounts import LIBC
+from tests.harness.offset_clock import OffsetClock
+from tests.harness.proxy import run_command
+from tests.harness.upstream import Gate
+from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 SHORT_TIMEOUT = {"timeout": "500ms"}

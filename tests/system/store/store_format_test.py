@@ -12,14 +12,14 @@ import subprocess
 
 import pytest
 
-from harness.cases import OnPostgres, SystemCase
-from harness.external_postgres import drop_store
-from harness.http import response_bytes
-from harness.ports import free_port
-from harness.postgres import bin_directory
-from harness.programs import run
-from harness.proxy import EXIT_STARTUP_FAILED, run_command
-from harness.waiting import wait_until
+from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.external_postgres import drop_store
+from tests.harness.http import response_bytes
+from tests.harness.ports import free_port
+from tests.harness.postgres import bin_directory
+from tests.harness.programs import run
+from tests.harness.proxy import EXIT_STARTUP_FAILED, run_command
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.early
 

@@ -5,13 +5,13 @@ import time
 
 import pytest
 
-from harness.blocked import blocked_store
-from harness.cases import OnPostgres, SystemCase, on_both_stores
-from harness.client import keyed
-from harness.http import request_bytes, response_bytes
-from harness.time_limits import assert_time_limit
-from harness.upstream import CLOSE, Gate
-from harness.waiting import wait_until
+from tests.harness.blocked import blocked_store
+from tests.harness.cases import OnPostgres, SystemCase, on_both_stores
+from tests.harness.client import keyed
+from tests.harness.http import request_bytes, response_bytes
+from tests.harness.time_limits import assert_time_limit
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import wait_until
 
 pytestmark = pytest.mark.early
 

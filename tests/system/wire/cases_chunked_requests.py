@@ -3,7 +3,7 @@
 Chunk lines must end in CRLF. The permission to accept a bare LF (§2.2) applies only to the message head. The proxy
 rejects any line whose end is ambiguous."""
 
-from wire.case import HALF_CLOSE, SHOULD, STRICT, Case, Expect, chunked, forwarded, rejected_body
+from tests.system.wire.case import HALF_CLOSE, SHOULD, STRICT, Case, Expect, chunked, forwarded, rejected_body
 
 CHUNK = "RFC 9112 §7.1"
 EXTENSION = "RFC 9112 §7.1.1"

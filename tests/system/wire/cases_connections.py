@@ -1,7 +1,8 @@
 """Connection management: keep-alive, pipelining, unread bodies and disconnects (RFC 9112 §9)."""
 
-from wire.case import (CLOSE, EARLY, HALF_CLOSE, READ_BODY, RECEIVE, RESET, SHOULD, STRICT, WAIT_UPSTREAM, Case, Expect,
-                       bad_response, chunked, forwarded, get, post, raw_response, relayed, sized, sized_response)
+from tests.system.wire.case import (CLOSE, EARLY, HALF_CLOSE, READ_BODY, RECEIVE, RESET, SHOULD, STRICT, WAIT_UPSTREAM,
+                                    Case, Expect, bad_response, chunked, forwarded, get, post, raw_response, relayed,
+                                    sized, sized_response)
 
 KEEP_ALIVE = "RFC 9112 §9.3"
 PIPELINING = "RFC 9112 §9.3.2"

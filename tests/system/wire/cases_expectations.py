@@ -1,7 +1,7 @@
 """Expect, Max-Forwards, CONNECT, TRACE, OPTIONS, and bodies that are too large. RFC 9110 §7.6.2, §9.3, §10.1.1."""
 
-from wire.case import (HALF_CLOSE, INTERIM, SHOULD, STRICT, Case, Expect, forwarded, get, post, rejected, sized,
-                       sized_response)
+from tests.system.wire.case import (HALF_CLOSE, INTERIM, SHOULD, STRICT, Case, Expect, forwarded, get, post, rejected,
+                                    sized, sized_response)
 
 EXPECT = "RFC 9110 §10.1.1"
 MAX_FORWARDS = "RFC 9110 §7.6.2"

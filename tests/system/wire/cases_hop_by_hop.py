@@ -1,6 +1,6 @@
 """Removal of hop-by-hop headers from requests and responses, and addition of Via (RFC 9110 §7.6)."""
 
-from wire.case import SHOULD, STRICT, Case, Expect, chunked, forwarded, get, relayed, sized, sized_response
+from tests.system.wire.case import SHOULD, STRICT, Case, Expect, chunked, forwarded, get, relayed, sized, sized_response
 
 CONNECTION_OPTION = "RFC 9110 §7.6.1"
 HOP_BY_HOP = "RFC 9110 §7.6.1"

@@ -3,7 +3,7 @@
 Routing depends on Host, so a request must have exactly one, containing a host and an optional port. The authority of
 an absolute-form target overrides it."""
 
-from wire.case import SHOULD, STRICT, Expect, forwarded, get, post, rejected
+from tests.system.wire.case import SHOULD, STRICT, Expect, forwarded, get, post, rejected
 
 HOST = "RFC 9112 §3.2; RFC 9110 §7.2"
 FORM = "RFC 9112 §3.2"

@@ -1,6 +1,7 @@
 """Interim (1xx) responses (RFC 9110 §15.2)."""
 
-from wire.case import CLOSE, STRICT, Expect, bad_response, get, raw_response, relayed, sized, sized_response
+from tests.system.wire.case import (CLOSE, STRICT, Expect, bad_response, get, raw_response, relayed, sized,
+                                    sized_response)
 
 INTERIM = "RFC 9110 §15.2"
 OK = sized_response(b"ok")

@@ -2,9 +2,9 @@
 
 The client half-closes after sending, so that the proxy does not wait for the rest of an incomplete request."""
 
-from wire.case import HALF_CLOSE, Case, Expect, chunked, get, sized
-from wire.mutation import sample_mutations
-from wire.reference import INCOMPLETE, INVALID, parse_requests
+from tests.system.wire.case import HALF_CLOSE, Case, Expect, chunked, get, sized
+from tests.system.wire.mutation import sample_mutations
+from tests.system.wire.reference import INCOMPLETE, INVALID, parse_requests
 
 BASES = {
     "chunked": chunked(b"4;a=\"b\"\r\nWiki\r\n05\r\npedia\r\n0\r\nX-T: 1\r\n\r\n", "X-A: 1", key=None) + get(),

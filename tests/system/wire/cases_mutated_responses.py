@@ -5,9 +5,9 @@ must see a failure."""
 
 import dataclasses
 
-from wire.case import CLOSE, Case, Expect, raw_response, sized, sized_response
-from wire.mutation import sample_mutations
-from wire.reference import parse_response
+from tests.system.wire.case import CLOSE, Case, Expect, raw_response, sized, sized_response
+from tests.system.wire.mutation import sample_mutations
+from tests.system.wire.reference import parse_response
 
 BASES = {
     "sized": sized_response(b"0123456789", "X-A: 1"),

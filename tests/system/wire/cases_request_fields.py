@@ -1,6 +1,6 @@
 """Request headers: syntax, exact forwarding and size limits (RFC 9112 §5, RFC 9110 §5)."""
 
-from wire.case import SHOULD, STRICT, Expect, forwarded, post, rejected, sized
+from tests.system.wire.case import SHOULD, STRICT, Expect, forwarded, post, rejected, sized
 
 NAME = "RFC 9112 §5.1; RFC 9110 §5.1"
 VALUE = "RFC 9110 §5.5"

@@ -3,7 +3,7 @@
 Request smuggling relies on two parsers disagreeing about where a message ends. The proxy therefore rejects ambiguous
 framing even where the standard allows it to choose an interpretation."""
 
-from wire.case import SHOULD, STRICT, chunked, forwarded, get, post, rejected, sized
+from tests.system.wire.case import SHOULD, STRICT, chunked, forwarded, get, post, rejected, sized
 
 SMUGGLED = b"POST /wire/hidden HTTP/1.1\r\nHost: a.example\r\nContent-Length: 0\r\n\r\n"
 EMPTY = b"0\r\n\r\n"

@@ -1,6 +1,6 @@
 """The request line and any bytes that precede it (RFC 9112 §2.2, §2.3, §3)."""
 
-from wire.case import SHOULD, STRICT, Case, Expect, forwarded, get, post, rejected, sized
+from tests.system.wire.case import SHOULD, STRICT, Case, Expect, forwarded, get, post, rejected, sized
 
 LINE = "RFC 9112 §3"
 VERSION = "RFC 9112 §2.3"

@@ -1,7 +1,7 @@
 """Response framing, truncated bodies and extra data after a response (RFC 9112 §6.3, §7.1, §8, §9.2)."""
 
-from wire.case import (CLOSE, RESET, SHOULD, STRICT, Case, Expect, bad_response, get, raw_response, relayed, sized,
-                       sized_response, truncated_response)
+from tests.system.wire.case import (CLOSE, RESET, SHOULD, STRICT, Case, Expect, bad_response, get, raw_response,
+                                    relayed, sized, sized_response, truncated_response)
 
 LENGTH = "RFC 9112 §6.3 item 5"
 CODING = "RFC 9112 §6.1, §6.3 item 4"

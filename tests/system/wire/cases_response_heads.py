@@ -3,7 +3,8 @@
 If a head is invalid, Oncegate returns 502 and closes the upstream connection. Other proxies may forward a well-formed
 version instead."""
 
-from wire.case import CLOSE, SHOULD, STRICT, Expect, bad_response, get, raw_response, relayed, sized_response
+from tests.system.wire.case import (CLOSE, SHOULD, STRICT, Expect, bad_response, get, raw_response, relayed,
+                                    sized_response)
 
 LINE = "RFC 9112 §4; RFC 9110 §2.2"
 FIELD = "RFC 9112 §5; RFC 9110 §2.2, §5.5"

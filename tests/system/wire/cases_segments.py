@@ -2,8 +2,8 @@
 
 TCP does not preserve message boundaries, so segmentation must not affect parsing (RFC 9112 §2.2, §7.1)."""
 
-from wire.case import (SHOULD, STRICT, Split, Trickle, chunked, forwarded, get, raw_response, rejected, rejected_body,
-                       relayed, sized, sized_response)
+from tests.system.wire.case import (SHOULD, STRICT, Split, Trickle, chunked, forwarded, get, raw_response, rejected,
+                                    rejected_body, relayed, sized, sized_response)
 
 SOURCE = "RFC 9112 §2.2"
 BODY = b"4\r\nWiki\r\n5;x=1\r\npedia\r\n0\r\nX-T: 1\r\n\r\n"

@@ -2,7 +2,8 @@
 
 A pass-through route forwards trailers. A keyed route drops them, because a record holds only a head and a body."""
 
-from wire.case import STRICT, Expect, chunked, forwarded, get, raw_response, rejected_body, relayed, truncated_response
+from tests.system.wire.case import (STRICT, Expect, chunked, forwarded, get, raw_response, rejected_body, relayed,
+                                    truncated_response)
 
 SOURCE = "RFC 9110 §6.5.1; RFC 9112 §7.1.2"
 TE = b"Transfer-Encoding: chunked"

@@ -2,10 +2,10 @@
 
 import pytest
 
-from harness.waiting import DEFAULT_TIMEOUT
-from wire.case import CLOSE, Case, Expect, raw_response, sized, sized_response
-from wire.recorder import Recorder
-from wire.runner import Runner
+from tests.harness.waiting import DEFAULT_TIMEOUT
+from tests.system.wire.case import CLOSE, Case, Expect, raw_response, sized, sized_response
+from tests.system.wire.recorder import Recorder
+from tests.system.wire.runner import Runner
 
 FORWARDING = (b"Via: 1.1 proxy", b"X-Forwarded-For: 127.0.0.1", b"Forwarded: for=127.0.0.1")
 DATE = b"Date: Sun, 06 Nov 1994 08:49:37 GMT"

@@ -4,10 +4,10 @@ import collections
 import socket
 import threading
 
-from harness.http import ProtocolError, SocketReader, close_quietly, reset
-from harness.ports import listen
-from wire.case import CLOSE, EARLY, READ_BODY, RESET, Split, Trickle
-from wire.sockets import send_bytewise, send_split
+from tests.harness.http import ProtocolError, SocketReader, close_quietly, reset
+from tests.harness.ports import listen
+from tests.system.wire.case import CLOSE, EARLY, READ_BODY, RESET, Split, Trickle
+from tests.system.wire.sockets import send_bytewise, send_split
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 

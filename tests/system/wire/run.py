@@ -1,9 +1,9 @@
 """Runs the HTTP/1.1 conformance cases.
 
-    python3 -B tests/system/wire/run.py [GROUP...]
+    python3 -B -m tests.system.wire.run [GROUP...]
         Tests the binary in ONCEGATE_BIN on a pass-through route and a keyed route. Exits with 1 if a case fails.
 
-    python3 -B tests/system/wire/run.py --proxy HOST:PORT --upstream-port N [GROUP...]
+    python3 -B -m tests.system.wire.run --proxy HOST:PORT --upstream-port N [GROUP...]
         Tests a local proxy that forwards all requests to 127.0.0.1:N. Prints each result and the totals per level.
 
 All groups run by default. `--only ID` selects a single case, and `--list` lists the cases without running them."""
@@ -12,19 +12,16 @@ import argparse
 import collections
 import importlib
 import json
-import os
 import pathlib
 import shutil
 import sys
 import tempfile
 
-sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-
-from harness.ports import free_port
-from harness.proxy import Oncegate
-from harness.waiting import DEFAULT_TIMEOUT
-from wire.recorder import Recorder
-from wire.runner import Runner
+from tests.harness.ports import free_port
+from tests.harness.proxy import Oncegate
+from tests.harness.waiting import DEFAULT_TIMEOUT
+from tests.system.wire.recorder import Recorder
+from tests.system.wire.runner import Runner
 
 GROUPS = sorted(path.stem.removeprefix("cases_") for path in pathlib.Path(__file__).parent.glob("cases_*.py"))
 SANITIZER_MARKERS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:")
@@ -33,7 +30,8 @@ EXTERNAL_TIMEOUT = 1.0
 
 def load_cases(groups, only):
     """Returns the (group, case) pairs of `groups`, restricted to the IDs in `only` if it is not empty."""
-    cases = [(group, case) for group in groups for case in importlib.import_module(f"wire.cases_{group}").CASES]
+    cases = [(group, case) for group in groups
+             for case in importlib.import_module(f"tests.system.wire.cases_{group}").CASES]
     duplicates = [name for name, count in collections.Counter(case.id for _, case in cases).items() if count > 1]
     assert not duplicates, f"duplicate case IDs: {duplicates}"
     return [(group, case) for group, case in cases if not only or case.id in only]

@@ -3,14 +3,14 @@
 import dataclasses
 import itertools
 
-from harness.client import Connection
-from harness.http import ProtocolError
-from harness.waiting import wait_until
-from wire import case as wire_case
-from wire.case import HALF_CLOSE, INTERIM, KEYED_TARGET, RECEIVE, TARGET, WAIT_UPSTREAM, Split, Trickle
-from wire.sockets import send_bytewise, send_split
-from wire.wellformed import (has_valid_date, oncegate_request_errors, oncegate_response_errors, request_errors,
-                             response_errors)
+from tests.harness.client import Connection
+from tests.harness.http import ProtocolError
+from tests.harness.waiting import wait_until
+from tests.system.wire import case as wire_case
+from tests.system.wire.case import HALF_CLOSE, INTERIM, KEYED_TARGET, RECEIVE, TARGET, WAIT_UPSTREAM, Split, Trickle
+from tests.system.wire.sockets import send_bytewise, send_split
+from tests.system.wire.wellformed import (has_valid_date, oncegate_request_errors, oncegate_response_errors,
+                                          request_errors, response_errors)
 
 PROBE = b"GET /wire/probe HTTP/1.1\r\nHost: a.example\r\n\r\n"
 GOOD_BODY = b"good"

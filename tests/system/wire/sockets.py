@@ -3,7 +3,7 @@
 import socket
 import struct
 
-from harness.waiting import wait_until
+from tests.harness.waiting import wait_until
 
 PAUSE_SECONDS = 0.0002
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from harness.scripts import run_script
-from wire.run import GROUPS
+from tests.harness.scripts import run_script
+from tests.system.wire.run import GROUPS
 
 SLOW_GROUPS = ("mutated_requests", "mutated_responses", "segments")
 
@@ -11,4 +11,4 @@ SLOW_GROUPS = ("mutated_requests", "mutated_responses", "segments")
 @pytest.mark.parametrize("group", [pytest.param(name, marks=pytest.mark.ci) if name in SLOW_GROUPS else name
                                    for name in GROUPS])
 def test_group(group):
-    run_script("system/wire/run.py", group)
+    run_script("tests.system.wire.run", group)

@@ -2,8 +2,8 @@
 
 import re
 
-from harness.paths import ROOT
-from harness.statement_relay import STATEMENTS
+from tests.harness.paths import ROOT
+from tests.harness.statement_relay import STATEMENTS
 
 
 def test_each_pattern_matches_only_its_statement():

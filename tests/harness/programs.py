@@ -7,12 +7,13 @@ import subprocess
 import sys
 import tempfile
 
+from .paths import ROOT
 from .ports import free_port
 from .processes import find_program, require_program, spawn
 from .waiting import DEFAULT_TIMEOUT, wait_until
 
-NODE = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "node")
-APPS = os.path.join(os.path.dirname(NODE), "apps")
+NODE = os.path.join(ROOT, "tests/system/node")
+APPS = os.path.join(ROOT, "tests/system/apps")
 
 NGINX = find_program("nginx")
 

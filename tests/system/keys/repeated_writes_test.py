@@ -7,11 +7,11 @@ import unittest
 
 import pytest
 
-from harness.browser import Browser
-from harness.programs import Gunicorn, Nginx, NodeServer
-from harness.proxy_command import ProxyCommandCase
-from harness.variants import with_long_variant
-from harness.waiting import wait_until
+from tests.harness.browser import Browser
+from tests.harness.programs import Gunicorn, Nginx, NodeServer
+from tests.harness.proxy_command import ProxyCommandCase
+from tests.harness.variants import with_long_variant
+from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.early, pytest.mark.needs("chromium", "node")]
 

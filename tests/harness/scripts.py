@@ -11,12 +11,12 @@ from .processes import spawn
 EXIT_SKIPPED = 77
 
 
-def run_script(path, *arguments):
-    """Runs the Python script at `path`, which is relative to `tests`, and fails the test unless it succeeds.
+def run_script(module, *arguments):
+    """Runs `module`, such as "tests.chaos.run", as a script, and fails the test unless it succeeds.
 
     To skip the test, the script prints `SKIPPED: REASON` and exits with status 77."""
     reasons = []
-    with spawn([sys.executable, "-Bu", ROOT / "tests" / path, *arguments], stdin=subprocess.DEVNULL,
+    with spawn([sys.executable, "-Bu", "-m", module, *arguments], cwd=ROOT, stdin=subprocess.DEVNULL,
                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace") as process:
         try:
             for line in process.stdout:
@@ -29,4 +29,4 @@ def run_script(path, *arguments):
     if status == EXIT_SKIPPED:
         pytest.skip("; ".join(reasons))
     if status != 0:
-        pytest.fail(f"{path} exited with status {status}", pytrace=False)
+        pytest.fail(f"{module} exited with status {status}", pytrace=False)

@@ -8,14 +8,14 @@ from unittest import mock
 import pytest
 from hyperframe.frame import HeadersFrame, SettingsFrame
 
-from harness.cases import SystemCase
-from harness.client import Connection, HttpEndpoint
-from harness.http import protocol_errors, response_bytes
-from harness.load import Load, ResourceMonitor
-from harness.programs import NODE
-from harness.restarts import Application, pay
-from harness.time_limits import assert_time_limit
-from harness.waiting import wait_until
+from tests.harness.cases import SystemCase
+from tests.harness.client import Connection, HttpEndpoint
+from tests.harness.http import protocol_errors, response_bytes
+from tests.harness.load import Load, ResourceMonitor
+from tests.harness.programs import NODE
+from tests.harness.restarts import Application, pay
+from tests.harness.time_limits import assert_time_limit
+from tests.harness.waiting import wait_until
 
 REPLAYED = ("Idempotent-Replayed", "true")
 FIRST, REPLAY = response_bytes(201, b"a"), response_bytes(201, b"a", [REPLAYED])

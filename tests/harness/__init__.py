@@ -1,0 +1,1 @@
+"""Runs the proxy and its dependencies, and provides a raw HTTP client and upstream."""
