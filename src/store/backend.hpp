@@ -112,8 +112,8 @@ class Database {
     /// Blocks.
     virtual std::optional<AccessError> find_access_error() { return std::nullopt; }
 
-    /// Returns a message for each setting of the database server with which retries can execute again. The list is
-    /// empty if the server is unavailable. Blocks.
+    /// Returns a message for each setting of the database server with which retries can execute again, and for
+    /// missing privileges. The list is empty if the server is unavailable. Blocks.
     virtual std::vector<std::string> warnings() { return {}; }
 
     /// Returns the SQL that migrate() would run on an empty database.

@@ -97,7 +97,7 @@ Result<TokenLifetime, TokenError> check_times(const json::object& claims, std::i
         const auto end = numeric_date(*exp);
         if (!end) return TokenError{malformed_token};
         lifetime.end = *end + leeway;
-        if (lifetime.has_ended(now)) return TokenError{"The token has expired"};
+        if (lifetime.has_ended(now)) return TokenError{.message = "The token has expired", .expired = true};
     }
     if (const auto* nbf = claims.if_contains("nbf")) {
         const auto start = numeric_date(*nbf);

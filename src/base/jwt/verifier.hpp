@@ -43,6 +43,7 @@ struct TokenLifetime {
 struct TokenError {
     std::string message;
     bool unknown_key = false;  ///< No key verified the token or has its `kid`, so a newer key set might verify it.
+    bool expired = false;      ///< The time in the `exp` claim has passed.
 };
 
 /// Returns the `iss` claim without verifying the token, or an empty string. Use it only to select verification keys.

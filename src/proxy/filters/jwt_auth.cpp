@@ -65,7 +65,7 @@ Task<JwtResult> verify_with_refresh(const RequestContext& request, std::string_v
         auto claims = request.worker_config.token_cache().verify(query, token_time(), fetched);
         if (claims) co_return std::move(*claims);
 
-        if (claims.error().message == "The token has expired") {
+        if (claims.error().expired) {
             request.warn("expired token on route",
                          "the client received 401 and must renew its token; if this route also matches the endpoint "
                          "that renews tokens, add an earlier route for that endpoint without jwt or idempotency");
