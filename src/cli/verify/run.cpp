@@ -125,10 +125,14 @@ class Sender {
     }
 
     template <class T>
+    static Task<void> store_result(Task<T> task, std::optional<T>& result) {
+        result.emplace(co_await std::move(task));
+    }
+
+    template <class T>
     T wait_for(Task<T> task) {
         std::optional<T> result;
-        const auto store = [&]() -> Task<void> { result.emplace(co_await std::move(task)); };
-        asio::co_spawn(context_, store(), [&](const std::exception_ptr& error) {
+        asio::co_spawn(context_, store_result(std::move(task), result), [&](const std::exception_ptr& error) {
             context_.stop();
             if (error) std::rethrow_exception(error);
         });

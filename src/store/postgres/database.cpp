@@ -168,7 +168,7 @@ StoreResult<FoundSchema> run_migrations(BlockingPg& database, const std::string&
     database.run(lock_timeout_sql);
     database.run(migration_lock_sql);
     database.run(search_path_sql(schema));
-    const auto found = find_schema(database, schema);
+    auto found = find_schema(database, schema);
     if (!found) return found.error();
     const auto with_remedy = [&](StoreError error) {
         if (found->has_tables && database.is_privilege_error())
