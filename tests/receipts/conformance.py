@@ -82,6 +82,15 @@ class Values(Probe):
             self.assert_replaced(self.attempt(transaction(pair), error_status=400))
             self.assert_rows(1, 1)
 
+    @with_and_without_key
+    def test_ignored_overlap_is_not_confirmed(self):
+        """The outer call may fail or save its receipt, but the inner function must not run."""
+        self.assert_replaced(self.attempt(transaction(once(self.pay, catch(self.pay_once))), error_status=400))
+        if self.count_payments():
+            self.assert_rows(1, 1)
+        else:
+            self.assert_retry_executes()
+
 
 class Errors(Probe):
     @with_and_without_key

@@ -15,6 +15,7 @@ from tests.receipts.workload import RECEIPTS, Clients, Deployment, Result, count
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.needs("nginx")]
 
 OPERATIONS, FAULTS = 5000, 30
+SHORT_LEASE = {**RECEIPTS, "lease": "2s"}  # After each crash of a proxy, the retries wait for its leases to expire.
 COMPLETER = {"after": "1s", "attempts": 100, "backoff": "500ms..2s"}
 
 
@@ -42,7 +43,7 @@ class FaultCase(unittest.TestCase):
 
 class Short(FaultCase):
     def test_one_fault_of_each_kind(self):
-        deployment = Deployment(self.resources, "DjangoSqlite", {**RECEIPTS, "lease": "2s"}, gateways=True)
+        deployment = Deployment(self.resources, "DjangoSqlite", SHORT_LEASE, gateways=True)
         faults = [deployment.erase_store, *deployment.crashes(), deployment.overload]
         clients, keys = self.run_clients(deployment, faults, 400, len(faults))
         self.assert_exactly_once(deployment, keys, clients.finished)
@@ -57,10 +58,11 @@ class ShortRun:
     """The run for every library and database. The name of the test class selects the stack."""
 
     size = 500, 6  # operations and faults
+    policy = SHORT_LEASE
 
     def deploy(self, **options):
         stack = type(self).__name__
-        return Deployment(self.resources, stack, two_instances=STACKS[stack][1] is not Sqlite, **options)
+        return Deployment(self.resources, stack, self.policy, two_instances=STACKS[stack][1] is not Sqlite, **options)
 
     def run_with_freezes(self, deployment, faults):
         """Adds a frozen instance to the faults, except on SQLite, where a frozen process keeps the only write lock."""
@@ -82,6 +84,7 @@ class StackRuns(ShortRun):
     """The runs for every framework."""
 
     size = OPERATIONS, FAULTS
+    policy = RECEIPTS
 
     def test_gateways_and_erased_store(self):
         deployment = self.deploy(gateways=True)

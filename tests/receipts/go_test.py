@@ -6,7 +6,7 @@ import pytest
 
 from tests.receipts.conformance import OnPostgres, OnSqlite
 from tests.receipts.examples import FromExample
-from tests.receipts.probe import ROLLBACK, action, catch, once, throw, transaction, with_and_without_key
+from tests.receipts.probe import ROLLBACK, action, catch, once, sql, throw, transaction, with_and_without_key
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("go")]
 PANIC = action("panic")
@@ -16,13 +16,14 @@ class Go(FromExample):
     has_parallel = True
 
     @with_and_without_key
-    def test_ignored_overlap_is_not_confirmed(self):
-        self.assert_replaced(self.attempt(transaction(once(self.pay, catch(self.pay_once)))))
-        self.assert_rows(1, 1)
-
-    @with_and_without_key
     def test_commit_during_the_call_rolls_back(self):
         self.assert_replaced(self.attempt(transaction(once(self.pay, catch(action("commit")))), error_status=400))
+        self.assert_retry_executes()
+
+    @with_and_without_key
+    def test_failed_rollback_to_the_savepoint_prevents_the_commit(self):
+        call = once(self.pay, sql("RELEASE SAVEPOINT receipt"), throw(402))
+        self.assert_response(self.attempt(transaction(catch(call)), status=402), 500, None)
         self.assert_retry_executes()
 
     def test_plain_commit_is_not_confirmed(self):

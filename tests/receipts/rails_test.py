@@ -113,11 +113,6 @@ class RailsPostgres(OnPostgres, FromExample, unittest.TestCase):
         self.assert_rows(1, 1)
 
     @with_and_without_key
-    def test_ignored_overlap_is_not_confirmed(self):
-        self.assert_replaced(self.attempt(transaction(once(self.pay, catch(self.pay_once)))))
-        self.assert_rows(1, 1)
-
-    @with_and_without_key
     def test_exception_discards_only_the_commit_callbacks_of_the_block(self):
         callback = action("after-commit", self.pay)
         self.assert_response(self.attempt(transaction(catch(once(callback, throw(402)))), status=402), 402, "not-saved")

@@ -25,7 +25,7 @@ class Transactions(FromExample):
     def lose_commit(self, message, **options):
         """`once` sends a statement just before the commit, so the marker must follow in a later callback."""
         return super().lose_commit(
-            message, lambda call, *rest: transaction(call, action("before-commit", *rest)), **options)
+            message, lambda call, *rest: transaction(call, action("before-completion", *rest)), **options)
 
     @with_and_without_key
     def test_annotation_without_a_transaction_is_refused(self):
@@ -78,11 +78,6 @@ class Transactions(FromExample):
     def test_checked_exception_after_the_call_commits_the_receipt(self):
         response = self.attempt(transaction(self.pay_once, action("throw-checked")), error_status=409)
         self.assert_response(response, 409, "after-commit")
-        self.assert_rows(1, 1)
-
-    @with_and_without_key
-    def test_ignored_overlap_is_not_confirmed(self):
-        self.assert_replaced(self.attempt(transaction(once(self.pay, catch(self.pay_once)))))
         self.assert_rows(1, 1)
 
     @with_and_without_key
@@ -200,6 +195,11 @@ class SpringPostgres(OnPostgres, Transactions, Responses, unittest.TestCase):
     @with_and_without_key
     def test_ignored_database_error_after_the_call_is_not_confirmed(self):
         self.assert_replaced(self.attempt(catch(transaction(self.pay_once, catch(self.violate_key)))))
+        self.assert_retry_executes()
+
+    @with_and_without_key
+    def test_ignored_database_error_in_a_later_callback_is_not_confirmed(self):
+        self.assert_replaced(self.attempt(transaction(self.pay_once, action("before-commit", catch(self.violate_key)))))
         self.assert_retry_executes()
 
     def test_validation_detects_an_outer_transaction_that_drops_serializable(self):

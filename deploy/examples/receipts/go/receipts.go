@@ -38,7 +38,7 @@ var stepName = regexp.MustCompile(`^[a-z0-9_-]{0,64}$`)
 //
 // All code outside work runs again in a retry, so put every write and every check of stored data inside it. The value
 // always passes through JSON, which omits unexported fields. If work returns an error or panics, its writes are rolled
-// back. Once never begins or ends a transaction, and returns database errors unchanged. It fails while another call of
+// back. Once ends tx only if that rollback fails, and returns database errors unchanged. It fails while another call of
 // the request is running. A response that starts before Commit has succeeded is replaced by a 500.
 func Once[T any](r *http.Request, tx *sql.Tx, work func() (T, error)) (T, error) {
 	return OnceStep(r, tx, "", work)
@@ -82,9 +82,11 @@ func OnceStep[T any](r *http.Request, tx *sql.Tx, step string, work func() (T, e
 	}
 	isReleased := false
 	defer func() {
-		// The caller may commit after an error or a panic. These statements fail only if the transaction has ended.
+		// The caller may commit after an error or a panic.
 		if !isReleased {
-			tx.Exec(`ROLLBACK TO SAVEPOINT receipt`)
+			if _, err := tx.Exec(`ROLLBACK TO SAVEPOINT receipt`); err != nil {
+				tx.Rollback() // For example, pgx refuses every statement if work has left a sql.Rows open.
+			}
 			tx.Exec(`RELEASE SAVEPOINT receipt`)
 		}
 	}()

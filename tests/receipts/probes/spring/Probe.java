@@ -209,6 +209,11 @@ public class Probe {
                     @Override public void beforeCommit(boolean readOnly) { undeclared(inner); }
                 });
                 return null;
+            case "before-completion":
+                TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override public void beforeCompletion() { undeclared(inner); }
+                });
+                return null;
             case "after-commit":
                 TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
                     @Override public void afterCommit() { undeclared(inner); }

@@ -217,10 +217,18 @@ public class Receipts {
         String call = UUID.randomUUID().toString();
         if (isPostgres()) jdbc.queryForMap("SELECT set_config('receipts.call', ?, true)", call);
         TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
-            private boolean wasIntact;
+            private boolean isCommitting, wasIntact;
 
             @Override public void beforeCommit(boolean readOnly) {
-                wasIntact = !isPostgres() ? id == null || Arrays.equals(body, readBody(id)) : call.equals(
+                isIntact();  // If PostgreSQL has failed the transaction, this throws, so no AFTER_COMMIT listener runs.
+                isCommitting = true;
+            }
+
+            // This method follows the application's BEFORE_COMMIT listeners, which can also fail the transaction.
+            @Override public void beforeCompletion() { wasIntact = isCommitting && isIntact(); }
+
+            private boolean isIntact() {
+                return !isPostgres() ? id == null || Arrays.equals(body, readBody(id)) : call.equals(
                         jdbc.queryForObject("SELECT current_setting('receipts.call', true)", String.class));
             }
 
