@@ -89,6 +89,7 @@ class Clients:
         self._plan, self._history, self._proxies = plan, history, proxies
         self._stopping = threading.Event()
         self._seen = {}
+        self._uncertain = {}  # The jobs for which a response reported that the outcome is or may be unknown.
         self.acknowledged = set()  # (tenant, key) of each message that got a 202
         self._threads = self._start(self._work)
         if MODES[plan.mode].shared:
@@ -111,6 +112,13 @@ class Clients:
         for thread in self._threads:
             thread.join(6 * DEFAULT_TIMEOUT)
 
+    def _send(self, client, job, rng):
+        """Sends the job's request to a random proxy, and returns the result."""
+        result = client.send(job, rng.randrange(len(self._proxies)))
+        if result.get("problem") in ("outcome-unknown", "upstream-failed"):
+            self._uncertain[job] = True
+        return result
+
     def _work(self, number):
         client = self._client(number)
         rng = self._plan.rng("client", number)
@@ -119,7 +127,7 @@ class Clients:
             for attempt in range(MAX_ATTEMPTS):
                 if self._stopping.wait(min(MIN_BACKOFF_SECONDS * 2**attempt, MAX_BACKOFF_SECONDS)):
                     return client.close()
-                result = client.send(job, rng.randrange(len(self._proxies)))
+                result = self._send(client, job, rng)
                 if is_final(job, result) and rng.random() < 0.8:
                     break
 

@@ -23,6 +23,8 @@ class PlannedUpstream(RecordingUpstream):
         self.done = set()  # (tenant, key) of each executed request
         self.ledger = {}  # (tenant, key) -> (number, response body) of its last execution
         self.refuses_events = False  # While this is true, asynchronous deliveries get 503 and form a backlog.
+        self.interrupts_receipts = False  # While this is true, requests with receipts execute but get no response.
+        self.interruptions = 0  # The number of such requests.
         self._probe_responses = {}  # Indexed by (tenant, key).
         self._proxies = {}  # connection -> index of the proxy
         super().__init__(protocol=plan.upstream_protocol)
@@ -47,6 +49,9 @@ class PlannedUpstream(RecordingUpstream):
         kind, seconds = self._plan.upstream_behavior(tenant, key, count)
         if self.refuses_events and route in plans.EVENT_ROUTES:
             kind = plans.FREE
+        if self.interrupts_receipts and route == "receipts":
+            kind = plans.CLOSED
+            self.interruptions += 1
         body = json.dumps({"execution": number, "tenant": tenant, "key": key}).encode()
         if kind == plans.LARGE:
             body += b" " * LARGE_BYTES
