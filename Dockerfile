@@ -1,4 +1,4 @@
-# Builds Oncegate from source on the Debian 12 slim image. The container runs as a non-root user, needs no shell, and
+# Builds Oncegate from source on the Debian 13 slim image. The container runs as a non-root user, needs no shell, and
 # supports a read-only root file system. The build does not require BuildKit.
 #
 # Pass --build-arg OPTIMIZE=yes for profile-guided optimization, which compiles the program twice.
@@ -8,7 +8,7 @@
 # To fix the timestamps of directories and of the image as well, use rewrite-timestamp=true (BuildKit) or --timestamp
 # (buildah). To pin the base image, pass --build-arg BASE=debian@sha256:...
 # To reuse compiler output across builds, mount a directory at /ccache (buildah build --volume DIR:/ccache).
-ARG BASE=debian:bookworm-slim
+ARG BASE=debian:trixie-slim
 ARG SOURCE_DATE_EPOCH=1767225600
 
 FROM ${BASE} AS build

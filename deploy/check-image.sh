@@ -10,7 +10,7 @@ source deploy/debian.sh
 size_limit_mib=80
 export BUILDAH_ISOLATION=chroot
 image=oncegate:check
-base=localhost/oncegate-base:bookworm
+base=localhost/oncegate-base:trixie
 
 usage() {
     cat <<'TEXT'
@@ -21,13 +21,13 @@ Environment:
 TEXT
 }
 
-# Creates a local substitute for debian:bookworm-slim, unless an earlier run already created it.
+# Creates a local substitute for debian:trixie-slim, unless an earlier run already created it.
 make_base() {
     if buildah inspect --type image "$base" >/dev/null 2>&1; then return 0; fi
-    say "Creating a Debian 12 base image"
+    say "Creating a Debian 13 base image"
     local root container
     root=$(mktemp -d)
-    debootstrap --variant=minbase bookworm "$root" >/dev/null
+    debootstrap --variant=minbase trixie "$root" >/dev/null
     container=$(buildah from scratch)
     buildah add -q "$container" "$root" / >/dev/null
     buildah commit -q "$container" "$base" >/dev/null

@@ -24,7 +24,7 @@ from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.timeout(5400)]
 
 MANUAL = "deploy/docs/how-to/install.md"
-BASE = "docker.io/library/debian:bookworm-slim"
+BASE = "docker.io/library/debian:trixie-slim"
 IMAGE = f"oncegate:{project_version()}"
 BUILD_SECONDS = 4800
 PAYMENT = ("curl -sS -i --noproxy '*' http://127.0.0.1:8080/v1/payments -H 'Content-Type: application/json' "
@@ -134,7 +134,7 @@ class Container(unittest.TestCase):
 
     @classmethod
     def import_base_image(cls):
-        cls.podman.run(f"debootstrap --variant=minbase bookworm base && tar -C base -c . | docker import - {BASE}",
+        cls.podman.run(f"debootstrap --variant=minbase trixie base && tar -C base -c . | docker import - {BASE}",
                        seconds=BUILD_SECONDS, host_network=True)
 
     @classmethod

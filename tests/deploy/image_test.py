@@ -3,10 +3,14 @@
 import glob
 import json
 import re
+import subprocess
+import sys
+import tempfile
 import unittest
 
 from tests.deploy.documents import repo_path, project_version, read_text
 from tests.deploy.snippets import parse_commands
+from tests.harness.paths import ROOT
 from tests.harness.proxy import run_command
 
 
@@ -45,6 +49,14 @@ class Dockerfile(unittest.TestCase):
         for function in ("install_build_packages", "runtime_packages", "install_missing", "build_jobs"):
             self.assertIn(function, read_text("Dockerfile"))
             self.assertIn(f"\n{function}() {{", script)
+
+    def test_training_imports_only_copied_files_and_the_standard_library(self):
+        sources = [arguments.split()[0] for word, arguments in self.all
+                   if word == "COPY" and arguments.startswith("tests/")]
+        with tempfile.TemporaryDirectory() as directory:
+            subprocess.run(["cp", "--recursive", "--parents", *sources, directory], cwd=ROOT, check=True)
+            # -E ignores PYTHONPATH, and -S hides the installed packages.
+            subprocess.run([sys.executable, "-BES", "-m", "tests.bench.train", "--help"], cwd=directory, check=True)
 
     def test_default_build_has_no_training_run(self):
         self.assertIn(("ARG", "OPTIMIZE=no"), self.all)
