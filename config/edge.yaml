@@ -84,6 +84,7 @@ routes:
       preset: webhook
       # Only senders that follow Standard Webhooks send this header. Give every other sender its own route with the
       # location of its event ID, such as json:/id. An event without an ID is forwarded each time, with a warning.
+      # If a sender posts only the ID of an object, as Mollie does, give it a route without a policy.
       key: { from: header:webhook-id }
       # Two senders may use the same message ID, so the scope includes the path, which identifies the sender.
       scope: [route, path]

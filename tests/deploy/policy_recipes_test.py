@@ -59,9 +59,10 @@ class RecipeCase(SystemCase):
                     "jti": str(uuid.uuid4())}
         return (signer or self.signer).token(**merge_config(defaults, claims))
 
-    def expect(self, expected, key=None, body=b"{}", token="a", path="/v1/payments", method="POST"):
+    def expect(self, expected, key=None, body=b"{}", token="a", path="/v1/payments", method="POST", fields=()):
         """Sends a request, asserts its status and how it was handled, and returns the response body."""
-        fields = [("Content-Type", "application/json"), *bearer(token), *([("Idempotency-Key", key)] if key else [])]
+        fields = [("Content-Type", "application/json"), *bearer(token), *([("Idempotency-Key", key)] if key else []),
+                  *fields]
         before = self.app.hits()
         response = self.instance.request(method, path, fields,
                                          json.dumps(body).encode() if isinstance(body, dict) else body)
@@ -307,3 +308,48 @@ class SharedTransactionId(RecipeCase):
             self.start(self.routes(scope=["jwt:sub"], fingerprint=fingerprint))
             self.pay(EXECUTED, "t1")
             self.cancel(result, "t1")
+
+
+class CompoundKey(RecipeCase):
+    title = "Build a key from several values"
+    MISMATCH = (409, "credentials-mismatch")
+
+    def reversed_routes(self):
+        routes = self.routes()
+        routes[0]["idempotency"]["key"]["from"]["all"].reverse()
+        return routes
+
+    def test_new_token_executes_again_unless_the_uuid_is_the_last_part(self):
+        body = {"action": "pay", "request_id": str(uuid.uuid4())}
+        for routes, refreshed in ((self.routes(), self.MISMATCH), (self.reversed_routes(), EXECUTED)):
+            self.start(routes)
+            for token, result in (("a", EXECUTED), ("a", REPLAYED), ("refreshed", refreshed)):
+                self.expect(result, body=body, token=token)
+
+    def test_new_token_executes_again_unless_the_uuid_ends_the_header(self):
+        self.start(self.routes(key=None))
+        operation = uuid.uuid4()
+        # The second key is the first one in another order, and counts as a new operation.
+        for key, refreshed in ((f"pay:{operation}", self.MISMATCH), (f"{operation}:pay", EXECUTED)):
+            for token, result in (("a", EXECUTED), ("a", REPLAYED), ("refreshed", refreshed)):
+                self.expect(result, key, token=token)
+
+    def test_tenant_uuid_at_the_end_exposes_the_replay_to_another_user(self):
+        """The users share a token, and differ in a header that Oncegate does not recognize as a credential."""
+        tenant = str(uuid.uuid4())
+        body = {"action": "order-17", "request_id": tenant}
+        for routes, request, result in ((self.routes(), {"body": body}, REPLAYED),
+                                        (self.reversed_routes(), {"body": body}, self.MISMATCH),
+                                        (self.routes(key=None), {"key": f"order-17:{tenant}"}, REPLAYED),
+                                        (self.routes(key=None), {"key": f"{tenant}:order-17"}, self.MISMATCH)):
+            self.start(routes)
+            self.expect(EXECUTED, **request, fields=[("X-Member-Id", "alice")])
+            self.expect(result, **request, fields=[("X-Member-Id", "bob")])
+
+    def test_retry_executes_again_after_the_parts_are_reordered(self):
+        body = {"action": "pay", "request_id": str(uuid.uuid4())}
+        self.start(self.reversed_routes())
+        self.expect(EXECUTED, body=body)
+        self.expect(REPLAYED, body=body)
+        self.reload(self.routes())
+        self.expect(EXECUTED, body=body)

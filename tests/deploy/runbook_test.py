@@ -38,7 +38,8 @@ class Records(RunbookCase):
         _, proxy = self.setup_pair(response_bytes(201))
         for payment in ("pay_17", "pay_170"):
             proxy.post(payment.replace("pay", "key"), target=f"/pay/{payment}/capture")
-        self.assertEqual(re.findall(r"/pay/(\w+)", self.run_documented(proxy, "pay_17")), ["pay_17"])
+        output = self.run_documented(proxy, "pay_17", "deploy/docs/how-to/resolve.md")
+        self.assertEqual(re.findall(r"/pay/(\w+)", output), ["pay_17"])
 
     def test_each_payment_executes_once_after_recorded_errors(self):
         def handle(request):

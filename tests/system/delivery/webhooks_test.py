@@ -367,6 +367,23 @@ class QueueRecipes(RecipeCase):
                          {name: remedy for name, (_, _, remedy) in cases.items() if remedy})
 
 
+class MollieRecipe(RecipeCase):
+    # A payment and its refund cause the same notification.
+    NOTIFICATION = request_bytes("POST", "/hooks/mollie", [("Content-Type", "application/x-www-form-urlencoded")],
+                                 b"id=tr_1")
+
+    def test_payment_and_refund_both_reach_the_receiver(self):
+        self.start("mollie")
+        self.assertEqual([self.send(self.NOTIFICATION).status for _ in range(2)], [200, 200])
+        self.assertEqual([request.body for request in self.app.requests], [b"id=tr_1"] * 2)
+
+    def test_refund_is_lost_if_the_payment_id_is_the_key(self):
+        upstream, proxy = self.receiver(policies={"mollie": {"preset": "webhook", "key": {"from": "form:id"}}})
+        payment, refund = (self.deliver(proxy, self.NOTIFICATION) for _ in range(2))
+        self.assert_replay_of(payment, refund)
+        self.assertEqual((refund.status, upstream.hits()), (200, 1))
+
+
 @pytest.mark.needs("node")
 class PolarRecipe(RecipeCase):
     SECRET = "whsec_" + base64.b64encode(b"p" * 32).decode()
