@@ -49,6 +49,14 @@ def expect_equal(subject, old, new, request=None):
     raise Difference(f"{subject}\n  old: {old!r}\n  new: {new!r}{cause}")
 
 
+def without_ignored(response, patterns):
+    """Removes the matches of `patterns` from an error response, together with its Content-Length."""
+    if patterns and b"application/problem+json" in response:
+        for pattern in (rb"Content-Length: \d+\r\n", *patterns):
+            response = re.sub(pattern, b"", response)
+    return response
+
+
 class Client:
     """Sends requests on a persistent connection. For speed, it parses only the framing of a response."""
 
@@ -120,8 +128,9 @@ class Proxy(Oncegate):
 class Comparison:
     """Holds the servers that all configurations share. `counts` has the number of each result."""
 
-    def __init__(self, programs, directory, cleanup):
+    def __init__(self, programs, ignored, directory, cleanup):
         self.counts = collections.Counter()
+        self._ignored = ignored
         self._programs, self._directory, self._tokens = programs, directory, Tokens(directory)
         self._ports = [(free_port(), free_port()) for _ in programs]
         self._urls = {}
@@ -185,7 +194,8 @@ class Comparison:
             for request in requests:
                 old.send(request)
                 new.send(request)
-                response = expect_equal("response", old.receive(request), new.receive(request), request)
+                responses = [without_ignored(client.receive(request), self._ignored) for client in (old, new)]
+                response = expect_equal("response", *responses, request)
                 self.counts["pairs"] += 1
                 if problem := re.search(rb'"status":(\d+),"detail":"([A-Za-z ,_\'-]{,80})', response):
                     self.counts[f"refusal: {problem[1].decode()} {problem[2].decode().strip()}"] += 1
@@ -217,10 +227,12 @@ def main():
     parser.add_argument("new", type=os.path.abspath, help="path to the program to test")
     parser.add_argument("--pairs", type=int, default=100_000, help="minimum number of requests to compare")
     parser.add_argument("--seed", type=int, default=1, help="seed of the first configuration; each further one adds 1")
+    parser.add_argument("--ignore", type=os.fsencode, action="append", default=[], metavar="REGEX",
+                        help="text in error responses that was changed intentionally (repeatable)")
     options = parser.parse_args()
     failures = 0
     with tempfile.TemporaryDirectory(prefix="oncegate-compare-") as directory, contextlib.ExitStack() as cleanup:
-        comparison = Comparison((options.old, options.new), directory, cleanup)
+        comparison = Comparison((options.old, options.new), options.ignore, directory, cleanup)
         for seed in itertools.count(options.seed):
             try:
                 comparison.run(seed)
