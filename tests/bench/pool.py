@@ -2,6 +2,7 @@
 
 See tests/bench/README.md."""
 
+import contextlib
 import itertools
 import math
 import os
@@ -141,9 +142,9 @@ def burst(options):
 
 
 def hung(options):
-    def send_running_keys(fleet, instance):
+    def send_running_keys(connections, instance):
         for number in range(RUNNING_KEYS):
-            fleet.enter_context(Connection(instance.port)).send(
+            connections.enter_context(Connection(instance.port)).send(
                 request_bytes("POST", "/slow", keyed(f'"running-{number}"'), b"{}"))
 
     def measure(program):
@@ -155,14 +156,16 @@ def hung(options):
                             for _ in range(2))
             fleet.instances.remove(other)
             psql(fleet.url, RECORD_SESSIONS)
-            send_running_keys(fleet, owner)
+            # This stack precedes repeat(), so the connections close only after its thread has stopped.
+            connections = fleet.enter_context(contextlib.ExitStack())
+            send_running_keys(connections, owner)
             slow.wait_for(RUNNING_KEYS)
             fleet.load(4, 15).result()
             backend = int(psql(fleet.url, BUSIEST_SESSION))
             os.kill(backend, signal.SIGSTOP)
             fleet.callback(os.kill, backend, signal.SIGCONT)
             # The other instance executes a key again as soon as its lease has expired.
-            fleet.repeat(0.2, lambda: send_running_keys(fleet, other))
+            fleet.repeat(0.2, lambda: send_running_keys(connections, other))
             return {**fleet.load(5, 15).result(), "repeated executions": len(slow.requests) - RUNNING_KEYS,
                     "timeouts": owner.metric("oncegate_store_errors_total", kind="timeout")}
 
