@@ -14,8 +14,8 @@ def test_throughput():
 
 
 @pytest.mark.every_build
-@pytest.mark.parametrize("name", [pytest.param("shared_database", marks=pytest.mark.needs("node", "npm")),
-                                  "tls_upstream", "hostile"])
+@pytest.mark.parametrize("name", [pytest.param("comparison", marks=pytest.mark.needs("node", "npm")),
+                                  "shared_database", "tls_upstream", "hostile"])
 def test_smoke_run(name):
     run_script(f"tests.bench.{name}", binary(), "--smoke")
 

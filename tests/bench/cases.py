@@ -52,15 +52,20 @@ def request_templates(workload):
 
 
 def wrk(port, connections, seconds, script, file=os.path.join(HERE, "load.lua"), workload=None):
-    """Runs wrk with the Lua script `file` and the script arguments `script`. Returns the parsed JSON summary."""
+    """Runs wrk with the Lua script `file` and the script arguments `script`. Returns the parsed JSON summary.
+
+    If `port` is a list, load.lua assigns the connections to its ports in turn."""
+    ports = port if isinstance(port, list) else [port]
+    threads = connections if len(ports) > 1 else 1  # All connections of a thread have the same address.
     with tempfile.NamedTemporaryFile(prefix="oncegate-bench-") as templates:
         templates.write(request_templates(workload or default_workload()))
         templates.flush()
         process = subprocess.run(
-            ["wrk", "-t", "1", "-c", str(connections), "-d", f"{seconds}s", "--timeout", f"{TIMEOUT_SECONDS}s",
-             "--latency", "-s", file, f"http://127.0.0.1:{port}", "--", *map(str, script)],
-            env={**os.environ, "ONCEGATE_BENCH_TEMPLATES": templates.name}, capture_output=True, text=True, check=True,
-            timeout=seconds + 2 * TIMEOUT_SECONDS)
+            ["wrk", "-t", str(threads), "-c", str(connections), "-d", f"{seconds}s", "--timeout", f"{TIMEOUT_SECONDS}s",
+             "--latency", "-s", file, f"http://127.0.0.1:{ports[0]}", "--", *map(str, script)],
+            env={**os.environ, "ONCEGATE_BENCH_TEMPLATES": templates.name,
+                 "ONCEGATE_BENCH_PORTS": " ".join(map(str, ports))},
+            capture_output=True, text=True, check=True, timeout=seconds + 2 * TIMEOUT_SECONDS)
     return json.loads(next(line for line in process.stdout.splitlines() if line.startswith("JSON "))[5:])
 
 

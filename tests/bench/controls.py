@@ -1,8 +1,11 @@
 """Checks that the load generators count failed requests, and that the reports show missed targets."""
 
+import os
+import types
 import unittest
 
 from tests.bench.cases import Case, wrk
+from tests.bench.comparison import LATENCY, Program, measure
 from tests.bench.instructions import regressions
 from tests.bench.node_peer import check_replays
 from tests.bench.open_loop import open_loop
@@ -37,6 +40,14 @@ class Controls(unittest.TestCase):
     def test_wrk_counts_rejections_and_lost_connections(self):
         for step, counter in ((response_bytes(503), "refused"), (RESET, "failed")):
             self.assertGreater(wrk(self.serve(step), 1, 1, ["first", "k"])[counter], 0, counter)
+
+    def test_wrk_uses_each_port(self):
+        run = wrk([self.serve(response_bytes(status)) for status in (200, 503)], 2, 1, ["first", "k"])
+        self.assertIn(run["refused"], range(1, run["requests"]))
+
+    def test_success_without_a_new_record_is_an_error(self):
+        proxy = types.SimpleNamespace(port=self.serve(response_bytes(200)), pid=os.getpid())
+        self.assertEqual(measure(Program([proxy], None, lambda: {"recorded": 0}), LATENCY, 0.02, "k")["errors"], 10)
 
     def test_peer_that_executes_a_retry_is_rejected(self):
         upstream = RecordingUpstream()

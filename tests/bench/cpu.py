@@ -68,8 +68,13 @@ def children_cpu_seconds():
     return usage.ru_utime + usage.ru_stime
 
 
-def machine_ticks():
-    """Returns the idle and the total CPU ticks of the machine. Time spent waiting for the disk counts as idle."""
-    with open("/proc/stat", encoding="ascii") as stat:
-        ticks = [int(field) for field in stat.readline().split()[1:9]]
-    return ticks[3] + ticks[4], sum(ticks)
+@contextlib.contextmanager
+def real_time_priority():
+    """Lets the calling thread run before all ordinary ones during a `with` block. Yields False if not permitted."""
+    previous = os.sched_getscheduler(0), os.sched_getparam(0)
+    with contextlib.suppress(PermissionError):
+        os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
+    try:
+        yield os.sched_getscheduler(0) == os.SCHED_FIFO
+    finally:
+        os.sched_setscheduler(0, *previous)

@@ -7,19 +7,27 @@
 --   storm PREFIX         Send each key ten times in a row, across all connections.
 --   mixed PREFIX         Send 70% new keys and 30% retries of the last 10,000 keys.
 -- The file in ONCEGATE_BENCH_TEMPLATES holds the requests. request_templates() in cases.py describes its format.
-local counter = 0
+-- The threads connect to the ports in ONCEGATE_BENCH_PORTS in turn.
+local counter, ports = 0, {}
+for port in (os.getenv("ONCEGATE_BENCH_PORTS") or ""):gmatch("%d+") do table.insert(ports, port) end
 
 function setup(thread)
+  if #ports > 1 then thread.addr = wrk.lookup(wrk.host, ports[counter % #ports + 1])[1] end
   thread:set("id", counter)
   counter = counter + 1
 end
 
-local templates = {get = {}, post = {}, keyed = {}}
+local templates
 
 function init(args)
   mode, name, count = args[1], args[2], tonumber(args[3] or "0")
   sent, fresh, name_hash = 0, 0, 0
   for index = 1, #name do name_hash = (name_hash * 131 + name:byte(index)) % 2147483647 end
+end
+
+-- wrk starts each thread after its init(), but starts the clock after the last one. A slow init() would raise the rate.
+local function read_templates()
+  templates = {get = {}, post = {}, keyed = {}}
   local file = assert(io.open(os.getenv("ONCEGATE_BENCH_TEMPLATES"), "rb"))
   for kind, before, after in file:read("*a"):gmatch("(%a+) ([^@]*)@+(%Z*)%z") do
     table.insert(templates[kind], {before = before, after = after})
@@ -29,6 +37,7 @@ end
 
 -- The number selects the user, so a retry has the credentials of the first request.
 local function fill(kind, number, value)
+  if not templates then read_templates() end
   local template = templates[kind][number % #templates[kind] + 1]
   return template.before .. value .. template.after
 end

@@ -4,16 +4,13 @@ import os
 import subprocess
 
 from tests.bench import npm_packages
-from tests.bench.cases import Load, wrk
 from tests.harness.client import Connection, keyed
 from tests.harness.http import response_bytes
 from tests.harness.postgres import psql
 from tests.harness.processes import spawn
-from tests.harness.waiting import wait_until
 
 NAME = "the Node.js peer"
 PROCESSES = len(os.sched_getaffinity(0))
-WARM_UP_KEYS = 6_000 * PROCESSES  # Until Node.js has optimized the code, a request needs several times the CPU time.
 
 
 class NodeProxy:
@@ -22,7 +19,7 @@ class NodeProxy:
 
     def __init__(self, url, upstream):
         npm_packages.install()
-        self._url, self._records = url, 0
+        self._url = url
         self._process = spawn(["node", os.path.join(npm_packages.FOLDER, "postgres_proxy.js"), url, str(upstream),
                                str(PROCESSES)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
         if not (line := self._process.stdout.readline()):
@@ -33,32 +30,9 @@ class NodeProxy:
         self._process.terminate()
         self._process.communicate()  # The output ends when the workers have also exited.
 
-    def warm_up(self, clients, keys):
-        """Sends new keys from `clients` connections until the proxy has recorded at least `keys` responses."""
-        for index in range(60):
-            self.check_new_records(wrk(self.port, clients, 2, ["first", f"warm-up-{index}"])["requests"])
-            if self._records >= keys:
-                return
-        raise SystemExit(f"{NAME} recorded only {self._records} of the {keys} keys of its warm-up")
-
-    def check_new_records(self, responses):
-        """Aborts the benchmark unless at least `responses` responses were recorded since the previous call.
-
-        It first waits for the requests that wrk left unfinished, which would otherwise slow down the next case."""
-        wait_until(lambda: psql(self._url, "SELECT count(*) FROM records WHERE body IS NULL") == "0",
-                   f"{NAME} has recorded every response")
-        previous, self._records = self._records, int(psql(self._url, "SELECT count(body) FROM records"))
-        if self._records - previous < responses:
-            raise SystemExit(f"{NAME} recorded {self._records - previous} of {responses} responses")
-
-
-class NodeLoad(Load):
-    """Sends new keys to a NodeProxy, and aborts the benchmark unless each response has a new record."""
-
-    def measure(self, seconds, round_index):
-        run = super().measure(seconds, round_index)
-        self.proxy.check_new_records(run["requests"])
-        return run
+    def records(self):
+        """Returns the number of recorded responses."""
+        return int(psql(self._url, "SELECT count(body) FROM records"))
 
 
 def check_replays(port, upstream):

@@ -58,8 +58,14 @@ def median(runs, name):
     return statistics.median(run[name] for run in runs) if runs else math.nan
 
 
+def value_range(runs, name, spec):
+    """Formats the lowest and highest value of one entry of the dicts `runs`, as in "1.0 to 1.2"."""
+    values = sorted(run[name] for run in runs)
+    return " to ".join(dict.fromkeys(format(value, spec) for value in values[:1] + values[-1:]))
+
+
 def progress(title, values):
-    print(f"{title}: " + ", ".join(f"{name} {value:.{0 if value >= 100 else 2}f}" for name, value in values.items()),
+    print(f"{title}: " + ", ".join(f"{name} {value:.{0 if value >= 100 or value % 1 == 0 else 2}f}" for name, value in values.items()),
           file=sys.stderr, flush=True)
 
 

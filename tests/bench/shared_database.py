@@ -7,18 +7,15 @@ import json
 import math
 import os
 import random
-import shutil
 import statistics
 import tempfile
 import threading
 import time
 import uuid
 
-from tests.bench import node_peer
-from tests.bench import redis_peer
 from tests.bench.cases import Load, Recorded, wrk
 from tests.bench.cluster import Cluster, pgbench
-from tests.bench.cpu import cpu_seconds, machine_ticks
+from tests.bench.cpu import cpu_seconds
 from tests.bench.delay import Delay
 from tests.bench.nginx import Nginx
 from tests.bench.open_loop import open_loop
@@ -65,31 +62,6 @@ class Servers(contextlib.ExitStack):
         os.environ["ONCEGATE_BIN"] = os.path.abspath(binary)
         return self.keep(Proxy(self.directory, self.upstream, f"proxy-{next(self._numbers)}",
                                {"url": url, **self.store_settings}, handoff=handoff, **settings))
-
-    def variants(self, binary):
-        """Returns the proxies that are compared with the peers, by name. The peers always reuse connections."""
-        variants = (("PostgreSQL", self.cluster.new_database(), "auto"),
-                    ("PostgreSQL, reuse", self.cluster.new_database(), "reuse"),
-                    ("SQLite", f"sqlite:{tempfile.mkdtemp(dir=self.directory)}/bench.db", "auto"))
-        return {name: self.proxy(binary, url, handoff, threads=DEFAULT_THREADS) for name, url, handoff in variants}
-
-    def redis_peer(self, workers="auto"):
-        """Returns nginx and its Redis server. Like Debian's nginx.conf, the default has a worker for each core."""
-        directory = tempfile.mkdtemp(dir=self.directory)
-        redis = self.keep(redis_peer.Redis(directory).start())
-        return self.keep(redis_peer.NginxLua(directory, self.upstream.port, redis.port, workers)), redis
-
-    def node_peer(self, options):
-        """Checks that the Node.js proxy replays, and returns a new instance that has had its warm-up."""
-        recording = self.keep(RecordingUpstream())
-        checked = node_peer.NodeProxy(self.cluster.new_database(), recording.port)
-        try:
-            node_peer.check_replays(checked.port, recording)
-        finally:
-            checked.stop()
-        proxy = self.keep(node_peer.NodeProxy(self.cluster.new_database(), self.upstream.port))
-        proxy.warm_up(CLIENTS, 1 if options.smoke else node_peer.WARM_UP_KEYS)
-        return proxy
 
     def configure(self, name, value):
         for statement in (f"ALTER SYSTEM SET {name} = '{value}'", "SELECT pg_reload_conf()"):
@@ -393,67 +365,9 @@ def threads(options):
                    Figure("database CPU per key, us", case.median("store"))]
 
 
-def latency(options):
-    with Servers() as servers:
-        groups = [servers.variants(binary) for binary in options.binaries]
-        proxies = [proxy for group in groups for proxy in group.values()]
-        node = servers.node_peer(options)
-        peers = {"the Redis peer": servers.redis_peer()[0], node_peer.NAME: node}
-        runs = {server: [] for server in (servers.upstream, *peers.values(), *proxies)}
-        for index, server in itertools.product(range(options.rounds), runs):
-            runs[server].append(open_loop(server.port, MODERATE_RATE, options.seconds or 5, f"r{index}"))
-        node.check_new_records(sum(run["requests"] for run in runs[node]))
-    direct = runs[servers.upstream]
-    for group in groups:
-        compared = {**group, **peers}
-        yield [*(Figure(f"{title}: added {name}, ms", median(runs[server], name) - median(direct, name))
-                 for name in ("p50", "p99") for title, server in compared.items()),
-               Figure("errors", sum(run["errors"] for server in compared.values() for run in runs[server]), at_most=0)]
-
-
-def rate_ratio(case, baseline):
-    return statistics.median(run["rate"] / other["rate"] for run, other in zip(case.runs, baseline.runs))
-
-
-def throughput(options, clients=CLIENTS, required=-math.inf):
-    with Servers() as servers:
-        cluster, load = servers.cluster, (["first", "r{}"], clients, servers.upstream)
-        groups = [[Recorded(name, proxy, *load, cluster) for name, proxy in servers.variants(binary).items()]
-                  for binary in options.binaries]
-        cases = list(itertools.chain(*groups))
-        peers = [Load(name, nginx, *load, redis) for name, (nginx, redis) in (
-            ("the Redis peer", servers.redis_peer()), ("the one-worker Redis peer", servers.redis_peer(1)))]
-        peers.append(node_peer.NodeLoad(node_peer.NAME, servers.node_peer(options), *load, cluster))
-        for index, case in itertools.product(range(options.rounds), cases + peers):
-            idle_before, total_before = machine_ticks()
-            case.run(options.seconds or 5, index)
-            idle_after, total = machine_ticks()
-            case.runs[-1]["idle"] = 100 * (idle_after - idle_before) / (total - total_before)
-            progress(f"{case.name}, round {index + 1}", case.runs[-1])
-
-    for case, *variants in groups:
-        yield [Figure("requests/s", case.median("rate")),
-               Figure("rate / first binary", math.nan if case is cases[0] else rate_ratio(case, cases[0])),
-               Figure("idle CPU, %", case.median("idle")), Figure("p99, ms", case.median("p99")),
-               Figure("proxy CPU per key, us", case.median("proxy")),
-               Figure("database CPU per key, us", case.median("store")),
-               *(figure for peer in peers for figure in (
-                   Figure(f"requests/s of {peer.name}", peer.median("rate")),
-                   Figure(f"rate / {peer.name}", rate_ratio(case, peer), at_least=required),
-                   Figure(f"CPU per key of {peer.name}, us", peer.median("proxy") + peer.median("store")))),
-               *(figure for variant in variants for figure in (
-                   Figure(f"{variant.name}: requests/s", variant.median("rate")),
-                   Figure(f"{variant.name}: rate / the Redis peer", rate_ratio(variant, peers[0])))),
-               Figure(f"{node_peer.NAME}: rate / the Redis peer", rate_ratio(peers[-1], peers[0]))]
-
-
-def saturation(options):
-    return throughput(options, clients=256, required=1.15)
-
-
 # A condition yields one list of figures for each binary.
 CONDITIONS = {condition.__name__: condition for condition in (
-    snapshot, expiry, locks, distance, standby, storage, aged, idle, threads, latency, throughput, saturation)}
+    snapshot, expiry, locks, distance, standby, storage, aged, idle, threads)}
 
 
 def main():
@@ -469,9 +383,6 @@ def main():
         options.minutes, options.seconds, options.rounds = 1 / 60, 1, 1
         Load.repeats_empty_rounds = True
         Servers.store_settings = {"timeout": "10s"}  # Beside other load tests, a commit can exceed the default.
-    has_peers = redis_peer.is_installed() and shutil.which("node") and shutil.which("npm")
-    if {"latency", "throughput", "saturation"} & set(options.only) and not has_peers:
-        parser.error(f"the comparison with the peers requires the packages nodejs, npm, {redis_peer.PACKAGES}")
     for name in options.only:
         print_figures(name, options.binaries, list(CONDITIONS[name](options)))
 

@@ -23,7 +23,6 @@ OVERRIDES = {
     "full_id": "substr(full_id, 1, 8) || substr(sha256(int8send(n)), 1, 24)",
     "id": "oncegate.short_id(substr(full_id, 1, 8) || sha256(int8send(n)))",
     "owner": "overlay(owner PLACING int8send(n) FROM 1)",
-    "body_bytes": str(BODY_BYTES),
     **{column: f"{column} - age_ms" for column in ("created_ms", "lease_until_ms", "completed_ms", "expires_ms")},
 }
 COLUMNS = ("SELECT attname FROM pg_attribute WHERE attrelid = 'oncegate.records'::regclass AND attnum > 0 "
@@ -82,17 +81,20 @@ def index_statements(server, database):
     return ";\n".join(drop), ";\n".join(create)
 
 
-def fill(server, database, records):
-    """Replaces the one completed record in the database with `records` copies that simulate a day of steady load."""
+def fill(server, database, records, span_ms=SPAN_MS, body_bytes=BODY_BYTES):
+    """Replaces the one completed record in the database with `records` copies that simulate a steady load.
+
+    The oldest copy is `span_ms` old, and each response is cut to `body_bytes`."""
     if server.sql(database, "SELECT count(*) FROM oncegate.records WHERE state = 'completed'") != "1":
         raise SystemExit("the database must contain exactly one completed record before it is filled")
     print(f"inserting {records} records", file=sys.stderr)
     start = time.monotonic()
-    values = ", ".join(OVERRIDES.get(column, column) for column in server.sql(database, COLUMNS).split())
+    overrides = {**OVERRIDES, "body_bytes": str(body_bytes)}
+    values = ", ".join(overrides.get(column, column) for column in server.sql(database, COLUMNS).split())
     drop, create = index_statements(server, database)
     with minimal_wal(server):
         server.sql(database, FILL.format(drop_indexes=drop, create_indexes=create, values=values, records=records,
-                                         span_ms=SPAN_MS, body_bytes=BODY_BYTES))
+                                         span_ms=span_ms, body_bytes=body_bytes))
         server.sql(database, "VACUUM ANALYZE")
     print(f"inserted {records} records in {time.monotonic() - start:.0f} s", file=sys.stderr)
 

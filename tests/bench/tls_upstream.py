@@ -2,13 +2,14 @@
 
 import argparse
 import itertools
+import statistics
 import unittest
 
 from tests.bench.cases import Load, Recorded, wrk
 from tests.bench.delay import Delay
 from tests.bench.nginx import BARE, UPSTREAM, Nginx, with_http2
 from tests.bench.report import progress
-from tests.bench.shared_database import CLIENTS, DEFAULT_THREADS, Servers, rate_ratio
+from tests.bench.shared_database import CLIENTS, DEFAULT_THREADS, Servers
 from tests.bench.workloads import default_workload
 from tests.harness.certificates import CertificateAuthority
 from tests.harness.client import Connection
@@ -30,6 +31,10 @@ VARIANTS = (("`handoff: reuse`", {"handoff": "reuse"}, {}),
 # The upstream confirms a receipt without saving one, so that it does the same work for all variants.
 REPORTING_UPSTREAM = UPSTREAM.replace("location /", """add_header Idempotency-Receipt committed;
     add_header Negotiated "$server_protocol $ssl_curve"; location /""")
+
+
+def rate_ratio(case, baseline):
+    return statistics.median(run["rate"] / other["rate"] for run, other in zip(case.runs, baseline.runs))
 
 
 def start_cases(servers, namespace, options):

@@ -1,4 +1,4 @@
-// A minimal idempotency proxy on PostgreSQL, which shared_database.py compares with Oncegate. A new key needs one
+// A minimal idempotency proxy on PostgreSQL, which comparison.py compares with Oncegate. A new key needs one
 // INSERT and one UPDATE. The proxy has no expiry, no recovery after a crash and no access log.
 // Usage: node postgres_proxy.js DATABASE_URL UPSTREAM_PORT PROCESSES
 // The program creates its table, and prints its port when all processes are listening.
