@@ -41,16 +41,6 @@ class Fastapi(OnPostgres, FromExample):
         self.assert_retry_executes()
 
     @with_and_without_key
-    def test_commit_of_the_connection_inside_the_function_is_refused(self):
-        commit = action("connection-commit")
-        for actions in ([commit, throw(400)], [commit], [catch(commit)], [transaction(commit)]):
-            call = once(self.pay, *actions)
-            for handler in (transaction(call), session(catch(call), COMMIT)):
-                self.assert_replaced(self.attempt(handler, error_status=400))
-        wait_until(lambda: not self.database.has_open_transaction(), "no pooled connection keeps the writes")
-        self.assert_retry_executes()
-
-    @with_and_without_key
     def test_function_can_commit_its_own_savepoint(self):
         self.assert_response(self.attempt(session(once(transaction(self.pay)), COMMIT)), 201, "committed")
         self.assert_rows(1, 1)

@@ -141,10 +141,6 @@ async def perform(request, session, action):
                     return await inner(new)
         case "session-commit":
             await result_of(session.commit())
-        case "connection-commit":
-            connection = await result_of(session.connection())
-            # The default connection of SQLAlchemy 1.4 can commit only through its transaction.
-            await result_of((connection if hasattr(connection, "commit") else connection.get_transaction()).commit())
         case "session-rollback":
             await result_of(session.rollback())
         case "add":

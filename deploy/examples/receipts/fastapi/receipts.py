@@ -161,21 +161,13 @@ def _savepoint(session, attempt):
             has_tried_commit = True
             raise RuntimeError("the function of once() must call session.flush() instead of session.commit()")
 
-    def refuse_connection_commit(connection):
-        nonlocal has_tried_commit
-        has_tried_commit = True
-        connection.invalidate()  # SQLAlchemy sends no ROLLBACK after a failed commit.
-        raise RuntimeError("the function of once() must not commit the connection of the session")
-
     try:
-        connection = session.connection()  # SQLAlchemy sends SAVEPOINT only now.
-        sa.event.listen(connection, "commit", refuse_connection_commit)
+        session.connection()  # SQLAlchemy sends SAVEPOINT only now.
         sa.event.listen(session, "before_commit", refuse_commit)
         try:
             yield
         finally:
             sa.event.remove(session, "before_commit", refuse_commit)
-            sa.event.remove(connection, "commit", refuse_connection_commit)
         savepoint.commit()
     except BaseException:
         if has_tried_commit:
