@@ -194,7 +194,11 @@ class SpringMysql(OnMysql, Transactions, unittest.TestCase):
 class SpringPostgres(OnPostgres, Transactions, Responses, unittest.TestCase):
     @with_and_without_key
     def test_ignored_database_error_after_the_call_is_not_confirmed(self):
-        self.assert_replaced(self.attempt(catch(transaction(self.pay_once, catch(self.violate_key)))))
+        mail = self.gate()
+        mail.open()
+        call = transaction(self.pay_once, action("after-commit", mail), catch(self.violate_key))
+        self.assert_replaced(self.attempt(catch(call)))
+        self.assertEqual(mail.arrivals(), 0)
         self.assert_retry_executes()
 
     @with_and_without_key

@@ -220,7 +220,8 @@ public class Receipts {
             private boolean isCommitting, wasIntact;
 
             @Override public void beforeCommit(boolean readOnly) {
-                isIntact();  // If PostgreSQL has failed the transaction, this throws, so no AFTER_COMMIT listener runs.
+                // If PostgreSQL has failed the transaction, the query throws, so no AFTER_COMMIT listener runs.
+                if (isPostgres()) jdbc.execute("SELECT 1");
                 isCommitting = true;
             }
 
