@@ -10,6 +10,15 @@ from tests.harness.scripts import run_script
 pytestmark = pytest.mark.full
 
 
+def changed_program(text, directory):
+    """Returns the path of a copy of the program in which the second byte of `text` is z."""
+    content, changed = pathlib.Path(binary()).read_bytes(), directory / "oncegate"
+    assert text in content, "the program no longer contains this string"
+    changed.write_bytes(content.replace(text, text[:1] + b"z" + text[2:]))
+    changed.chmod(0o755)
+    return changed
+
+
 def test_program_equals_itself(capsys):
     run_script("tests.equivalence.compare", binary(), binary(), "--pairs", "5000")
     output = capsys.readouterr().out
@@ -22,11 +31,17 @@ def test_program_equals_itself(capsys):
                                           (b"keeps_tombstones", "row of routes")],
                          ids=["credential name", "operation ID", "stored route"])
 def test_changed_string_in_the_program_is_reported(text, report, tmp_path, capsys):
-    content, changed = pathlib.Path(binary()).read_bytes(), tmp_path / "oncegate"
-    assert text in content, "the program no longer contains this string"
-    changed.write_bytes(content.replace(text, text[:1] + b"z" + text[2:]))
-    changed.chmod(0o755)
+    changed = changed_program(text, tmp_path)
     with pytest.raises(pytest.fail.Exception, match="exited with status 1"):
         run_script("tests.equivalence.compare", binary(), changed, "--pairs", "5000")
     output = capsys.readouterr().out
     assert f": {report}\n" in output, output
+
+
+def test_ignore_hides_only_the_matching_part_of_an_error(tmp_path, capsys):
+    changed = changed_program(b"matches this host", tmp_path)
+    command = "tests.equivalence.compare", binary(), changed, "--pairs", "1000", "--ignore"
+    run_script(*command, "m[az]tches")
+    with pytest.raises(pytest.fail.Exception, match="exited with status 1"):
+        run_script(*command, "this host")
+    assert "mztches" in capsys.readouterr().out
