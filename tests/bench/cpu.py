@@ -1,27 +1,15 @@
 """Measures and limits the CPU time of process trees."""
 
 import contextlib
-import glob
 import os
 import pathlib
 import resource
 
+from tests.harness.processes import process_table
+
 TICK = os.sysconf("SC_CLK_TCK")
 CPU_GROUPS = pathlib.Path("/sys/fs/cgroup/cpu")
 QUOTA_PERIOD_US = 100_000  # The default of the kernel, Docker and Kubernetes.
-
-
-def _process_table():
-    """Returns {pid: (parent pid, CPU ticks)}. The ticks include those of reaped children."""
-    table = {}
-    for path in glob.glob("/proc/[0-9]*/stat"):
-        try:
-            with open(path, encoding="ascii", errors="replace") as stat:
-                fields = stat.read().rpartition(")")[2].split()
-        except OSError:
-            continue
-        table[int(path.split("/")[2])] = (int(fields[1]), sum(int(field) for field in fields[11:15]))
-    return table
 
 
 def _family(table, root):
@@ -36,7 +24,7 @@ def _family(table, root):
 
 def cpu_seconds(root):
     """Returns the user and system time of the process `root` and all its descendants, including those that exited."""
-    table = _process_table()
+    table = process_table()
     return sum(table.get(pid, (0, 0))[1] for pid in _family(table, root)) / TICK
 
 
@@ -55,7 +43,7 @@ def cpu_quota(root, cores):
         (group / "cpu.cfs_period_us").write_text(str(QUOTA_PERIOD_US))
         (group / "cpu.cfs_quota_us").write_text(str(round(cores * QUOTA_PERIOD_US)))
         move([root], group)  # Later children inherit the group.
-        move(_family(_process_table(), root), group)
+        move(_family(process_table(), root), group)
         yield
     finally:
         while pids := (group / "cgroup.procs").read_text().split():

@@ -3,10 +3,9 @@
 import getpass
 import os
 import signal
-import socket
 import subprocess
 
-from tests.harness.ports import free_port
+from tests.harness.ports import free_port, is_listening
 from tests.harness.processes import spawn
 from tests.harness.programs import NGINX
 from tests.harness.waiting import wait_until
@@ -73,24 +72,17 @@ class NginxProcess:
 
     def __init__(self, directory, name, port, config, namespace=None):
         self.port = port
-        self._host, prefix = (namespace.address, namespace.command_prefix) if namespace else ("127.0.0.1", [])
+        host, prefix = (namespace.address, namespace.command_prefix) if namespace else ("127.0.0.1", [])
         path = os.path.join(directory, f"{name}.conf")
         with open(path, "w", encoding="ascii") as file:
             file.write(config)
         self._process = spawn([*prefix, NGINX, "-p", directory, "-c", path], stdin=subprocess.DEVNULL,
                               stderr=subprocess.DEVNULL, stop_signal=signal.SIGTERM)
-        wait_until(self._listening, f"{name} is listening")
+        wait_until(lambda: is_listening(port, host), f"{name} is listening")
 
     @property
     def pid(self):
         return self._process.pid
-
-    def _listening(self):
-        try:
-            socket.create_connection((self._host, self.port)).close()
-            return True
-        except ConnectionRefusedError:
-            return False
 
     def stop(self):
         self._process.terminate()

@@ -3,11 +3,10 @@
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
 
-from .ports import free_port
+from .ports import free_port, is_listening
 from .postgres import as_server_user
 from .processes import spawn
 from .waiting import wait_until
@@ -48,7 +47,7 @@ class PgBouncer:
         def try_start():
             if self._process is None or self._process.poll() is not None:
                 self._spawn()
-            return self._listening()
+            return is_listening(self.port)
 
         wait_until(try_start, "PgBouncer accepts connections", 60)
         return self
@@ -57,13 +56,6 @@ class PgBouncer:
         with open(os.path.join(self._directory, "log"), "ab") as log:
             self._process = spawn([PGBOUNCER, self._config], stdin=subprocess.DEVNULL, stdout=log,
                                   stderr=log, **self._identity)
-
-    def _listening(self):
-        try:
-            socket.create_connection(("127.0.0.1", self.port)).close()
-            return True
-        except OSError:
-            return False
 
     def url(self, store_url):
         """Returns `store_url` with the address of this PgBouncer in place of the server's."""

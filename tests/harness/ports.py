@@ -39,6 +39,12 @@ def listen(port=0, backlog=512, host="127.0.0.1"):
     return socket.create_server((host, port or free_port()), backlog=backlog)
 
 
+def is_listening(port, host="127.0.0.1"):
+    """Returns whether a server accepts a connection on the port."""
+    with socket.socket() as probe:
+        return probe.connect_ex((host, port)) == 0
+
+
 def release_ports():
     """Ends all reservations of this process."""
     _allocated.clear()

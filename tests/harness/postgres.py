@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 
 from .ports import free_port
-from .processes import spawn
+from .processes import process_table, spawn
 from .small_disk import SmallDisk
 from .waiting import wait_until
 
@@ -59,16 +59,7 @@ def run_to_completion(command, **options):
 
 def child_processes(parent):
     """Returns the PIDs of the children of the process `parent`."""
-    found = []
-    for path in glob.glob("/proc/[0-9]*/stat"):
-        try:
-            with open(path, encoding="ascii", errors="replace") as stat:
-                fields = stat.read().rpartition(")")[2].split()
-        except OSError:
-            continue
-        if int(fields[1]) == parent:
-            found.append(int(path.split("/")[2]))
-    return found
+    return [pid for pid, (its_parent, _) in process_table().items() if its_parent == parent]
 
 
 class Postgres:

@@ -1,5 +1,6 @@
 """Starts child processes that do not outlive the test process."""
 
+import glob
 import os
 import shutil
 import signal
@@ -23,6 +24,19 @@ def require_program(program):
         raise AssertionError(f'the default tier does not install {name}; add @pytest.mark.needs("{name}") to the test')
     if name == program and not find_program(name):
         raise AssertionError(f"this test needs the program {name}; {INSTALL_HINT}")
+
+
+def process_table():
+    """Returns {pid: (parent pid, CPU ticks)}. The ticks include those of reaped children."""
+    table = {}
+    for path in glob.glob("/proc/[0-9]*/stat"):
+        try:
+            with open(path, encoding="ascii", errors="replace") as stat:
+                fields = stat.read().rpartition(")")[2].split()
+        except OSError:
+            continue
+        table[int(path.split("/")[2])] = (int(fields[1]), sum(int(field) for field in fields[11:15]))
+    return table
 
 
 def spawn(command, stop_signal=signal.SIGKILL, user=None, group=None, **options):

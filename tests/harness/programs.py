@@ -2,13 +2,12 @@
 
 import os
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 
 from .paths import ROOT
-from .ports import free_port
+from .ports import free_port, is_listening
 from .processes import find_program, require_program, spawn
 from .waiting import DEFAULT_TIMEOUT, wait_until
 
@@ -114,14 +113,7 @@ class ConfiguredServer:
     def _start(self, program, *arguments):
         self._process = spawn([program, *arguments], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
                               stderr=subprocess.DEVNULL, stop_signal=signal.SIGTERM)
-        wait_until(self._listening, f"{program} accepts connections")
-
-    def _listening(self):
-        try:
-            socket.create_connection(("127.0.0.1", self.port)).close()
-            return True
-        except ConnectionRefusedError:
-            return False
+        wait_until(lambda: is_listening(self.port), f"{program} accepts connections")
 
     def stop(self):
         self._process.terminate()

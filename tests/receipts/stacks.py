@@ -12,14 +12,13 @@ import pathlib
 import shlex
 import shutil
 import signal
-import socket
 import sqlite3
 import subprocess
 import sys
 import tempfile
 
 from tests.harness.client import HttpEndpoint
-from tests.harness.ports import free_port
+from tests.harness.ports import free_port, is_listening
 from tests.harness.postgres import NO_FSYNC, Postgres, bin_directory
 from tests.harness.processes import spawn
 from tests.harness.programs import find_program, run
@@ -55,12 +54,8 @@ class Program(HttpEndpoint):
             self.process = spawn(self._command, env=self._environment, stdin=subprocess.DEVNULL, stdout=log,
                                  stderr=log, start_new_session=True)
         if self.port:
-            wait_until(lambda: self._listening() or not self.running(), f"{self._command} listens", 60)
+            wait_until(lambda: is_listening(self.port) or not self.running(), f"{self._command} listens", 60)
             assert self.running(), self.log_text()
-
-    def _listening(self):
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self.port)) == 0
 
     def running(self):
         return self.process is not None and self.process.poll() is None
@@ -72,7 +67,7 @@ class Program(HttpEndpoint):
         if self.running():
             self.send_signal(signal.SIGKILL)
             self.process.wait()
-            wait_until(lambda: not (self.port and self._listening()), "the workers exit")
+            wait_until(lambda: not (self.port and is_listening(self.port)), "the workers exit")
 
     def log_text(self):
         return self._log.read_text(errors="replace")
