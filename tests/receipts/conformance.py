@@ -86,7 +86,7 @@ class Values(Probe):
     def test_ignored_overlap_is_not_confirmed(self):
         """The outer call may fail or save its receipt, but the inner function must not run."""
         self.assert_replaced(self.attempt(transaction(once(self.pay, catch(self.pay_once))), error_status=400))
-        if self.count_payments():
+        if self.saves_after_overlap or self.count_payments():
             self.assert_rows(1, 1)
         else:
             self.assert_retry_executes()

@@ -14,6 +14,7 @@ PANIC = action("panic")
 
 class Go(FromExample):
     has_parallel = True
+    saves_after_overlap = True
 
     @with_and_without_key
     def test_commit_during_the_call_rolls_back(self):

@@ -116,6 +116,7 @@ class Probe:
 
     keyed = True
     has_parallel = False  # whether the probe has the action `parallel`
+    saves_after_overlap = False  # whether the outer call must save its receipt after an inner call has failed
     queries_before_commit = False  # whether the service checks its receipt with one query when it commits
 
     @classmethod

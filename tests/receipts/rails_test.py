@@ -21,6 +21,8 @@ NOT_FOUND, RESPOND = action("not-found"), action("respond")
 
 
 class RailsPostgres(OnPostgres, FromExample, unittest.TestCase):
+    saves_after_overlap = True
+
     def assert_logged(self, message, service=None):
         wait_until(lambda: message in (service or self.service).log_text(), "the reason is logged")
 

@@ -22,6 +22,8 @@ SENDS = [respond("send-redirect", 302), respond("flush"),
 
 
 class Transactions(FromExample):
+    saves_after_overlap = True
+
     def lose_commit(self, message, **options):
         """`once` sends a statement just before the commit, so the marker must follow in a later callback."""
         return super().lose_commit(

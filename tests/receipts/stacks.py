@@ -1,7 +1,6 @@
 """Runs the services in deploy/examples/receipts and their databases.
 
-Import this module before `harness`, because it extends the module path. Each `resources` argument is an ExitStack that
-stops what the constructor starts.
+Each `resources` argument is an ExitStack that stops what the constructor starts.
 """
 
 import contextlib
@@ -28,7 +27,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 EXAMPLES = HERE.parents[1] / "deploy/examples/receipts"
 MYSQLD = os.environ.get("ONCEGATE_TEST_MYSQLD", f"{HERE.parents[1]}/build/tools/mysql-server-9/bin/mysqld")
 PROBES = HERE / "probes"
-PROBE_MODULES = f"{PROBES}:{HERE.parent}/system"
+PROBE_MODULES = f"{PROBES}:{HERE.parents[1]}"
 RECOVERY_SECONDS = 6 * DEFAULT_TIMEOUT
 TOKEN = "test-token"
 AUTHORIZATION = ("Authorization", f"Bearer {TOKEN}")
