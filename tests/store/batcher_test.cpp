@@ -409,8 +409,8 @@ TEST_CASE("a call that times out in the queue behind a locked batch does not rep
     limits.operation_timeout = 1s;
     limits.batch_operations = 1;
     Client client(database, limits);
-    const auto locked = make_error(StoreError::Kind::locked, StoreError::Certainty::not_applied);
-    database.fail_next(locked, MemoryDatabase::When::before_applying);
+    // The lock must last, because a busy machine can retry the first claim before it runs the second.
+    database.fail_always(make_error(StoreError::Kind::locked, StoreError::Certainty::not_applied));
     database.before_takeover([&] { database.pause(); });
     database.pause();
     std::vector<store::StoreResult<store::ClaimOutcome>> results;
