@@ -138,8 +138,12 @@ class Deployment(HttpEndpoint):
         wait_until(lambda: have_executed(earlier_keys), "the earlier batches execute", RECOVERY_SECONDS, 0.3)
         first = batch[:CLIENTS]
         with self.database.lock_payments():
+            # The database does not show whose handlers wait, and all of them could belong to the second instance.
+            self.services[1].send_signal(signal.SIGSTOP)
             submit(first)
-            wait_until(lambda: self.database.count_table_waits() >= CLIENTS // 2, "both instances run handlers",
+            wait_until(self.database.count_table_waits, "the first instance runs a handler", RECOVERY_SECONDS, 0.1)
+            self.services[1].send_signal(signal.SIGCONT)
+            wait_until(lambda: self.database.count_table_waits() >= CLIENTS // 2, "several handlers run",
                        RECOVERY_SECONDS, 0.1)
             self.services[0].send_signal(signal.SIGSTOP)
         wait_until(lambda: not self.database.count_table_waits(), "the handlers have the table lock")
