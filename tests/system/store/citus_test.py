@@ -12,9 +12,10 @@ from tests.harness.open_transaction import open_transaction
 from tests.harness.postgres import shared_postgres
 from tests.harness.proxy import run_command
 from tests.harness.upstream import Gate
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 LARGE = bytes(range(256)) * 5000  # It is stored in chunks.
+VISIBILITY_SECONDS = 60
 
 
 def single_server():
@@ -141,7 +142,9 @@ class MigrateFrom(CitusCase):
             self.copy(source, target)
             source, proxy = target, start(target)
             self.assert_replays(proxy, responses)
-            wait_until(lambda messages=messages: delivered >= set(messages), "the queued messages are delivered")
+            # If the instance stopped during a dequeue, those messages are due only after the visibility timeout.
+            wait_until(lambda messages=messages: delivered >= set(messages), "the queued messages are delivered",
+                       VISIBILITY_SECONDS + DEFAULT_TIMEOUT)
 
     def test_records_of_a_single_server_move_to_the_cluster_and_back(self):
         self.check_round_trip(single_server())
