@@ -22,6 +22,9 @@ from tests.harness.waiting import wait_until
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 IDLE_SECONDS = 4  # A multiple of the periods of the proxy's frequent background tasks.
+# This task runs every 5 seconds, so subtracting the idle rate cannot remove it from a short round. With 500 routes, one
+# run adds about 6% to a round.
+UNCOUNTED_TASK = "oncegate::admin::TrafficHistory::add_sample()"
 STORES = ("sqlite", "postgres")
 REFERENCE = os.path.join(HERE, "counts.json")
 TOLERANCE = 0.05
@@ -43,7 +46,8 @@ class CountedProxy(Oncegate):
 
     def _program(self):
         return ["valgrind", "--tool=callgrind", f"--callgrind-out-file={self._profile}", self._pipe_option,
-                "--vgdb-poll=100", "--instr-atstart=no", self._binary]
+                "--vgdb-poll=100", "--instr-atstart=no", f"--toggle-collect={UNCOUNTED_TASK}", "--collect-atstart=yes",
+                self._binary]
 
     def wait_for_start(self, until):
         """Starts counting only when the proxy is ready, because callgrind is slow to load hundreds of routes."""
