@@ -93,7 +93,7 @@ class RunnableCommands(OnPostgres, SystemCase):
         self.instance.post(f"k{self.number}", target="/inbox" if state == "undelivered" else "/pay",
                            fields=[("Authorization", "Bearer a")])
         if state == "completed":
-            self.instance.keys("resolve", self.create_record("unknown"), "--status", "201", "--reason", "test setup")
+            self.instance.keys("resolve", self.create_record("unknown"), "--status", "500", "--reason", "test setup")
         return wait_until(lambda: re.findall(r"\w{32}", self.instance.keys("list", "--state", state).stdout),
                           f"a record in state {state}")[0]
 
