@@ -22,7 +22,8 @@ EXTRA_HEADER = {"idempotency": {"key": {"syntax": "any", "from": {"any": ["heade
 ORDERS = {"name": "orders", "match": {"path": "/orders"}}
 ALL = {"name": "all", "match": {"path": "/**"}}
 ASYNC = {"delivery": "async", "unknown_outcome": "retry",
-         "completer": {"after": "1s", "attempts": 1000, "backoff": "1ms..20ms"}}
+         "completer": {"after": "1s", "attempts": 1000, "backoff": "1ms..20ms"},
+         "lease": "10s"}  # If an instance stops during a dequeue, the request is due again after one lease.
 WARNING = "route 'pay' has changed"
 
 

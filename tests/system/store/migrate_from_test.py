@@ -23,7 +23,8 @@ pytestmark = [pytest.mark.early, pytest.mark.ci]
 BODY = b'{"amount":100}'
 LARGE = bytes(range(256)) * 5000  # It is stored in chunks, and needs more than one batch.
 ASYNC = {"delivery": "async", "unknown_outcome": "retry", "order": {"entity": "json:/id", "sequence": "json:/n"},
-         "completer": {"after": "1s", "attempts": 1000, "backoff": "100ms..200ms"}}
+         "completer": {"after": "1s", "attempts": 1000, "backoff": "100ms..200ms"},
+         "lease": "10s"}  # If an instance stops during a dequeue, the request is due again after one lease.
 
 
 class Migration:
