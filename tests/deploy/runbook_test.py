@@ -128,3 +128,24 @@ class ProtectionOff(SystemCase):
         proxy.reload(config("off"))
         self.assert_problem(send(b"forged"), "unauthorized")
         self.assertEqual([send(secret.read_bytes()).status for _ in range(2)], [201, 201])
+
+    def test_queued_event_that_was_resent_executes_again_unless_it_is_released(self):
+        policy = {"delivery": "async", "unknown_outcome": "retry", "completer": {"backoff": "30m..30m"}}
+        upstream, proxy = self.setup_pair(response_bytes(503, b"", [("Retry-After", "0")]), policy=policy)
+        for key in ("released", "overlooked", "sent-once"):
+            self.assertEqual(proxy.post(key).status, 202)
+        self.assert_metric(proxy, 3, "oncegate_deliveries_total", route="pay", result="rescheduled")
+
+        ledger = []
+        upstream.respond_with(lambda request: ledger.append(request.key) or response_bytes(200))
+        proxy.reload(self.config(upstream, {**policy, "mode": "off"}))
+        proxy.post("released")
+        proxy.post("overlooked")
+        record = proxy.admin_request("POST", "/v1/records/lookup", {"route": "pay", "key": "released"}).json()
+        release = proxy.keys("release", record["id"], "--state", record["state"], "--reason", "resent")
+        self.assertEqual(release.returncode, 0, release)
+
+        proxy.reload(self.config(upstream, policy))
+        proxy.keys_confirmed("redeliver", "--all", "--reason", "protection restored")
+        self.assert_metric(proxy, 2, "oncegate_deliveries_total", route="pay", result="delivered")
+        self.assertEqual(sorted(ledger), ["overlooked", "overlooked", "released", "sent-once"])
