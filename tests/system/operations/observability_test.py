@@ -176,6 +176,7 @@ class Metrics(SystemCase):
         upstream.respond_once(response_bytes(201))
         for _ in range(2):
             proxy.post('"k"')
+        self.assert_metric(proxy, 1, "oncegate_requests_total", route="pay", outcome="replayed")
         response = proxy.admin("/metrics")
         self.assertEqual(response.status, 200)
         self.assertTrue(response.get("Content-Type").startswith("text/plain"))
