@@ -36,6 +36,7 @@ class FaultCase(unittest.TestCase):
         result = count_payments(deployment, keys, responses)
         print(result)
         self.assertEqual(result, Result(len(keys)))
+        deployment.assert_services_running()
         for proxy in deployment.proxies:
             self.assertTrue(proxy.running())
             self.assertNotIn("missing receipt", proxy.stderr_text())

@@ -5,6 +5,7 @@ import unittest
 
 import pytest
 
+from tests.harness.relay import Relay
 from tests.harness.waiting import wait_until
 from tests.receipts.conformance import OnMariadb, OnMysql, OnPostgres
 from tests.receipts.examples import FromExample
@@ -108,7 +109,26 @@ class Knex(Node):
         self.assert_rows(1, 1)
 
 
-class ExpressPostgres(OnPostgres, Knex, unittest.TestCase):
+class WithPgDriver(OnPostgres):
+    def test_service_survives_an_error_at_the_end_of_the_handshake(self):
+        """Several libraries add their error listener only after pg has parsed all data from the same read."""
+        self.database.rows("CREATE ROLE delayed SUPERUSER LOGIN")
+        relay = Relay(self.database.port, delay=0.1)  # The delay combines the handshake and the error in one read.
+        self.addCleanup(relay.stop)
+        service = self.another_instance(DATABASE_URL=self.database.url(relay.port).replace("postgres@", "delayed@"))
+
+        self.database.rows("ALTER ROLE delayed SET idle_session_timeout = '1ms'")
+        relay.cut()
+        relay.restore()
+        for _ in range(2):  # The first attempt can still use a connection that the relay has reset.
+            self.assertEqual(self.attempt(service=service).status, 500)
+
+        self.database.rows("ALTER ROLE delayed RESET idle_session_timeout")
+        wait_until(lambda: self.attempt(service=service).status == 201, "the service reconnects")
+        self.assert_rows(1, 1)
+
+
+class ExpressPostgres(WithPgDriver, Knex, unittest.TestCase):
     pass
 
 
@@ -122,19 +142,19 @@ class ExpressMysql(OnMysql, Knex, unittest.TestCase):
     pass
 
 
-class PgPostgres(OnPostgres, Node, unittest.TestCase):
+class PgPostgres(WithPgDriver, Node, unittest.TestCase):
     pass
 
 
-class PrismaPostgres(OnPostgres, Node, unittest.TestCase):
+class PrismaPostgres(WithPgDriver, Node, unittest.TestCase):
     pass
 
 
-class DrizzlePostgres(OnPostgres, Node, unittest.TestCase):
+class DrizzlePostgres(WithPgDriver, Node, unittest.TestCase):
     pass
 
 
-class TypeormPostgres(OnPostgres, Node, unittest.TestCase):
+class TypeormPostgres(WithPgDriver, Node, unittest.TestCase):
     pass
 
 
@@ -148,7 +168,7 @@ class TypeormMysql(OnMysql, Node, unittest.TestCase):
     pass
 
 
-class SequelizePostgres(OnPostgres, Node, unittest.TestCase):
+class SequelizePostgres(WithPgDriver, Node, unittest.TestCase):
     pass
 
 

@@ -101,9 +101,15 @@ class Deployment(HttpEndpoint):
                 return page["records"]
             cursor = f"&cursor={page['next']}"
 
+    def assert_services_running(self):
+        """Fails if an instance has exited. The clients would not notice this while another instance is running."""
+        for service in self.services:
+            assert service.running(), service.log_text()[-5000:]
+
     # --- Faults
 
     def kill_service(self):
+        self.assert_services_running()
         for service in self.services:
             service.kill()
         for service in self.services:
@@ -136,6 +142,7 @@ class Deployment(HttpEndpoint):
 
         # With a backlog, the clients would retry only after the transactions have expired.
         wait_until(lambda: have_executed(earlier_keys), "the earlier batches execute", RECOVERY_SECONDS, 0.3)
+        self.assert_services_running()
         first = batch[:CLIENTS]
         with self.database.lock_payments():
             # The database does not show whose handlers wait, and all of them could belong to the second instance.

@@ -4,15 +4,21 @@
 //   transaction(db, work, serializable, end)  Calls work(tx) in a transaction, or in a savepoint inside another.
 //                                             If the caller owns the connection, it calls end(connection) after COMMIT.
 //   pay(tx, fields)                           Inserts a payment, and returns its ID.
+import driver from 'pg';
 import { settings } from '../../../../deploy/examples/receipts/express/receipts.js';
 
 const url = process.env.DATABASE_URL;
 const ignore = () => {};
 
-async function connectPg() {
-  const { Pool } = await import('pg');
-  return new Pool({ connectionString: url }).on('error', ignore).on('connect', (client) => client.on('error', ignore));
+// An error event without a listener ends the process. The README of the examples recommends this class.
+class Client extends driver.Client {
+  constructor(options) {
+    super(options);
+    this.on('error', ignore);
+  }
 }
+
+const connectPg = () => new driver.Pool({ connectionString: url, Client }).on('error', ignore);
 
 // MySQL refuses the first statement, and MariaDB ignores the second. Both run before any later statement.
 function setIdleTimeout(connection) {
@@ -21,7 +27,7 @@ function setIdleTimeout(connection) {
 }
 
 export async function pg() {
-  const pool = await connectPg();
+  const pool = connectPg();
   const via = (db) => (text, values) => db.query(text, values).then((r) => r.rows);
   async function enclose(client, work, begin, commit, rollback) {
     await client.query(begin);
@@ -58,7 +64,7 @@ export async function prisma() {
   // The tests pause transactions for longer than the default limits.
   const transactionOptions = { maxWait: 60_000, timeout: 600_000 };
   return {
-    db: new PrismaClient({ adapter: new PrismaPg({ connectionString: url }), transactionOptions }),
+    db: new PrismaClient({ adapter: new PrismaPg({ connectionString: url, Client }), transactionOptions }),
     via,
     transaction: (db, work, serializable) =>
       db.$transaction(work, serializable ? { isolationLevel: 'Serializable' } : undefined),
@@ -73,7 +79,7 @@ export async function drizzle() {
   const payments = pgTable('payments', { id: serial(), reference: varchar(), amount: integer() });
   const via = (db) => (text, values) => db.execute(sql(text.split(/\$\d/), ...values)).then((r) => r.rows);
   return {
-    db: connect(await connectPg()),
+    db: connect(connectPg()),
     via,
     transaction: (db, work, serializable) =>
       db.transaction(work, serializable ? { isolationLevel: 'serializable' } : undefined),
@@ -85,7 +91,8 @@ export async function typeorm() {
   const { DataSource, EntitySchema } = await import('typeorm');
   const payments = new EntitySchema({ name: 'payments', columns: {
     id: { type: Number, primary: true, generated: true }, reference: { type: String }, amount: { type: Number } } });
-  const source = new DataSource({ type: settings.mysql ? 'mysql' : 'postgres', url, entities: [payments] });
+  const options = settings.mysql ? { type: 'mysql' } : { type: 'postgres', extra: { Client } };
+  const source = new DataSource({ ...options, url, entities: [payments] });
   await source.initialize();
   if (settings.mysql) source.driver.pool.on('acquire', setIdleTimeout); // The first connection already exists.
   const via = (db) => (text, values) => db.query(text, values);
@@ -102,7 +109,8 @@ export async function typeorm() {
 export async function sequelize() {
   const { DataTypes, Sequelize } = await import('sequelize');
   Sequelize.useCLS((await import('cls-hooked')).default.createNamespace('probe'));
-  const sequelize = new Sequelize(url, { logging: false, pool: { max: 10 } });
+  const options = settings.mysql ? {} : { dialectModule: { ...driver, Client } };
+  const sequelize = new Sequelize(url, { ...options, logging: false, pool: { max: 10 } });
   if (settings.mysql) sequelize.afterConnect(setIdleTimeout);
   const columns = { reference: DataTypes.STRING, amount: DataTypes.INTEGER };
   const payments = sequelize.define('payments', columns, { timestamps: false });
