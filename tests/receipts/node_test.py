@@ -111,7 +111,9 @@ class Knex(Node):
 
 class WithPgDriver(OnPostgres):
     def test_service_survives_an_error_at_the_end_of_the_handshake(self):
-        """Several libraries add their error listener only after pg has parsed all data from the same read."""
+        """Several libraries add their error listener only after pg has parsed all data from the same read.
+
+        The test causes as many errors as the pool has connections, so it also detects a leak after a failed BEGIN."""
         self.database.rows("CREATE ROLE delayed SUPERUSER LOGIN")
         relay = Relay(self.database.port, delay=0.1)  # The delay combines the handshake and the error in one read.
         self.addCleanup(relay.stop)
@@ -120,8 +122,10 @@ class WithPgDriver(OnPostgres):
         self.database.rows("ALTER ROLE delayed SET idle_session_timeout = '1ms'")
         relay.cut()
         relay.restore()
-        for _ in range(2):  # The first attempt can still use a connection that the relay has reset.
-            self.assertEqual(self.attempt(service=service).status, 500)
+        for _ in range(2):  # The first round can still use a connection that the relay has reset.
+            for connection in [self.send(service=service) for _ in range(POOL_SIZE)]:
+                response = connection.receive()
+                self.assertEqual(response and response.status, 500, service.log_text()[-2000:])
 
         self.database.rows("ALTER ROLE delayed RESET idle_session_timeout")
         wait_until(lambda: self.attempt(service=service).status == 201, "the service reconnects")

@@ -78,11 +78,17 @@ export async function drizzle() {
   const { drizzle: connect } = await import('drizzle-orm/node-postgres');
   const payments = pgTable('payments', { id: serial(), reference: varchar(), amount: integer() });
   const via = (db) => (text, values) => db.execute(sql(text.split(/\$\d/), ...values)).then((r) => r.rows);
+  const pool = connectPg();
+  async function transaction(db, work, serializable) {
+    if (db.$client !== pool) return db.transaction(work);
+    const options = serializable ? { isolationLevel: 'serializable' } : undefined;
+    const client = await pool.connect(); // Drizzle does not release a connection of its own if BEGIN fails.
+    return connect(client).transaction(work, options).finally(() => client.release());
+  }
   return {
-    db: connect(connectPg()),
+    db: connect(pool),
     via,
-    transaction: (db, work, serializable) =>
-      db.transaction(work, serializable ? { isolationLevel: 'serializable' } : undefined),
+    transaction,
     pay: async (tx, fields) => (await tx.insert(payments).values(fields).returning())[0].id,
   };
 }
