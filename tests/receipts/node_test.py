@@ -113,7 +113,7 @@ class WithPgDriver(OnPostgres):
     def test_service_survives_an_error_at_the_end_of_the_handshake(self):
         """Several libraries add their error listener only after pg has parsed all data from the same read.
 
-        The test causes as many errors as the pool has connections, so it also detects a leak after a failed BEGIN."""
+        Every connection of the pool fails, so the test also detects a leak after a failed BEGIN."""
         self.database.rows("CREATE ROLE delayed SUPERUSER LOGIN")
         relay = Relay(self.database.port, delay=0.1)  # The delay combines the handshake and the error in one read.
         self.addCleanup(relay.stop)

@@ -12,7 +12,7 @@ const ignore = () => {};
 
 // An error event without a listener ends the process. The README of the examples recommends this class.
 class Client extends driver.Client {
-  constructor(options) {
+  constructor(options = {}) {
     super(options);
     this.on('error', ignore);
   }
@@ -82,8 +82,11 @@ export async function drizzle() {
   async function transaction(db, work, serializable) {
     if (db.$client !== pool) return db.transaction(work);
     const options = serializable ? { isolationLevel: 'serializable' } : undefined;
-    const client = await pool.connect(); // Drizzle does not release a connection of its own if BEGIN fails.
-    return connect(client).transaction(work, options).finally(() => client.release());
+    const client = await pool.connect(); // If BEGIN fails, Drizzle does not release a connection that it took itself.
+    let hasBegun = false;
+    return connect(client)
+      .transaction((tx) => { hasBegun = true; return work(tx); }, options)
+      .finally(() => client.release(!hasBegun));
   }
   return {
     db: connect(pool),
