@@ -19,7 +19,7 @@ import h2.settings
 from h2.errors import ErrorCodes
 from hyperframe.frame import GoAwayFrame
 
-from .http import Head, close_quietly, protocol_errors
+from .http import Head, protocol_errors
 
 STREAM_WINDOW, LARGE_WINDOW = 1 << 20, 1 << 30
 # HTTP/2 cannot carry these fields (RFC 9113, section 8.2.2). Host becomes :authority.
@@ -77,6 +77,15 @@ class Session:
             with self.changed:
                 self.closed = True
                 self.changed.notify_all()
+
+    def close(self):
+        """Ends the connection, waits until run() has finished on its thread, and closes the socket."""
+        with contextlib.suppress(OSError):
+            self.sock.shutdown(socket.SHUT_RDWR)
+        # The next connection reuses the file descriptor, so a recv() that is about to start would read its input.
+        with self.changed:
+            self.changed.wait_for(lambda: self.closed)
+        self.sock.close()
 
     def _dispatch(self, event):
         if isinstance(event, h2.events.RequestReceived) and not self._sent_goaway:
@@ -291,7 +300,7 @@ class Channel:
     def close(self):
         """A client closes the connection. A server ends a close-delimited response, or resets an unfinished stream."""
         if self._session.is_client:
-            close_quietly(self._session.sock)
+            self._session.close()
             return
         with self._session.changed, contextlib.suppress(OSError, h2.exceptions.StreamClosedError):
             if self._session.channels.pop(self._id, None):
