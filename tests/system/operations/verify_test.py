@@ -24,6 +24,8 @@ from tests.harness.upstream import CLOSE, RESET, Gate
 from tests.harness.verify import RunsVerify, entries
 from tests.harness.waiting import DEFAULT_TIMEOUT
 
+pytestmark = pytest.mark.early
+
 SECRET = "hunter2"
 REQUEST = "-H", f"Authorization: Bearer {SECRET}-alice", "--json", '{"amount":100}'
 CHANGED = "--changed-body", '{"amount":200}'
@@ -112,6 +114,7 @@ class WithProxy(VerifyCase):
         self.assert_inconclusive(result, "202", "Asynchronous delivery is not supported")
 
 
+@pytest.mark.ci
 class Checks(VerifyCase):
     def test_first_request_must_succeed_and_not_be_a_replay(self):
         for first, cause in ((REPLAY, "replay"), (response(400), "400"), (response(404), "404")):
@@ -256,6 +259,7 @@ class Requests(VerifyCase):
                          [REQUEST[-1]] * 2 + [CHANGED[-1]] + [REQUEST[-1]] * 4)
         self.assertEqual(self.sent("X-User"), [None] * 5 + ["1"] * 2)
 
+    @pytest.mark.ci
     def test_body_is_sent_as_curl_would_send_it(self):
         text, data = self.file("text", b"a=1\r\n&b=2\n"), self.file("data", bytes(range(256)))
         cases = [(("--json", body), body.encode()) for body in ("{}", "[]", "[1,2]", "[[11]]", '"a"', "-1", "")]

@@ -120,6 +120,7 @@ class OwnersOnSqlite(OwnerCase):
 
 
 class OwnersOnPostgres(OnPostgres, OwnerCase):
+    @pytest.mark.ci
     def test_another_instance_warns_when_the_lease_expires(self):
         app, proxy = self.setup_pair(Gate(), policy={"lease": "10m"})
         app.respond_once(CLOSE)
