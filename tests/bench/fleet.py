@@ -90,6 +90,12 @@ class Fleet(Servers):
     def add_distance(self, seconds):
         self.url = self.url.replace(f":{self.server.port}/", f":{self.keep(Delay(self.server.port, seconds)).port}/")
 
+    def add_pooler(self):
+        """Makes the instances that start later connect through PgBouncer, with the pool size in the manual."""
+        self.pooler = PgBouncer(self.server, pool=20)
+        self.callback(self.pooler.remove)
+        self.url = f"postgresql://postgres@127.0.0.1:{self.pooler.start().port}/postgres"
+
     def start_service(self, delay_ms, size):
         return self.keep(PortPrintingServer(["node", "-e", UPSTREAM, str(delay_ms), str(size)]))
 
@@ -285,11 +291,23 @@ def events(options):
 
 def pgbouncer(options):
     with Fleet(options) as fleet:
-        pooler = PgBouncer(fleet.server, pool=20)
-        fleet.callback(pooler.remove)
-        fleet.url = f"postgresql://postgres@127.0.0.1:{pooler.start().port}/postgres"
+        fleet.add_pooler()
         fleet.start([options.binary] * 200)
         return fleet.figures(fleet.measure())
+
+
+def pooler_cpu(options):
+    runs = {"directly": [], "through PgBouncer": []}
+    for options.round, path in itertools.product(range(options.rounds), runs):
+        with Fleet(options) as fleet:
+            if path != "directly":
+                fleet.add_pooler()
+            fleet.start([options.binary] * 20)
+            runs[path].append(fleet.measure())
+        progress(path, runs[path][-1])
+    return [*(Figure(f"database CPU for a key {path}, ms", 1000 * median(runs[path], "cores") / options.rate)
+              for path in runs),
+            Invariant("errors", sum(run["errors"] for path in runs for run in runs[path]), at_most=0)]
 
 
 # --- Database faults
@@ -310,6 +328,7 @@ def recovery(options, fault, fault_seconds):
         unusual = [when for when, count in monitor.samples if abs(count - usual) > usual / 10]
         return [Invariant("refusals of the other application", fleet.refusals(), at_most=0),
                 Figure("most connections", max(monitor.counts(fleet.started))),
+                Figure("median connections during the fault", statistics.median(monitor.counts(fleet.started, ended))),
                 Figure("connections at the end", monitor.samples[-1][1]),
                 Figure("time until the usual number, s", max([ended, *unusual]) - ended, at_most=RECOVERY_SECONDS),
                 Figure("longest time without a success, s", outage["gap"]),
@@ -317,13 +336,30 @@ def recovery(options, fault, fault_seconds):
                 Figure("later errors", after["errors"], at_most=0)]
 
 
-def stall(options):
-    def stall_commits(fleet):
-        fleet.configure("synchronous_standby_names", "absent")
-        let_time_pass(fleet.duration(10), "commits wait for the standby")
-        fleet.configure("synchronous_standby_names", "")
+def stall_commits(fleet):
+    fleet.configure("synchronous_standby_names", "absent")
+    let_time_pass(fleet.duration(fleet.options.stall_seconds), "commits wait for the standby")
+    fleet.configure("synchronous_standby_names", "")
 
-    return recovery(options, stall_commits, 10)
+
+def stall(options):
+    return recovery(options, stall_commits, options.stall_seconds)
+
+
+def pooled_stall(options):
+    with Fleet(options) as fleet:
+        fleet.add_pooler()
+        fleet.start([options.binary] * 40)
+        clients = []  # Each list includes the session that asks for it.
+        fleet.repeat(0.5, lambda: clients.append(len(fleet.pooler.command("SHOW CLIENTS").splitlines()) - 1))
+        during = fleet.load(options.stall_seconds + 5)
+        stall_commits(fleet)
+        outage = during.result()
+        return [Figure("most connections to PgBouncer", max(clients)),
+                Figure("median connections to PgBouncer", statistics.median(clients)),
+                Figure("most connections to the server", max(fleet.monitors[0].counts(fleet.started))),
+                Figure("longest time without a success, s", outage["gap"]),
+                Figure("later errors", fleet.load(RECOVERY_SECONDS - 2).result()["errors"], at_most=0)]
 
 
 def restart(options):
@@ -377,8 +413,8 @@ def citus(options):
         return maintained(fleet, [options.binary] * 20, kills_leader=True)
 
 
-CASES = (one_thread, two_threads, cpu, events, pgbouncer, stall, restart, scraper, kill, old_followers, old_leader,
-         citus)
+CASES = (one_thread, two_threads, cpu, events, pgbouncer, pooler_cpu, stall, pooled_stall, restart, scraper, kill,
+         old_followers, old_leader, citus)
 
 
 def run_cases(description, cases, need_old, seconds):
@@ -390,6 +426,7 @@ def run_cases(description, cases, need_old, seconds):
                         help="path to an earlier version")
     parser.add_argument("--only", nargs="+", choices=cases, default=list(cases), help="cases to run")
     parser.add_argument("--seconds", type=int, default=seconds, help="duration of a run without a fault")
+    parser.add_argument("--stall-seconds", type=int, default=10, help="duration of a stall in fleet.py")
     parser.add_argument("--rate", type=int, default=300, help="total of new keys per second in fleet.py")
     parser.add_argument("--rounds", type=int, default=3, help="number of interleaved runs in a comparison")
     parser.add_argument("--smoke", action="store_true", help="use short runs and few instances, to test this script")

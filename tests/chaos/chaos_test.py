@@ -28,6 +28,11 @@ def test_outcome_probes():
     run_chaos("--seconds 10 --seed 1 --mode ask")
 
 
+@pytest.mark.needs("pgbouncer")
+def test_rotating_pool():
+    run_chaos("--seconds 15 --seed 1 --store pgbouncer")
+
+
 @pytest.mark.ci
 def test_upstream_restarts():
     run_chaos("--seconds 4 --seed 1 --mode deploy")

@@ -15,6 +15,7 @@ from tests.harness.citus import CitusCluster
 from tests.harness.external_postgres import external_address, external_url_through, new_external_schema
 from tests.harness.http import protocol_errors
 from tests.harness.offset_clock import OffsetClock
+from tests.harness.pgbouncer import PgBouncer
 from tests.harness.ports import free_port
 from tests.harness.postgres import NO_FSYNC, Postgres, shared_postgres
 from tests.harness.proxy import Oncegate
@@ -23,6 +24,7 @@ from tests.harness.waiting import wait_until
 
 DISK_SIZE = "400M"
 HOUR = 3600
+POOL_SIZE = 6
 
 
 class Cluster:
@@ -41,6 +43,7 @@ class Cluster:
             self._cleanup.callback(self.upstream.stop)
             self._external_schema = new_external_schema(self._cleanup.callback) if plan.store == "external" else None
             self._databases = self._make_databases(plan)
+            self._pooler = self._make_pooler() if plan.store == "pgbouncer" else None
             self._clocks, self._upstream_links, self._store_links, self.proxies = [], [], [], []
             for number in range(plan.instances):
                 self._add_proxy(number, plan.mode, environment or {}, program)
@@ -86,10 +89,15 @@ class Cluster:
                 self.skipped_faults.append(f"fault 'disk full': cannot mount a temporary file system ({error})")
         return Postgres(NO_FSYNC)
 
+    def _make_pooler(self):
+        pooler = PgBouncer(self._databases[0], POOL_SIZE, rotates=True)
+        self._cleanup.callback(pooler.remove)
+        return pooler.start()
+
     def _add_proxy(self, number, mode, environment, program):
         clock = OffsetClock(self._directory, f"proxy{number}")
         upstream = Relay(self.upstream.port, source=f"127.0.0.{number + 1}")  # The address identifies the proxy.
-        stores = [Relay(database.port) for database in self._databases]
+        stores = [Relay(server.port) for server in ([self._pooler] if self._pooler else self._databases)]
         if self._external_schema:
             host, port = external_address()
             stores = [Relay(port, host)]

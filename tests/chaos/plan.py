@@ -97,7 +97,7 @@ class Plan(NamedTuple):
     seed: int
     mode: str = "mixed"
     seconds: float = 20.0
-    store: str = "postgres"  # or sqlite, failover, citus, external
+    store: str = "postgres"  # or sqlite, pgbouncer, failover, citus, external
     instances: int = 3
     clients: int = 8
     client_protocol: str = "http1"
@@ -151,7 +151,7 @@ class Plan(NamedTuple):
         return [Fault(0.0, kind, rng.randrange(PARTITIONS), round(rng.uniform(*durations[kind]), 3)) for kind in kinds]
 
     def has_other_sessions(self):
-        return MODES[self.mode].shared and self.store in ("postgres", "failover")
+        return MODES[self.mode].shared and self.store in ("postgres", "pgbouncer", "failover")
 
     def transactions(self, kind):
         """Yields an endless sequence of (pause, duration) in seconds for one of the TRANSACTIONS."""

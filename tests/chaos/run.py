@@ -186,7 +186,7 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
     parser.add_argument("--mode", choices=plans.MODES, default="mixed", help="workload profile")
     parser.add_argument("--seconds", type=float, default=60)
-    parser.add_argument("--store", choices=["postgres", "sqlite", "failover", "citus"], default="postgres",
+    parser.add_argument("--store", choices=["postgres", "sqlite", "pgbouncer", "failover", "citus"], default="postgres",
                         help="postgres uses the database in ONCEGATE_TEST_STORE_URL if that variable is set")
     parser.add_argument("--store-fault", action="append", default=[], metavar="COMMAND",
                         help="a shell command that disrupts the external database and returns after it has recovered; "

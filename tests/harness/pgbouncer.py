@@ -1,5 +1,6 @@
 """Runs PgBouncer in transaction pooling mode in front of a PostgreSQL server."""
 
+import functools
 import os
 import shutil
 import signal
@@ -7,7 +8,7 @@ import subprocess
 import tempfile
 
 from .ports import free_port, is_listening
-from .postgres import as_server_user
+from .postgres import as_server_user, psql
 from .processes import spawn
 from .waiting import wait_until
 
@@ -24,14 +25,31 @@ auth_type = trust
 auth_file = {directory}/users
 admin_users = postgres
 pool_mode = transaction
-max_client_conn = 500
+max_client_conn = 1000
 default_pool_size = {pool}
 server_login_retry = 1
 """
 
 
+@functools.cache
+def pgbouncer_version():
+    """Returns (major, minor)."""
+    version = subprocess.check_output([PGBOUNCER, "--version"], text=True).split()[1]
+    return tuple(map(int, version.split(".")[:2]))
+
+
+def supports_prepared_statements():
+    """Returns whether PgBouncer has the setting max_prepared_statements."""
+    return pgbouncer_version() >= (1, 21)
+
+
 class PgBouncer:
-    def __init__(self, postgres, pool):
+    """`pool` is the number of server connections, and `settings` are further lines of pgbouncer.ini. With `rotates`,
+    all server connections are kept open and used in turn, so that consecutive transactions never share a session."""
+
+    def __init__(self, postgres, pool, rotates=False, **settings):
+        if rotates:
+            settings.update(server_round_robin=1, min_pool_size=pool)
         self._directory = tempfile.mkdtemp(prefix="oncegate-bouncer-")
         self._identity = as_server_user()
         self._process = None
@@ -39,6 +57,7 @@ class PgBouncer:
         self._config = os.path.join(self._directory, "pgbouncer.ini")
         with open(self._config, "w", encoding="ascii") as file:
             file.write(CONFIG.format(server=postgres.port, port=self.port, directory=self._directory, pool=pool))
+            file.writelines(f"{name} = {value}\n" for name, value in settings.items())
         with open(os.path.join(self._directory, "users"), "w", encoding="ascii") as file:
             file.write('"postgres" ""\n')
         os.chmod(self._directory, 0o755)
@@ -62,11 +81,13 @@ class PgBouncer:
         scheme, _, rest = store_url.partition("@")
         return f"{scheme}@127.0.0.1:{self.port}/{rest.partition('/')[2]}"
 
+    def command(self, text):
+        """Runs a command of the admin console, and returns the unaligned output."""
+        return psql(f"postgresql://postgres@127.0.0.1:{self.port}/pgbouncer", text)
+
     def stop(self):
         """Requests an immediate shutdown. Since PgBouncer 1.23, SIGTERM waits for the clients to disconnect."""
-        version = subprocess.check_output([PGBOUNCER, "--version"], text=True).split()[1]
-        major, minor = map(int, version.split(".")[:2])
-        self._shut_down(signal.SIGQUIT if (major, minor) >= (1, 23) else signal.SIGTERM)
+        self._shut_down(signal.SIGQUIT if pgbouncer_version() >= (1, 23) else signal.SIGTERM)
 
     def kill(self):
         self._shut_down(signal.SIGKILL)

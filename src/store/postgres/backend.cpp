@@ -69,10 +69,6 @@ bool is_committed(const Call& call, const CallResult& result) {
     return written != nullptr && *written == WriteResult::applied && !std::holds_alternative<DropRequest>(call);
 }
 
-StoreError stall_error() {
-    return not_applied(StoreError::Kind::unreachable, "too many timed-out queries are still running on the database");
-}
-
 class PgBackend final : public Backend, private QueryRunner {
  public:
     PgBackend(Executor executor, std::shared_ptr<PgSetup> setup, std::shared_ptr<Node> node, NodeAccess access)
@@ -90,8 +86,8 @@ class PgBackend final : public Backend, private QueryRunner {
 
     /// Does nothing from a timeout until the next commit, because another query would probably stall as well.
     Task<void> connect() override {
-        timed_out_->close_finished();
-        if (timed_out_->maybe_stalled().empty())
+        close_finished();
+        if (!timed_out_->has_recent_timeout())
             co_await ensure_connected(base::SteadyClock::now() + setup_->timeout, OnOtherServer::fail);
     }
 
@@ -99,7 +95,7 @@ class PgBackend final : public Backend, private QueryRunner {
 
     void disconnect() override {
         connection_.reset();
-        timed_out_->close_finished();
+        close_finished();
     }
 
     void join_pool(Backend& member) override {
@@ -138,7 +134,7 @@ class PgBackend final : public Backend, private QueryRunner {
             lock_wait_until_ = base::SteadyClock::now() + lock_wait_period;
         auto results = execution.results();
         for (std::size_t index = 0; index < results.size(); ++index) {
-            if (is_committed(batch[index], results[index])) timed_out_->record_commit(started);
+            if (is_committed(batch[index], results[index])) record_commit(started);
         }
         strategy_ = next_strategy(results, strategy_);
         co_return results;
@@ -247,7 +243,7 @@ class PgBackend final : public Backend, private QueryRunner {
     Task<PgReplies> exchange(const std::vector<PgTransaction>& transactions, PgDeadline deadline,
                              OnTimeout on_timeout) {
         for (const auto& transaction : transactions) work_.statements += transaction.queries.size();
-        ++work_.round_trips;
+        work_.round_trips += connection_->uses_pipelines() ? 1 : transactions.size();
         auto server = connection_->server();
         const auto sent_at = base::SteadyClock::now();
         auto replies = co_await connection_->exchange(transactions, deadline);
@@ -275,7 +271,7 @@ class PgBackend final : public Backend, private QueryRunner {
 
     /// Connects if there is no usable connection. Returns an error if the database is currently unavailable.
     Task<StoreResult<void>> ensure_connected(PgDeadline deadline, OnOtherServer on_other = OnOtherServer::fail_over) {
-        timed_out_->close_finished();
+        close_finished();
         const bool server_changed = connection_ && (is_direct_ ? connection_->server_started_at() != node_->started_at
                                                                : connection_->server() != setup_->server);
         if (connection_ && (server_changed || !connection_->is_alive())) connection_.reset();
@@ -284,7 +280,7 @@ class PgBackend final : public Backend, private QueryRunner {
         if (failures_ > 0 && now < retry_at_) co_return last_error_;
         if (now > retry_at_ + failure_retention) failures_ = 0;
         if (!timed_out_->allows_connect(now)) {
-            record_failure(stall_error());
+            record_failure(timed_out_->stall_error());
             co_return last_error_;
         }
         auto limit = deadline;
@@ -332,20 +328,32 @@ class PgBackend final : public Backend, private QueryRunner {
     /// Closes the new connection if its server has stalled or has an unsupported schema.
     Task<StoreResult<void>> check_connection(PgDeadline deadline) {
         full_probe_at_ = {};
-        timed_out_->record_connect(base::SteadyClock::now());
-        const auto sessions = timed_out_->maybe_stalled();
-        if (sessions.size() < TimedOutConnections::max_stalled) co_return co_await check_schema(deadline);
-        std::vector<PgTransaction> transactions;
-        transactions.push_back(make_transaction(make_query(Sql::count_busy_sessions, sessions)));
-        const auto replies = co_await exchange(transactions, deadline, OnTimeout::fail_over);
-        // If the role may not read the activity, only the limit on all timed-out connections applies.
-        const auto error = first_error(replies);
-        const auto busy = error ? 0 : PgRow(replies.received.front().rows.front()).count();
-        if (connection_ && busy < TimedOutConnections::max_stalled) co_return co_await check_schema(deadline);
+        const auto sessions = timed_out_->start_check(*connection_, base::SteadyClock::now());
+        auto checked = StoreResult<void>();
+        if (!sessions.empty()) checked = co_await check_sessions(sessions, deadline);
+        close_finished();
+        if (checked && !timed_out_->is_stalled()) co_return co_await check_schema(deadline);
         connection_.reset();
-        if (!error) timed_out_->record_stall(base::SteadyClock::now());
-        record_failure(error.value_or(stall_error()));
+        if (checked) timed_out_->record_stall(base::SteadyClock::now());
+        record_failure(checked ? timed_out_->stall_error() : checked.error());
         co_return last_error_;
+    }
+
+    /// Asks the server which of the timed-out `sessions` are running. Fails only if the connection fails. The query
+    /// waits for neither the disk nor a standby, so the connection need not be kept after a timeout.
+    Task<StoreResult<void>> check_sessions(const TimedOutConnections::ProcessIds& sessions, PgDeadline deadline) {
+        std::vector<PgTransaction> transactions;
+        transactions.push_back(
+            make_transaction(make_query(Sql::use_login_role), make_query(Sql::find_running_sessions, sessions)));
+        const auto replies = co_await connection_->exchange(transactions, deadline);
+        if (replies.connection_error) co_return *replies.connection_error;
+        std::optional<TimedOutConnections::ProcessIds> running;
+        if (const auto& reply = replies.received.front(); !reply.error) {
+            running.emplace();
+            for (auto row : pg_rows(reply.rows.back())) running->push_back(row.integer());
+        }
+        timed_out_->finish_check(sessions, running);
+        co_return StoreResult<void>();
     }
 
     /// Closes the new connection unless its database has a supported schema. The URL can lead to another database than
@@ -373,6 +381,16 @@ class PgBackend final : public Backend, private QueryRunner {
         if (error->kind == StoreError::Kind::incompatible || error->kind == StoreError::Kind::locked) co_return *error;
         record_failure(*error);
         co_return last_error_;
+    }
+
+    void record_commit(base::SteadyClock::time_point sent_at) {
+        timed_out_->record_commit(sent_at);
+        if (!node_) setup_->committed_at = sent_at;
+    }
+
+    void close_finished() {
+        if (!node_) timed_out_->record_commit(setup_->committed_at);
+        timed_out_->close_finished();
     }
 
     void record_failure(const StoreError& error) {

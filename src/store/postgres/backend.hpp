@@ -10,6 +10,7 @@
 #include <mutex>
 #include <vector>
 
+#include "base/clock.hpp"
 #include "store/backend.hpp"
 #include "store/citus/placement.hpp"
 #include "store/postgres/client/conninfo.hpp"
@@ -34,6 +35,9 @@ struct PgSetup {
     std::atomic<std::size_t> server = 0;
     std::atomic<bool> is_server_primary = false;  ///< `server` has accepted a connection since it was selected.
     std::atomic<bool> has_slot_refusal = false;   ///< See Database::take_slot_refusal().
+    /// When a backend sent the latest write that has committed. The pools for administration and maintenance rarely
+    /// commit, and depend on the others for this evidence. The nodes of a Citus cluster do not share it.
+    std::atomic<base::SteadyClock::time_point> committed_at{};
 
     /// Returns the state of a partition's periodic commands. A single server uses partition 0.
     Maintenance& maintenance(std::size_t partition) {

@@ -2,10 +2,13 @@
 // Limits the number of server sessions that are stuck in a timed-out query. Closing a connection does not end a session
 // that waits for the disk or a standby, so the backends of a pool keep such connections until the server replies.
 //
-// A timeout does not show whether the server has stalled or the connection is dead. After two timeouts, a new
-// connection therefore asks the server about those sessions first, and is closed again if they are still running.
+// A timeout does not show whether the server has stalled or the connection is dead, and a TCP relay can keep a dead
+// connection open indefinitely. Each new connection therefore asks the server about those sessions first. A connection
+// whose session is not running is closed. If the server cannot say, as behind a pooler, the connection is closed after
+// a later commit.
 
 #include <cstdint>
+#include <optional>
 #include <vector>
 
 #include "base/clock.hpp"
@@ -17,32 +20,45 @@ namespace oncegate::store {
 class TimedOutConnections {
  public:
     using TimePoint = base::SteadyClock::time_point;
-    /// With this many stalled sessions, the pool sends no further calls.
-    static constexpr std::size_t max_stalled = 2;
+    using ProcessIds = std::vector<std::int64_t>;
 
     /// Allows one more timed-out connection, because all connections of the pool can die together.
     void add_backend() { ++limit_; }
     /// Takes ownership of a connection whose query, which was sent at `sent_at`, has timed out.
     void add(PgConnection connection, TimePoint sent_at, TimePoint now);
-    /// Closes the connections that have received a reply or were disconnected. TCP keepalive detects dead servers.
+    /// Closes the connections that have received a reply or were disconnected, and those whose session has an unknown
+    /// state and precedes a commit.
     void close_finished();
 
-    void record_connect(TimePoint now) { connected_at_ = now; }
     /// Reports that a write that was sent at `sent_at` has committed, so earlier queries do not indicate a stall.
     void record_commit(TimePoint sent_at) { committed_at_ = std::max(committed_at_, sent_at); }
-    /// Reports that the server is still running the sessions of maybe_stalled().
-    void record_stall(TimePoint now);
+    /// Returns whether a query has timed out, and no later write has committed.
+    bool has_recent_timeout() const { return count_recent(std::nullopt) > 0; }
 
-    /// Returns the process IDs of the sessions after whose queries no write has committed.
-    std::vector<std::int64_t> maybe_stalled() const;
-    /// Returns true if the pool may open a connection.
+    /// Returns true if the pool may open a connection. The caller must then pass it to start_check().
     bool allows_connect(TimePoint now) const;
+    /// Returns the sessions about which the server of the new `connection` can report. All others become unknown.
+    ProcessIds start_check(const PgConnection& connection, TimePoint now);
+    /// Reports which of the sessions `checked` are `running`, or nullopt if the server refused to say.
+    void finish_check(const ProcessIds& checked, const std::optional<ProcessIds>& running);
+    /// Returns true if the pool must send no calls, and must therefore close the new connection.
+    bool is_stalled() const;
+    /// Delays the next check after is_stalled() has returned true.
+    void record_stall(TimePoint now);
+    /// Returns the reason why the pool sends no calls.
+    StoreError stall_error() const;
 
  private:
+    /// What the server has said about the session of a connection.
+    enum class Session : std::uint8_t { unchecked, running, unknown };
     struct Entry {
         PgConnection connection;
         TimePoint sent_at;
+        Session session;
     };
+
+    /// Counts the queries after which no write has committed. If `session` is set, it counts only those in that state.
+    std::size_t count_recent(std::optional<Session> session) const;
 
     std::vector<Entry> entries_;
     std::size_t limit_ = 2;  ///< This is more than one, because a new session may reach another server.

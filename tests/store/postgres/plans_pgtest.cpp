@@ -111,6 +111,17 @@ class Planner {
         return execute("EXPLAIN (COSTS OFF) EXECUTE tested " + (types.empty() ? "" : "(" + nulls + ")"));
     }
 
+    /// Returns the type of each column in the result of the statement.
+    std::vector<Oid> result_types(Sql statement) {
+        generic_plan(statement);
+        const store::PgResult description(PQdescribePrepared(connection_.get(), "tested"));
+        REQUIRE(PQresultStatus(description.get()) == PGRES_COMMAND_OK);
+        std::vector<Oid> types;
+        for (int column = 0; column < PQnfields(description.get()); ++column)
+            types.push_back(PQftype(description.get(), column));
+        return types;
+    }
+
     /// Returns the first column of the result, with one line for each row.
     std::string execute(const std::string& sql) {
         const store::PgResult result(PQexec(connection_.get(), sql.c_str()));
@@ -208,6 +219,16 @@ TEST_CASE("every statement uses its intended indexes, whatever the tables held w
         const auto plan = planner.generic_plan(file.statement);
         INFO(plan);
         CHECK(plan_error(plan, expectations.at(file.statement).scans) == "");
+    }
+}
+
+TEST_CASE("every statement returns only built-in types, which are the same in each schema and after a restore") {
+    constexpr Oid first_user_oid = 16384;  // See "OID Assignment" in the PostgreSQL manual.
+    Planner planner;
+    for (const auto& file : store::sql_files()) {
+        if (!expectations.contains(file.statement)) continue;
+        INFO(file.path);
+        for (const auto type : planner.result_types(file.statement)) CHECK(type < first_user_oid);
     }
 }
 

@@ -16,9 +16,6 @@
 namespace oncegate::store {
 namespace {
 
-/// After a pooler has switched sessions this often, unnamed statements are cheaper than retries.
-constexpr unsigned max_session_switches = 3;
-
 PgError read_pg_error(const PgResult& result) {
     const char* sqlstate = PQresultErrorField(result.get(), PG_DIAG_SQLSTATE);
     PgError error;
@@ -95,6 +92,11 @@ PgConn start_connection(const PgKeywords& keywords) {
 /// The warning is recognized by this name, because it has no specific SQLSTATE and its text is localized.
 constexpr std::string_view sync_rep_wait_function = "SyncRepWaitForLSN";
 
+/// The errors of a Citus partition are excluded, because to_store_error() adds no advice to them.
+bool needs_usage_check(const PgReply& reply) {
+    return reply.error && !reply.error->in_partition && reports_missing_object(*reply.error);
+}
+
 }  // namespace
 
 std::optional<StoreError> first_error(const PgReplies& replies) {
@@ -117,25 +119,55 @@ bool PgConnection::is_query_pending() {
 
 Task<PgReplies> PgConnection::exchange(const std::vector<PgTransaction>& transactions, PgDeadline deadline) {
     PgReplies replies;
+    // PgBouncer 1.18 releases the session when it has a reply for each sync that it has read. If it has read only the
+    // start of the next transaction by then, the rest goes to another session.
+    const auto step = has_full_protocol_ ? transactions.size() : 1;
+    for (std::size_t first = 0; first < transactions.size() && !replies.connection_error; first += step) {
+        const auto part = std::span(transactions).subspan(first, step);
+        co_await run_pipeline(part, deadline, replies);
+    }
+    if (!replies.connection_error && std::ranges::any_of(replies.received, needs_usage_check))
+        co_await check_schema_usage(replies, deadline);
+    co_return replies;
+}
+
+Task<void> PgConnection::run_pipeline(std::span<const PgTransaction> transactions, PgDeadline deadline,
+                                      PgReplies& replies) {
     preparing_.clear();
     if (!std::ranges::all_of(transactions, [this](const auto& transaction) { return send(transaction); })) {
         replies.connection_error = connection_error(StoreError::Kind::unreachable);
-        co_return replies;
+        co_return;
     }
-    replies.received.reserve(transactions.size());
-    while (replies.received.size() < transactions.size()) {
+    for (const auto& transaction : transactions) {
         PgReply reply;
-        auto result = co_await read_transaction(reply, deadline, transactions[replies.received.size()].input_grace);
+        auto result = co_await read_transaction(reply, deadline, transaction.input_grace);
         if (!result) {
             replies.connection_error = result.error();
             // The server's last error message is more informative than "connection closed".
             if (reply.error && result.error().kind == StoreError::Kind::unreachable)
                 replies.connection_error->detail = reply.error->message;
-            co_return replies;
+            co_return;
         }
         replies.received.push_back(std::move(reply));
     }
-    co_return replies;
+}
+
+Task<void> PgConnection::check_schema_usage(PgReplies& replies, PgDeadline deadline) {
+    std::vector<PgTransaction> transactions;
+    transactions.push_back(make_transaction(make_query(Sql::may_use_schema, PgText(schema_))));
+    PgReplies usage;
+    co_await run_pipeline(transactions, deadline, usage);
+    replies.connection_error = usage.connection_error;
+    if (first_error(usage)) co_return;
+    const bool may_use = read_pg_integer(pg_bytes(usage.received.front().rows.front(), 0, 0)) != 0;
+    for (auto& reply : replies.received) {
+        if (needs_usage_check(reply)) reply.error->may_use_schema = may_use;
+    }
+}
+
+/// The client and backend PIDs make name collisions in a pooled session unlikely.
+std::string PgConnection::statement_name(unsigned number) const {
+    return fmt::format("oncegate_{}_{}_{}", ::getpid(), process_id(), number);
 }
 
 /// Queues a transaction. The statements between two syncs form an implicit transaction, but Citus commits each of them
@@ -199,20 +231,21 @@ bool PgConnection::send_query(const PgQuery& query, Sent::Kind kind) {
     const auto count = static_cast<int>(query.parameters.size());
     auto* handle = handle_.get();
     const StatementKey key(query.statement, query.partition);
-    if (session_switches_ >= max_session_switches || std::ranges::count(preparing_, key) > 0) {
+    if (!has_full_protocol_ || std::ranges::count(preparing_, key) > 0) {
         sent_.push_back({kind});
         return PQsendQueryParams(handle, sql_text(query.statement).c_str(), count, types.data(), values.data(),
                                  lengths.data(), formats.data(), 1) == 1;
     }
     auto& name = prepared_[key];
     if (name.empty()) {
-        // The statement is prepared in the transaction that uses it, because a pooler keeps a transaction on one
-        // session. The client and backend PIDs make name collisions in a pooled session unlikely.
-        name = fmt::format("oncegate_{}_{}_{}", ::getpid(), PQbackendPID(handle), ++name_counter_);
+        name = statement_name(++name_counter_);
         sent_.push_back({Sent::Kind::prepare, key});
         preparing_.push_back(key);
-        if (PQsendPrepare(handle, name.c_str(), sql_text(query.statement).c_str(), count, types.data()) != 1)
-            return false;
+        // PgBouncer shares one statement among all clients that prepare the same text. Without the comment, the server
+        // would plan it again whenever it runs for another schema.
+        const auto text =
+            fmt::format("{} -- {}", sql_text(query.statement), query.partition.empty() ? schema_ : query.partition);
+        if (PQsendPrepare(handle, name.c_str(), text.c_str(), count, types.data()) != 1) return false;
     }
     sent_.push_back({kind});
     return PQsendQueryPrepared(handle, name.c_str(), count, values.data(), lengths.data(), formats.data(), 1) == 1;
@@ -257,12 +290,10 @@ void PgConnection::handle_result(const Sent& command, PgResult result, PgReply& 
     reply.error->in_partition = command.in_partition;
     reply.error->maybe_committed =
         command.in_partition && (command.kind == Sent::Kind::commit || command.kind == Sent::Kind::final_sync);
-    if (reply.error->is_statement_outdated) prepared_.clear();
-    // A missing (26000) or duplicate (42P05) statement means that a pooler has switched sessions.
-    if (transaction_settings_ && (reply.error->sqlstate == "26000" || reply.error->sqlstate == "42P05")) {
-        ++session_switches_;
-        prepared_.clear();
-    }
+    if (!is_statement_unusable(*reply.error)) return;
+    prepared_.clear();
+    // Either the pooler no longer manages the statements, or it would return the same outdated one for a new name.
+    if (is_pooled()) has_full_protocol_ = false;
 }
 
 /// Fails a transaction whose commit the server reported as successful but qualified with a warning.
@@ -383,8 +414,10 @@ Task<StoreResult<PgConnection>> PgConnection::connect_one(const PgKeywords& keyw
 }
 
 Task<StoreResult<void>> PgConnection::initialize(const std::string& schema, PgDeadline deadline) {
+    schema_ = pg_identifier(schema);
+    const PgText name(statement_name(name_counter_ + 1));
     std::vector<PgTransaction> transactions;
-    transactions.push_back(make_transaction(make_query(Sql::identify_server, PQbackendPID(handle_.get()))));
+    transactions.push_back(make_transaction(make_query(Sql::identify_server, process_id(), name)));
     auto replies = co_await exchange(transactions, deadline);
     if (auto error = first_error(replies)) co_return std::move(*error);
     const auto& server = replies.received.front().rows.front();
@@ -392,7 +425,7 @@ Task<StoreResult<void>> PgConnection::initialize(const std::string& schema, PgDe
     const bool is_distributed = read_pg_integer(pg_bytes(server, 0, 1)) != 0;
     waits_for_apply_ = read_pg_integer(pg_bytes(server, 0, 2)) != 0;
     server_started_at_ = read_pg_integer(pg_bytes(server, 0, 3));
-    schema_ = pg_identifier(schema);
+    has_full_protocol_ = !is_pooled || read_pg_integer(pg_bytes(server, 0, 4)) != 0;
     auto settings = make_query(Sql::apply_settings, PgText(schema_), is_pooled, is_distributed);
     if (is_pooled) {
         transaction_settings_ = std::move(settings);

@@ -1,12 +1,16 @@
 #pragma once
 // An asynchronous PostgreSQL connection in libpq pipeline mode, with the session settings that the store needs. It
 // sends several transactions in one round trip and returns a reply for each.
+//
+// Behind a pooler, each transaction can run on another session, and therefore applies the settings itself. Prepared
+// statements and pipelines are used only if the pooler manages the statements, as PgBouncer does since version 1.21.
 
 #include <chrono>
 #include <deque>
 #include <map>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <utility>
 #include <vector>
@@ -71,7 +75,10 @@ class PgConnection {
     /// Returns when the server started, in its own representation.
     std::int64_t server_started_at() const { return server_started_at_; }
 
-    /// Runs the transactions in one pipeline. A reply with rows means that the commit is durable, including on any
+    /// Returns whether exchange() needs only one round trip for several transactions.
+    bool uses_pipelines() const { return has_full_protocol_; }
+
+    /// Runs the transactions in order. A reply with rows means that the commit is durable, including on any
     /// synchronous standbys.
     Task<PgReplies> exchange(const std::vector<PgTransaction>& transactions, PgDeadline deadline);
 
@@ -105,6 +112,11 @@ class PgConnection {
                                                        PgDeadline deadline);
     /// Identifies the server and applies the session settings, or saves them for each transaction behind a pooler.
     Task<StoreResult<void>> initialize(const std::string& schema, PgDeadline deadline);
+    /// Sends the transactions together, and appends their replies to `replies` or sets its `connection_error`.
+    Task<void> run_pipeline(std::span<const PgTransaction> transactions, PgDeadline deadline, PgReplies& replies);
+    /// Sets PgError::may_use_schema in each error that reports a missing object.
+    Task<void> check_schema_usage(PgReplies& replies, PgDeadline deadline);
+    std::string statement_name(unsigned number) const;
     bool send(const PgTransaction& transaction);
     bool send_query(const PgQuery& query, Sent::Kind kind);
     bool send_control(const char* sql, Sent::Kind kind = Sent::Kind::control);
@@ -128,7 +140,9 @@ class PgConnection {
     std::int64_t server_started_at_ = 0;
     std::deque<Sent> sent_;
     unsigned name_counter_ = 0;
-    unsigned session_switches_ = 0;  ///< How often a pooler has switched sessions after a statement was prepared.
+    /// False behind a pooler that does not track the messages of the extended query protocol. Statements are then
+    /// unnamed, and transactions are sent one at a time.
+    bool has_full_protocol_ = true;
 };
 
 }  // namespace oncegate::store

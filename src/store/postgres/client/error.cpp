@@ -20,9 +20,10 @@ constexpr std::array<std::string_view, 2> conflict_states = {"40001", "40P01"};
 constexpr std::array<std::string_view, 2> prepared_statement_states = {"26000", "42P05"};
 constexpr std::array<std::string_view, 6> unavailable_states = {"57P01", "57P02", "57P03", "57P04", "57P05", "25006"};
 constexpr std::array<std::string_view, 3> timeout_states = {"57014", "55P03", "25P03"};
-/// A schema, table, column, key, function or type is missing or has changed, or checked_now_ms() failed.
-constexpr std::array<std::string_view, 9> format_states = {"3F000", "42P01", "42703", "42P10", "42883",
-                                                           "42704", "42804", "0A000", "OG002"};
+constexpr std::array<std::string_view, 6> missing_object_states = {"3F000", "42P01", "42703",
+                                                                   "42P10", "42883", "42704"};
+/// A column has another type, the server lacks a feature, or checked_now_ms() failed.
+constexpr std::array<std::string_view, 3> format_states = {"42804", "0A000", "OG002"};
 
 /// Returns whether the error is caused by the data of one operation: a cardinality violation (21), data exception (22),
 /// constraint violation (23), check option violation (44) or exceeded limit (54).
@@ -33,12 +34,16 @@ bool is_data_error(std::string_view sqlstate) {
 
 }  // namespace
 
+bool is_statement_unusable(const PgError& error) {
+    return is_one_of(error.sqlstate, prepared_statement_states) || error.is_statement_outdated;
+}
+
+bool reports_missing_object(const PgError& error) { return is_one_of(error.sqlstate, missing_object_states); }
+
 RecoveryAction recovery_action(const PgError& error) {
     const std::string_view sqlstate = error.sqlstate;
     if (error.maybe_committed) return RecoveryAction::fail;  // The coordinator is usable; only a worker failed.
-    if (is_one_of(sqlstate, conflict_states) || is_one_of(sqlstate, prepared_statement_states) ||
-        error.is_statement_outdated)
-        return RecoveryAction::retry;
+    if (is_one_of(sqlstate, conflict_states) || is_statement_unusable(error)) return RecoveryAction::retry;
     if (is_one_of(sqlstate, unavailable_states) || sqlstate.starts_with("08")) return RecoveryAction::reconnect;
     if (is_data_error(sqlstate)) return RecoveryAction::run_individually;
     if (sqlstate == "55P03") return RecoveryAction::find_locked;
@@ -68,14 +73,18 @@ StoreError to_store_error(const PgError& error) {
     result.detail = error.message;
     if (!error.sqlstate.empty()) result.detail += fmt::format(" (SQLSTATE {})", error.sqlstate);
     if (error.sqlstate == "42501") result.detail += privileges_hint;
+    const bool is_incompatible =
+        reports_missing_object(error) || (is_one_of(error.sqlstate, format_states) && !error.is_statement_outdated);
     // If a partition lacks a table, its name selects the view in the main schema, and a write fails with 55000.
-    const bool is_incomplete = is_one_of(error.sqlstate, format_states) || error.sqlstate == "55000";
+    const bool is_incomplete = is_incompatible || error.sqlstate == "55000";
     if (error.in_partition && error.sqlstate != "OG002" && is_incomplete) {
         // The shard may have just moved. One partition must not make the instance refuse the whole store.
         result.kind = error.maybe_committed ? StoreError::Kind::unreachable : StoreError::Kind::locked;
-    } else if (is_one_of(error.sqlstate, format_states)) {
+    } else if (is_incompatible) {
         result.kind = StoreError::Kind::incompatible;
-        result.detail += fmt::format("; if the schema is lost or incomplete, {}", restore_hint);
+        if (error.may_use_schema == false) result.detail += privileges_hint;
+        if (error.may_use_schema == true)
+            result.detail += fmt::format("; if the schema is lost or incomplete, {}", restore_hint);
     } else if (action == RecoveryAction::find_locked || action == RecoveryAction::retry) {
         // A conflict with another session is not an outage, however often it recurs.
         result.kind = StoreError::Kind::locked;

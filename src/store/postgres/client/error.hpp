@@ -1,6 +1,7 @@
 #pragma once
 // Classifies PostgreSQL errors by SQLSTATE. Message text is used only where libpq provides no code.
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -29,14 +30,23 @@ struct PgError {
     std::string message;
     /// The COMMIT of a Citus transaction failed, which may have committed on another node anyway.
     bool maybe_committed = false;
-    /// A type in the result of the prepared statement was created again, as in a restore. It must be prepared again.
+    /// A type in the result of the prepared statement has changed since it was prepared.
     bool is_statement_outdated = false;
     bool in_partition = false;  ///< The transaction used a partition of a Citus store.
     /// A lock timeout occurred without a wait for a particular row, for example while a table was being extended.
     bool is_table_lock = false;
+    /// Whether the role can see the objects of the store's schema. It is known only if reports_missing_object() is
+    /// true, and the server has responded to a further query.
+    std::optional<bool> may_use_schema{};
 };
 
 RecoveryAction recovery_action(const PgError& error);
+
+/// Returns whether the session lacks the prepared statement, already has its name, or can no longer run it.
+bool is_statement_unusable(const PgError& error);
+
+/// Returns whether the server did not find a schema, table, column, key, function or type.
+bool reports_missing_object(const PgError& error);
 
 /// Returns whether waiting cannot end a connection error, as with a wrong password, an unknown database or an invalid
 /// certificate. `message` must be in libpq's verbose format, because libpq has no other access to the SQLSTATE of such

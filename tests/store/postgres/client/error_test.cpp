@@ -61,9 +61,28 @@ TEST_CASE("a missing shard is retried, but a new schema version in a partition r
     CHECK(to_store_error(PgError{"OG002", "version", false, false, true}).kind == StoreError::Kind::incompatible);
 }
 
-TEST_CASE("the error for a missing table suggests running oncegate migrate") {
-    CHECK(to_store_error(PgError{"42P01", "no table"}).detail.find("oncegate migrate") != std::string::npos);
-    CHECK(to_store_error(PgError{"42501", "permission denied"}).detail.find("oncegate migrate") == std::string::npos);
+TEST_CASE("an error advises a restore only if an object is missing from a schema that the role can use") {
+    const auto advises_restore = [](const char* sqlstate, std::optional<bool> may_use_schema) {
+        PgError error{sqlstate, "message"};
+        if (reports_missing_object(error)) error.may_use_schema = may_use_schema;
+        return to_store_error(error).detail.find("restore it from a backup") != std::string::npos;
+    };
+    for (const char* sqlstate : {"3F000", "42P01", "42703", "42P10", "42883", "42704"}) {
+        CAPTURE(sqlstate);
+        CHECK(advises_restore(sqlstate, true));
+        CHECK_FALSE(advises_restore(sqlstate, false));
+        CHECK_FALSE(advises_restore(sqlstate, std::nullopt));
+    }
+    for (const char* sqlstate : {"42501", "42804", "0A000", "OG002", "26000"}) {
+        CAPTURE(sqlstate);
+        CHECK_FALSE(advises_restore(sqlstate, true));
+    }
+}
+
+TEST_CASE("an outdated prepared statement is retried, and never makes the instance refuse the store") {
+    const PgError error{"0A000", "cached plan must not change result type", false, true};
+    CHECK(recovery_action(error) == RecoveryAction::retry);
+    CHECK(to_store_error(error).kind == StoreError::Kind::locked);
 }
 
 TEST_CASE("a server that is starting, full or not yet promoted is worth waiting for") {

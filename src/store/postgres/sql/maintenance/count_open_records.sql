@@ -1,7 +1,7 @@
 -- Counts the open records exactly, by state and creation time. A record whose request is queued counts as in flight.
 -- The third column is true for the records of RecordCounts::with_receipts.
 --   $1 earliest creation time   $2 array of earlier creation times to include
-SELECT effective_state, queued,
+SELECT effective_state::text, queued,
        CASE WHEN effective_state = 'unknown' AND operation_id IS NOT NULL
             THEN (SELECT created_ms FROM requests WHERE id = status.id) IS DISTINCT FROM created_ms
             ELSE false END,

@@ -1,6 +1,6 @@
 -- Counts the records on a random sample of pages, with the first columns of count_open_records.sql.
 --   $1 the sampled fraction in parts per million
-SELECT effective_state, queued,
+SELECT effective_state::text, queued,
        CASE WHEN effective_state = 'unknown' AND operation_id IS NOT NULL
             THEN (SELECT created_ms FROM requests WHERE id = sampled.id) IS DISTINCT FROM created_ms
             ELSE false END,
