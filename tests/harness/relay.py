@@ -1,5 +1,6 @@
 """A loopback TCP relay that simulates network failures between a proxy and its store or upstream."""
 
+import itertools
 import selectors
 import socket
 import threading
@@ -18,7 +19,8 @@ class Relay:
 
     def __init__(self, target, host="127.0.0.1", bytes_per_second=None, source=None, delay=0):
         self._source = source and (source, 0)
-        self.port, self._target = free_port(), (host, target)
+        self.port, self._host = free_port(), host
+        self.forward_to(target)
         self.connections = 0
         self._peers = {}
         self._rate, self._next_read = bytes_per_second, {}
@@ -41,6 +43,10 @@ class Relay:
             self.refuse()
             self._stopped = True
             self._wakeup_writer.close()
+
+    def forward_to(self, *ports):
+        """Makes later connections go to each of `ports` in turn."""
+        self._targets = itertools.cycle(ports)
 
     # --- fault injection
 
@@ -118,7 +124,7 @@ class Relay:
         if self._cut:
             return reset(client)
         try:
-            server = socket.create_connection(self._target, source_address=self._source)
+            server = socket.create_connection((self._host, next(self._targets)), source_address=self._source)
         except OSError:
             return reset(client)
         self.connections += 1

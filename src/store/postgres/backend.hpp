@@ -36,7 +36,7 @@ struct PgSetup {
     std::atomic<bool> is_server_primary = false;  ///< `server` has accepted a connection since it was selected.
     std::atomic<bool> has_slot_refusal = false;   ///< See Database::take_slot_refusal().
     /// When a backend sent the latest write that has committed. The pools for administration and maintenance rarely
-    /// commit, and depend on the others for this evidence. The nodes of a Citus cluster do not share it.
+    /// commit, so they use this time to close their timed-out connections. It does not apply to the nodes of Citus.
     std::atomic<base::SteadyClock::time_point> committed_at{};
 
     /// Returns the state of a partition's periodic commands. A single server uses partition 0.

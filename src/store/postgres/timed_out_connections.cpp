@@ -10,14 +10,6 @@ namespace {
 /// With this many stalled sessions, the pool sends no further calls.
 constexpr std::size_t max_stalled = 2;
 
-/// Returns whether the server of `connection` knows if the session of `timed_out` is running. A pooler reports its own
-/// process IDs. A server that has replaced the previous one at the same host proves that the session no longer matters,
-/// but a different server at another host of the store URL does not.
-bool can_report_on(const PgConnection& connection, const PgConnection& timed_out) {
-    if (connection.is_pooled() || timed_out.is_pooled()) return false;
-    return connection.server() == timed_out.server() || connection.server_started_at() == timed_out.server_started_at();
-}
-
 }  // namespace
 
 void TimedOutConnections::add(PgConnection connection, TimePoint sent_at, TimePoint now) {
@@ -33,27 +25,28 @@ void TimedOutConnections::add(PgConnection connection, TimePoint sent_at, TimePo
 
 void TimedOutConnections::close_finished() {
     std::erase_if(entries_, [this](Entry& entry) {
-        return (entry.session == Session::unknown && entry.sent_at < committed_at_) ||
-               !entry.connection.is_query_pending();
+        const bool is_uncheckable = entry.session == Session::unknown || entry.session == Session::on_other_server;
+        return (is_uncheckable && entry.sent_at < committed_at_) || !entry.connection.is_query_pending();
     });
 }
 
 bool TimedOutConnections::allows_connect(TimePoint now) const {
-    const bool is_full = entries_.size() >= limit_;
     // At the limit, a new connection serves only for a check, which is impossible behind a pooler.
-    if (is_full && std::ranges::all_of(entries_, &PgConnection::is_pooled, &Entry::connection)) return false;
-    return now >= next_check_at_ || (!is_full && count_recent(std::nullopt) < max_stalled);
+    if (is_full() && std::ranges::all_of(entries_, &PgConnection::is_pooled, &Entry::connection)) return false;
+    return now >= next_check_at_ || (!is_full() && count_recent(std::nullopt) < max_stalled);
 }
 
 auto TimedOutConnections::start_check(const PgConnection& connection, TimePoint now) -> ProcessIds {
     connected_at_ = now;
     ProcessIds sessions;
     for (auto& entry : entries_) {
-        if (can_report_on(connection, entry.connection)) {
+        if (connection.is_pooled() || entry.connection.is_pooled()) {
+            entry.session = Session::unknown;  // A pooler reports its own process IDs.
+        } else if (connection.server_started_at() != entry.connection.server_started_at()) {
+            entry.session = Session::on_other_server;
+        } else {
             entry.session = Session::unchecked;
             sessions.push_back(entry.connection.process_id());
-        } else {
-            entry.session = Session::unknown;
         }
     }
     return sessions;
@@ -71,9 +64,7 @@ void TimedOutConnections::finish_check(const ProcessIds& checked, const std::opt
     }
 }
 
-bool TimedOutConnections::is_stalled() const {
-    return entries_.size() >= limit_ || count_recent(Session::running) >= max_stalled;
-}
+bool TimedOutConnections::is_stalled() const { return is_full() || count_recent(Session::running) >= max_stalled; }
 
 void TimedOutConnections::record_stall(TimePoint now) {
     next_check_at_ = now + milliseconds(1'000) + base::random_delay(milliseconds(2'000));
@@ -85,10 +76,15 @@ StoreError TimedOutConnections::stall_error() const {
         detail = "too many timed-out queries are still running on the database";
     } else if (std::ranges::count(entries_, Session::unknown, &Entry::session) > 0) {
         detail +=
-            ", and the database cannot say whether they are still running; if this persists while other clients "
+            ", and this instance cannot check whether they are still running; if this persists while other clients "
             "can write, restart this instance";
     }
     return not_applied(StoreError::Kind::unreachable, std::move(detail));
+}
+
+bool TimedOutConnections::is_full() const {
+    const auto elsewhere = std::ranges::count(entries_, Session::on_other_server, &Entry::session);
+    return entries_.size() - static_cast<std::size_t>(elsewhere) >= limit_;
 }
 
 std::size_t TimedOutConnections::count_recent(std::optional<Session> session) const {

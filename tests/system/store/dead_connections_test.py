@@ -93,8 +93,10 @@ class RelayCase(SystemCase):
 
 
 class Losses(RelayCase):
-    def check_idle_instance_recovers(self, proxy, losses):
+    def check_idle_instance_recovers(self, proxy, losses, fails_over=False):
         for _ in range(losses):
+            if fails_over:
+                self.link.forward_to(self.new_server().port)
             self.link.hold_existing()
             wait_until(lambda: proxy.admin("/readyz").status == 503, "the probe times out", pause_seconds=0.02)
             wait_until(lambda: proxy.admin("/readyz").status == 200, "the instance is ready", pause_seconds=0.05)
@@ -103,6 +105,9 @@ class Losses(RelayCase):
 
     def test_idle_instance_recovers_from_every_loss(self):
         self.check_idle_instance_recovers(self.start(), LOSSES)
+
+    def test_idle_instance_recovers_if_each_loss_is_a_failover(self):
+        self.check_idle_instance_recovers(self.start(), losses=3, fails_over=True)
 
     def test_idle_instance_recovers_if_its_login_role_sets_another_role(self):
         """The manual recommends this setup for password rotation. The current role cannot see the login's sessions."""
@@ -150,27 +155,35 @@ class Losses(RelayCase):
 class Stalls(RelayCase):
     """These sessions are really running, so closing their connections would let the instance fill the server."""
 
-    def check_limit(self, proxy, limit, servers):
+    def check_limit(self, proxy, servers):
+        """Each server may have two stalled sessions, and one more if the pool had two connections."""
         with Load(self.app, [proxy], workers=1) as load:
             for server in servers:
                 self.set_standby("absent", server)
             self.wait_for_limit(proxy)
-            let_time_pass(4, "the instance checks the sessions again, and could send more commits")
-            self.assertIn(sum(map(self.waiting_sessions, servers)), range(2, limit + 1))
+            let_time_pass(8, "the instance checks the sessions again, and could send more commits")
+            self.assertIn(max(map(self.waiting_sessions, servers)), (2, 3))
             for server in servers:
                 self.set_standby("", server)
             load.wait_for(10)
 
-    def test_limit_holds_if_the_role_may_not_read_the_activity(self):
+    def test_stalled_sessions_are_limited_if_the_role_may_not_read_the_activity(self):
         self.postgres.sql("postgres", HIDE_ACTIVITY)
-        self.check_limit(self.start(), 3, [self.postgres])
+        self.check_limit(self.start(), [self.postgres])
 
     @pytest.mark.needs("pgbouncer")
-    def test_limit_holds_behind_a_pooler(self):
-        self.check_limit(self.start_behind_pooler(), 3, [self.postgres])
+    def test_stalled_sessions_are_limited_behind_a_pooler(self):
+        self.check_limit(self.start_behind_pooler(), [self.postgres])
 
-    def test_limit_holds_with_two_stalled_primaries(self):
+    def test_stalled_sessions_are_limited_with_two_stalled_primaries(self):
         """Neither server knows the sessions of the other."""
         other = self.new_server()
         url = f"postgresql://app@127.0.0.1:{self.postgres.port},127.0.0.1:{other.port}/postgres"
-        self.check_limit(self.start(url=url), 3, [self.postgres, other])
+        self.check_limit(self.start(url=url), [self.postgres, other])
+
+    def test_stalled_sessions_are_limited_with_two_primaries_behind_one_address(self):
+        """The relay sends new connections to each server in turn."""
+        other = self.new_server()
+        proxy = self.start(connections=1)
+        self.link.forward_to(other.port, self.postgres.port)
+        self.check_limit(proxy, [self.postgres, other])

@@ -26,7 +26,7 @@ class RestoreAdvice(OnPostgres, SystemCase):
         self.assert_problem(proxy.post("k"), "store-unavailable")
         return proxy.stderr_text()
 
-    def test_missing_table_leads_to_the_advice(self):
+    def test_log_advises_a_restore_if_a_table_is_missing(self):
         self.assertIn("restore it from a backup", self.log_after("DROP TABLE responses"))
 
     def test_missing_privilege_is_not_a_missing_object(self):

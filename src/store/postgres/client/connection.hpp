@@ -3,7 +3,8 @@
 // sends several transactions in one round trip and returns a reply for each.
 //
 // Behind a pooler, each transaction can run on another session, and therefore applies the settings itself. Prepared
-// statements and pipelines are used only if the pooler manages the statements, as PgBouncer does since version 1.21.
+// statements and pipelines are used only if the pooler manages the statements, as PgBouncer 1.21 or
+// later does in transaction mode if max_prepared_statements is above 0.
 
 #include <chrono>
 #include <deque>
@@ -140,8 +141,8 @@ class PgConnection {
     std::int64_t server_started_at_ = 0;
     std::deque<Sent> sent_;
     unsigned name_counter_ = 0;
-    /// False behind a pooler that does not track the messages of the extended query protocol. Statements are then
-    /// unnamed, and transactions are sent one at a time.
+    /// False behind a pooler that does not manage prepared statements, or after one has become unusable there.
+    /// Statements are then unnamed, and transactions are sent one at a time.
     bool has_full_protocol_ = true;
 };
 

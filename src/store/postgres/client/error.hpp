@@ -42,7 +42,7 @@ struct PgError {
 
 RecoveryAction recovery_action(const PgError& error);
 
-/// Returns whether the session lacks the prepared statement, already has its name, or can no longer run it.
+/// Returns whether the session lacks the prepared statement, already has one with its name, or can no longer run it.
 bool is_statement_unusable(const PgError& error);
 
 /// Returns whether the server did not find a schema, table, column, key, function or type.
