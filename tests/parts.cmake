@@ -76,3 +76,4 @@ set_tests_properties("store_tests: the SQL is unchanged since it was verified on
 oncegate_test(telemetry proxy_support)
 oncegate_test(proxy proxy_support)
 oncegate_test(idempotency proxy_support)
+oncegate_test(server oncegate_server)
