@@ -21,6 +21,28 @@ groups:
           summary: "The store is unavailable to {{ $labels.instance }}; keyed requests get 503"
           runbook: deploy/docs/how-to/troubleshooting.md#store-unavailable
 
+      - alert: OncegateRecordsLost
+        # The second condition detects a loss that precedes the first scrape of an instance.
+        expr: |
+          sum by (instance) (increase(oncegate_lost_records_total[1h]) > 0
+            or (oncegate_lost_records_total > 0 unless oncegate_lost_records_total offset 1h))
+        labels: { severity: critical }
+        annotations:
+          summary: "The store has lost records that {{ $labels.instance }} created; their retries execute again"
+          runbook: deploy/docs/how-to/troubleshooting.md#lost-records
+
+      - alert: OncegateStoreReplaced
+        # The alert lasts 15 minutes. It compares the values of all instances, because their labels can change in a
+        # restart. The last condition excludes a new installation.
+        expr: |
+          (count_values("created", oncegate_store_created_timestamp_seconds)
+            unless count_values("created", last_over_time(oncegate_store_created_timestamp_seconds[1d] offset 15m)))
+          and on () count(last_over_time(oncegate_store_created_timestamp_seconds[1d] offset 15m))
+        labels: { severity: critical }
+        annotations:
+          summary: An instance uses another store than before; retries of the keys that it lacks execute again
+          runbook: deploy/docs/how-to/troubleshooting.md#replaced-store
+
       - alert: OncegateStoreDiskLow
         # Only an instance with an SQLite store has these metrics.
         expr: oncegate_store_free_bytes / oncegate_store_disk_bytes < 0.1 and oncegate_store_free_bytes < 2 ^ 30

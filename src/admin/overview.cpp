@@ -166,12 +166,21 @@ json::value record_counts_json(const std::optional<store::RecordCounts>& counts)
     const auto except = [](std::uint64_t all, std::uint64_t part) { return all - std::min(all, part); };
     json::value oldest;
     if (counts->oldest_queued_age) oldest = counts->oldest_queued_age->count() / 1000;
-    return json::object{{"unknown", except(counts->unknown, counts->dead_letters)},
-                        {"undelivered", counts->dead_letters},
-                        {"blocked", counts->blocked()},
-                        {"running", except(counts->in_flight, counts->queued)},
-                        {"queued", counts->queued},
-                        {"oldest_queued_seconds", std::move(oldest)}};
+    json::object out{{"undelivered", counts->dead_letters},
+                     {"running", except(counts->in_flight, counts->queued)},
+                     {"queued", counts->queued},
+                     {"oldest_queued_seconds", std::move(oldest)}};
+    if (const auto unknown = counts->if_reliable(except(counts->unknown, counts->dead_letters)))
+        out["unknown"] = *unknown;
+    if (const auto blocked = counts->if_reliable(counts->blocked())) out["blocked"] = *blocked;
+    return out;
+}
+
+json::value lost_records_json(const store::LostRecords& lost) {
+    if (lost.count == 0) return nullptr;
+    return json::object{{"count", lost.count},
+                        {"earliest_created_at", format_time(lost.earliest_created_ms)},
+                        {"lower_bound", lost.is_lower_bound}};
 }
 
 json::object overview_json(const Services& services, std::size_t stride) {
@@ -187,9 +196,13 @@ json::object overview_json(const Services& services, std::size_t stride) {
                                        {"started_at", format_time(services.history.started_ms())},
                                        {"not_ready", json::array(reasons.begin(), reasons.end())}};
         const auto* database = config->store.url.starts_with("sqlite:") ? "sqlite" : "postgresql";
+        json::value created_at;
+        if (const std::int64_t created_ms = services.metrics.store_created_ms) created_at = format_time(created_ms);
         out["store"] = json::object{{"type", config->store.is_none() ? "none" : database},
                                     {"up", services.metrics.store_up.load()},
-                                    {"records", record_counts_json(view.records)}};
+                                    {"created_at", std::move(created_at)},
+                                    {"records", record_counts_json(view.records)},
+                                    {"lost_records", lost_records_json(view.lost_records)}};
         out["routes"] = route_totals_json(view, *config);
         out["upstreams"] = upstream_health_json(view, *config);
     });

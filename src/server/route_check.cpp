@@ -64,6 +64,12 @@ Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const conf
     co_return routing::decide_change(plan, results);
 }
 
+store::PutRoutes rows_to_store(const RouteVerdict& verdict) {
+    store::PutRoutes command;
+    for (const auto& [id, settings] : verdict.rows) command.rows.push_back({id, settings});
+    return command;
+}
+
 Task<void> save_verdict(store::Store& store, const config::Config& next, Result<RouteVerdict, Error>& result) {
     auto verdict = co_await compare_routes(store, next);
     result = std::move(verdict);
@@ -130,10 +136,23 @@ Task<async::NextStep> RouteCheck::refresh() {
                         verdict->prevents_readiness != accepted_.prevents_readiness))
             accept(std::move(*verdict));
     }
+    if (is_store_changed_) co_await compare_with_changed_store();
     co_await save();
     if (accepted_.conflicts.empty()) co_return 1s;
     // A refusal ends when the records expire. The search for them must not burden the database.
     co_return std::max<async::Delay>(1s, 10 * (Clock::now() - started));
+}
+
+/// Like a reload without changes, this closes no route, because the instance is already serving these keys.
+Task<void> RouteCheck::compare_with_changed_store() {
+    const auto verdict = co_await compare_routes(store_, config_);
+    if (!verdict) co_return log_.warn_throttled("store", verdict.error().message);
+    is_store_changed_ = false;
+    if (!verdict->conflicts.empty())
+        log_.warning(
+            "the restored or replaced store has records of other routes, so a restart would close some routes: " +
+            verdict->refusal);
+    unsaved_ = rows_to_store(*verdict);
 }
 
 Task<Result<void, Error>> RouteCheck::replace(const config::Config& next, const Apply& apply) {
@@ -184,8 +203,7 @@ void RouteCheck::accept(RouteVerdict verdict) {
         log_.warning(fmt::format("{}refusing the keyed requests that a route change affects: {}",
                                  status_ ? "" : "not ready: ", verdict.refusal));
     metrics_.route_conflicts = static_cast<int>(verdict.conflicts.size());
-    unsaved_.rows.clear();
-    for (const auto& [id, settings] : verdict.rows) unsaved_.rows.push_back({id, settings});
+    unsaved_ = rows_to_store(verdict);
     accepted_ = std::move(verdict);
 }
 

@@ -32,6 +32,8 @@ class RouteCheck {
     /// Compares the routes until they have no conflict, refuses the affected requests, and stores the settings.
     /// Returns the delay before the next call.
     Task<async::NextStep> refresh();
+    /// Makes refresh() store the routes again, because the schema was restored or replaced.
+    void store_again() { is_store_changed_ = true; }
     /// Calls `apply` if the routes of `next` add no conflict, and returns its result. Otherwise returns an error for
     /// the operator. New or changed routes require the store. The arguments must outlive the task.
     Task<Result<void, Error>> replace(const config::Config& next, const Apply& apply);
@@ -42,6 +44,7 @@ class RouteCheck {
 
  private:
     void accept(routing::RouteVerdict verdict);
+    Task<void> compare_with_changed_store();
     Task<void> save();
 
     store::Store& store_;
@@ -51,6 +54,7 @@ class RouteCheck {
     config::Config config_;
     std::shared_ptr<proxy::ClosedRoutes> closed_;
     bool is_compared_ = false;
+    bool is_store_changed_ = false;
     routing::RouteVerdict accepted_;  ///< The latest verdict that was applied.
     store::PutRoutes unsaved_;
     Result<void, Error> status_ = Error{"the routes have not been compared with the store yet"};

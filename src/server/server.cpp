@@ -221,7 +221,10 @@ bool Server::run() {
     constexpr auto sample_interval = admin::TrafficHistory::interval;
     services_.every("traffic history", sample_interval, sample, {.first_delay = sample_interval});
     if (store_) store_->limit_cache(services_, process_.budget);
-    const auto check_routes = [this] { return store_->status() ? route_check_->refresh() : wait_for_store(); };
+    const auto check_routes = [this] {
+        if (store_->take_schema_change()) route_check_->store_again();
+        return store_->status() ? route_check_->refresh() : wait_for_store();
+    };
     if (store_) services_.every("route check", std::chrono::seconds(1), check_routes);
     if (store_)
         services_.every("admin store check", AdminStore::check_interval, [this] { return admin_store_->check(); });

@@ -9,6 +9,7 @@
 #include <csignal>
 #include <utility>
 
+#include "admin/records/json.hpp"
 #include "base/clock.hpp"
 #include "config/units.hpp"
 #include "store/cache/cached_store.hpp"
@@ -169,6 +170,7 @@ std::unique_ptr<store::Store> StoreSupervisor::make_batcher(const Executor& exec
 
 std::unique_ptr<store::Store> StoreSupervisor::add_layers(std::unique_ptr<store::Store> batcher) {
     auto store = store::make_encrypted_store(std::move(batcher), keys_, metrics_);
+    if (store::is_postgres(config_.url)) store = store::make_tracked_store(std::move(store), claims_);
     if (cache_) store = store::make_cached_store(std::move(store), *cache_);
     return store;
 }
@@ -179,6 +181,8 @@ void StoreSupervisor::start(WorkerThread& thread, async::BlockingThread& blockin
     auto& maintenance = thread.set_maintenance_store(make_separate_store(thread.executor()));
     services.every("store monitor", store_poll_interval, [&] { return monitor(requests, maintenance, blocking); });
     maintenance_.start(services, requests, maintenance);
+    if (store::is_postgres(config_.url))
+        services.every("loss check", store_poll_interval, [&] { return report_lost_records(requests); });
 }
 
 void StoreSupervisor::limit_cache(async::Services& services, const async::Budget& budget) {
@@ -212,10 +216,16 @@ Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& mainte
     auto current = schema_status_;
     if (current) {
         const store::Probe probe;
+        const auto sent_at = Clock::now();
         const auto probed = co_await requests.execute(probe);
         // A full queue is not a store failure. Leaving the load balancer would overload the other instances.
         if (!probed && probed.error().kind != store::StoreError::Kind::overloaded)
             current = Error{probed.error().detail};
+        if (probed) loss_check_.after_probe(probed->server_started_at, sent_at);
+        if (probed && is_other_schema(*probed)) {
+            has_schema_changed_ = true;
+            schema_status_ = co_await blocking.run(prepare);  // No call fails if the change takes less than a second.
+        }
         report_nodes();
     }
     co_await maintenance_.after_probe(current.has_value(), requests, maintenance);
@@ -225,6 +235,28 @@ Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& mainte
             fmt::format("the database refused a connection because it has too many{}", store::connection_limit_hint));
     }
     set_status(current);
+}
+
+/// Exports the creation time of the store, and returns whether an earlier probe found another schema.
+bool StoreSupervisor::is_other_schema(const store::Probe::Output& identity) {
+    if (identity.created_ms == 0) return false;
+    metrics_.store_created_ms = identity.created_ms;
+    const auto previous = std::exchange(identity_, identity);
+    return previous.created_ms != 0 &&
+           (previous.created_ms != identity.created_ms || previous.schema_id != identity.schema_id);
+}
+
+Task<void> StoreSupervisor::report_lost_records(store::Store& requests) {
+    if (!status()) co_return;
+    const auto lost = co_await loss_check_.run(requests);
+    if (!lost) co_return;
+    log_.error(fmt::format(
+        "the store has lost {}{} record{} that this instance created, the earliest at {}{}; the database server has "
+        "changed or restarted; retries of these keys execute again, and their queued events are not delivered; see "
+        "deploy/docs/how-to/troubleshooting.md#lost-records",
+        lost->is_lower_bound ? "at least " : "", lost->count, lost->count == 1 ? "" : "s",
+        admin::format_time(lost->earliest_created_ms), lost->is_lower_bound ? " or earlier" : ""));
+    metrics_.add_lost_records(*lost);
 }
 
 /// Logs how each node of a Citus cluster is reached, at startup and after each change.

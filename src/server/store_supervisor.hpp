@@ -1,7 +1,8 @@
 #pragma once
 // Manages the parts of the store that all threads share: the database and its schema, the encryption keys and the
-// response cache. Also monitors the database's availability, and runs its StoreMaintenance.
+// response cache. Also monitors the database's availability, reports lost records, and runs its StoreMaintenance.
 
+#include <atomic>
 #include <chrono>
 #include <deque>
 #include <functional>
@@ -18,6 +19,7 @@
 #include "store/batcher.hpp"
 #include "store/cache/response_cache.hpp"
 #include "store/citus/placement.hpp"
+#include "store/loss/loss_check.hpp"
 #include "store/store_thread.hpp"
 
 namespace oncegate::server {
@@ -64,6 +66,8 @@ class StoreSupervisor {
     const Result<void, Error>& startup_status() const { return startup_status_; }
     /// Returns an error until the first probe has succeeded, and whenever the latest probe has failed.
     Result<void, Error> status() const;
+    /// Returns whether a probe has found a restored or newly created schema since the previous call.
+    bool take_schema_change() { return has_schema_changed_.exchange(false); }
     /// These functions have the same meaning as in StoreMaintenance.
     Task<void> find_previous_owners(store::Store& store) { return maintenance_.find_previous_owners(store); }
     bool has_no_owner(const core::Record& record) const { return maintenance_.has_no_owner(record); }
@@ -75,7 +79,9 @@ class StoreSupervisor {
     Result<void, Error> prepare_schema();
     void set_status(const Result<void, Error>& status);
     Task<void> monitor(store::Store& requests, store::Store& maintenance, async::BlockingThread& blocking);
+    bool is_other_schema(const store::Probe::Output& identity);
     void report_nodes();
+    Task<void> report_lost_records(store::Store& requests);
 
     const config::Store config_;
     telemetry::Metrics& metrics_;
@@ -86,15 +92,19 @@ class StoreSupervisor {
     std::unique_ptr<store::Database> database_;
     StoreMaintenance maintenance_;                 ///< Refers to `database_`, so it must be destroyed first.
     std::unique_ptr<store::ResponseCache> cache_;  ///< Null if the cache is disabled.
+    store::RecentClaims claims_;
     std::deque<store::StoreThread> store_threads_;
     std::deque<store::SharedStore> worker_batchers_;  ///< Empty if the batchers run on `store_threads_`.
     Result<void, Error> startup_status_;
+    std::atomic<bool> has_schema_changed_ = false;
 
-    // After the constructor, only monitor() and the functions that it calls use these members.
+    // After the constructor, only the periodic work uses these members.
     std::map<std::string, store::NodeAccess> node_access_;  ///< As last logged, by node name.
     Result<void, Error> schema_status_;
     bool has_used_schema_ = false;
-    std::string log_secret_;  ///< Identifies the store that this instance last used.
+    std::string log_secret_;         ///< Identifies the store that this instance last used.
+    store::Probe::Output identity_;  ///< From the last probe that identified the schema.
+    store::LossCheck loss_check_{claims_};
 
     mutable std::mutex status_mutex_;
     Result<void, Error> status_ = Error{"not connected yet"};

@@ -215,9 +215,18 @@ struct RecordCounts {
     /// The size of the data without reusable space, or 0 if it is unknown. It is an estimate on PostgreSQL.
     std::int64_t used_bytes = 0;
     milliseconds used_bytes_lag{0};  ///< How long a write can be missing from `used_bytes`.
+    bool is_approximate = false;     ///< There are too many open records for an exact count.
+    bool has_timed_out = false;      ///< The exact count took too long, so the numbers come from a sample.
 
     /// Returns the number of `unknown` records that have neither an operation ID nor a stored request.
     std::uint64_t blocked() const { return unknown - std::min(unknown, with_receipts + dead_letters); }
+
+    /// Returns `count`, which is `unknown` or a part of it, or nullopt if it must not be shown. A sample usually misses
+    /// a few such records, and otherwise multiplies them by thousands.
+    std::optional<std::uint64_t> if_reliable(std::uint64_t count) const {
+        if (has_timed_out || (is_approximate && count == 0)) return std::nullopt;
+        return count;
+    }
 };
 
 /// Counting more open records than this would delay claims.
@@ -270,7 +279,14 @@ struct PutRoutes {
 /// Succeeds if the database could execute a claim. Connects first if necessary.
 struct Probe {
     Partition partition{};
-    using Output = std::monostate;
+    /// Identifies the server and the schema that responded. A member is 0 if it is not known.
+    struct Output {
+        /// When the PostgreSQL server started, in its own representation. It changes with each restart and failover.
+        /// It is 0 for a standby, which may still receive commits, and on Citus, where each node has its own.
+        std::int64_t server_started_at = 0;
+        std::int64_t schema_id = 0;   ///< Changes when a PostgreSQL schema is restored or created again.
+        std::int64_t created_ms = 0;  ///< When the store was created. A restore keeps this time.
+    };
     static constexpr std::string_view name = "probe";
 };
 

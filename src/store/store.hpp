@@ -41,7 +41,7 @@ using CallResult =
     std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>, std::optional<std::string>,
                  std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
                  std::vector<DeliveryStatus>, LockEntity::Status, ListRecords::Page, AdvanceSequence::Output, Reaped,
-                 std::optional<RecordCounts>, PublishedCounts, ListRoutes::Output, std::monostate>;
+                 std::optional<RecordCounts>, PublishedCounts, ListRoutes::Output, Probe::Output, std::monostate>;
 
 // Every keyed request moves these variants, so a rare call must not enlarge them.
 static_assert(sizeof(Call) == sizeof(std::variant<TryClaim>));

@@ -93,6 +93,11 @@ void Metrics::set_records(const std::optional<store::RecordCounts>& counts) {
     records_ = counts;
 }
 
+void Metrics::add_lost_records(const store::LostRecords& lost) {
+    const std::lock_guard lock(mutex_);
+    lost_records_.add(lost);
+}
+
 bool Metrics::has_queued_requests() const {
     const std::lock_guard lock(mutex_);
     return records_ && records_->queued > 0;
@@ -195,6 +200,8 @@ void Metrics::collect_store(Scrape& scrape) const {
     scrape.counter("store_statements_total", "Statements sent to the database", statements_);
     scrape.counter("store_round_trips_total", "Round trips to the database", round_trips_);
     scrape.gauge("store_up", "1 if the store is available, otherwise 0", store_up);
+    if (const std::int64_t created_ms = store_created_ms; created_ms > 0)
+        scrape.gauge("store_created_timestamp_seconds", "Unix time at which the store was created", created_ms / 1000);
     scrape.counter("reaped_total", "Expired records removed", reaped);
 
     const auto* source = cache.load();
@@ -206,11 +213,15 @@ void Metrics::collect_store(Scrape& scrape) const {
                     std::array{cached.hits, cached.misses, cached.stale});
 
     const std::lock_guard lock(mutex_);
+    scrape.counter("lost_records_total", "Records of this instance that a failover or restart of the store has lost",
+                   lost_records_.count);
     if (!records_) return;
     const auto* help = "Records by state; the number of completed records is an estimate";
     scrape.gauge("records", help, records_->in_flight, {{"state", "in_flight"}});
-    scrape.gauge("records", help, records_->unknown, {{"state", "unknown"}});
-    scrape.gauge("blocked_keys", "Unknown outcomes without an operation ID or a stored request", records_->blocked());
+    if (const auto unknown = records_->if_reliable(records_->unknown))
+        scrape.gauge("records", help, *unknown, {{"state", "unknown"}});
+    if (const auto blocked = records_->if_reliable(records_->blocked()))
+        scrape.gauge("blocked_keys", "Unknown outcomes without an operation ID or a stored request", *blocked);
     scrape.gauge("queued_requests", "Stored requests that await delivery", records_->queued);
     if (records_->oldest_queued_age || records_->queued == 0) {
         scrape.gauge("oldest_queued_request_age_seconds", "Age of the oldest request that awaits delivery",
@@ -246,7 +257,7 @@ void Metrics::read(const std::function<void(const View&)>& reader) const {
     static_assert(store::call_names[0] == "claim");
     const auto errors = std::accumulate(store_errors_.values.begin(), store_errors_.values.end(), std::uint64_t{0});
     const std::lock_guard lock(mutex_);
-    reader({version_, routes_, upstreams_, servers_up_, records_, operations_[0], errors});
+    reader({version_, routes_, upstreams_, servers_up_, records_, lost_records_, operations_[0], errors});
 }
 
 std::string Metrics::text() const {

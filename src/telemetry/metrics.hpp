@@ -16,6 +16,7 @@
 #include "async/budget.hpp"
 #include "store/batcher.hpp"
 #include "store/cache/response_cache.hpp"
+#include "store/loss/loss_check.hpp"
 #include "telemetry/request_info.hpp"
 
 namespace oncegate::telemetry {
@@ -89,7 +90,8 @@ class Metrics final : public store::StoreObserver {
         const std::map<std::string, Upstream>& upstreams;
         const std::map<PeerLabels, bool>& servers_up;
         const std::optional<store::RecordCounts>& records;
-        const DurationHistogram& claims;  ///< The duration of the store operation that every new key needs.
+        const store::LostRecords& lost_records;  ///< The total since startup.
+        const DurationHistogram& claims;         ///< The duration of the store operation that every new key needs.
         std::uint64_t store_errors;
     };
 
@@ -111,6 +113,7 @@ class Metrics final : public store::StoreObserver {
     Counter reload_successes, reload_failures, spans_sent, spans_dropped, reaped;
     Counter jwks_successes, jwks_failures;
     std::atomic<bool> store_up;
+    std::atomic<std::int64_t> store_created_ms;  ///< When the store was created, or 0 if that is not known yet.
     std::atomic<int> route_conflicts;
     std::atomic<int>& client_connections() { return client_connections_; }
     std::atomic<int>& upstream_connections() { return upstream_connections_; }
@@ -122,6 +125,7 @@ class Metrics final : public store::StoreObserver {
 
     /// Sets the `oncegate_records` gauges, which count records by state. If `counts` is nullopt, they are not exported.
     void set_records(const std::optional<store::RecordCounts>& counts);
+    void add_lost_records(const store::LostRecords& lost);
     /// Returns true if the latest counts include stored requests that await delivery.
     bool has_queued_requests() const;
     void set_server_up(const PeerLabels& peer, bool up);
@@ -151,11 +155,12 @@ class Metrics final : public store::StoreObserver {
     Histogram<1, 2, 4, 8, 16, 32, 64, 128> batch_size_;
     Counter statements_, round_trips_;
     ByLabel<store::StoreError::Kind::locked> store_errors_;
-    mutable std::mutex mutex_;  ///< Guards the next four members.
+    mutable std::mutex mutex_;  ///< Guards the next five members.
     std::map<std::string, Route> routes_;
     std::map<std::string, Upstream> upstreams_;
     std::map<PeerLabels, bool> servers_up_;
     std::optional<store::RecordCounts> records_;
+    store::LostRecords lost_records_;
     Route& unmatched_;
 };
 

@@ -25,6 +25,7 @@ from tests.harness.waiting import wait_until
 DISK_SIZE = "400M"
 HOUR = 3600
 POOL_SIZE = 6
+LOSS_REPORT = "the store has lost"  # No fault loses a commit.
 
 
 class Cluster:
@@ -36,6 +37,9 @@ class Cluster:
         self._down = set()  # Indexes of the proxies that are known to be down.
         self._crashes = []
         self._removed_by_earlier_processes = 0
+        # A record that an operator or an outcome probe releases through another instance can be reported as lost.
+        mode = plans.MODES[plan.mode]
+        self._forbidden_logs = [*SANITIZER_MARKERS, *([] if mode.operator or "ask" in mode.routes else [LOSS_REPORT])]
         self.skipped_faults = []
         self.citus = None
         try:
@@ -273,9 +277,10 @@ class Cluster:
                 self._crashes.append(f"{proxy.name} exited unexpectedly with code {proxy.process.returncode}")
 
     def crashes(self):
-        """Returns a message for each unexpected exit, failed shutdown, sanitizer report and HTTP/2 protocol error."""
+        """Returns a message for each unexpected exit, failed shutdown, sanitizer report, false report of lost records
+        and HTTP/2 protocol error."""
         self._detect_crashes()
-        reports = [f"{proxy.name}: {marker}" for proxy in self.proxies for marker in SANITIZER_MARKERS
+        reports = [f"{proxy.name}: {marker}" for proxy in self.proxies for marker in self._forbidden_logs
                    if marker in proxy.stderr_text()]
         return self._crashes + reports + protocol_errors
 

@@ -110,6 +110,10 @@ class RunnableCommands(OnPostgres, SystemCase):
         if key := re.search(r"order-\d+", command):
             for target in ("/pay", "/create-payment"):
                 self.instance.post(key.group(), target=target, fields=[("Authorization", "Bearer a")])
+        if event := re.search(r"--route inbox --key (\w+)", command):
+            self.instance.post(event[1], target="/inbox")
+            wait_until(lambda: self.instance.keys("resolve", *event[0].split(), "--status", "200",
+                                                  "--reason", "test setup").returncode == 0, "the event is completed")
         replacements = {
             "-c FILE": f"-c {self.instance.config_path}",
             "/etc/oncegate/oncegate.yaml": self.instance.config_path,

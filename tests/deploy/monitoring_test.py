@@ -30,6 +30,8 @@ ALERT_SERIES = {
     "OncegateDown": {'up{job="oncegate",instance="a"}': ("1x30", "0x30")},
     "OncegateStoreDown": {f'oncegate_store_errors_total{{kind="unreachable",{LABELS}}}': ("5x30", "5x30"),
                           f"oncegate_store_up{{{LABELS}}}": ("1x30", "0x30")},
+    "OncegateRecordsLost": {f"oncegate_lost_records_total{{{LABELS}}}": ("0x30", "0x27 40x2")},
+    "OncegateStoreReplaced": {f"oncegate_store_created_timestamp_seconds{{{LABELS}}}": ("100x30", "100x25 200x5")},
     "OncegateStoreDiskLow": {f"oncegate_store_free_bytes{{{LABELS}}}": ("200x30", "50x30"),
                              f"oncegate_store_disk_bytes{{{LABELS}}}": ("1000x30", "1000x30")},
     "OncegateRecordsUnreadable": {f'oncegate_store_errors_total{{kind="unreadable",{LABELS}}}': ("5x30", "0x25 1x5")},
@@ -71,6 +73,11 @@ DEAD_LETTER = {"oncegate_blocked_keys": ("0x30", "0x30"), "oncegate_dead_letters
 # The operation of a refused retry has finished, or is still unknown.
 REFUSED_RETRY = {f"oncegate_refused_retries_total{{{LABELS}}}": ("0x10 1x20", "0x10 1x20"),
                  'oncegate_records{state="unknown"}': ("1x15 0x15", "1x30")}
+# All instances restart with other labels after an outage. In the second case, the store's time is also earlier.
+RESTARTED = [{'oncegate_store_created_timestamp_seconds{instance="a"}': ("100x3 stale", "100x3 stale"),
+              'oncegate_store_created_timestamp_seconds{instance="b"}': ("_x25 100x5", f"_x25 {created}x5")}
+             for created in (200, 50)]
+NEW_INSTALLATION = {'oncegate_store_created_timestamp_seconds{instance="a"}': ("_x25 200x5", "100x25 200x5")}
 # No route exports a delivery counter.
 ORPHANED_QUEUE = {"oncegate_queued_requests": ("0x25 1x5", "1x30")}
 # One route delivers its messages, and another only postpones them.
@@ -80,7 +87,8 @@ STALLED_ROUTE = {"oncegate_queued_requests": ("5x30", "5x30"),
 # The event occurred over an hour ago or just now. The second series does not start at 0.
 LATER_EVENTS = [(name, {f"oncegate_{counter}_total{{{LABELS}}}": values})
                 for name, counter in (("OncegateReceiptsMissing", "missing_receipts"),
-                                      ("OncegateRecordedErrors", "recorded_errors"))
+                                      ("OncegateRecordedErrors", "recorded_errors"),
+                                      ("OncegateRecordsLost", "lost_records"))
                 for values in (("0x9 1x80", "0x89 1"), ("1x90", "_x90 1"))]
 
 
@@ -104,7 +112,8 @@ class Rules(unittest.TestCase):
         self.assertEqual(list(ALERT_SERIES), [rule["alert"] for rule in alerts()])
         others = [("OncegateStoreDown", PARTIAL_OUTAGE), ("OncegateQueueNotDraining", ORPHANED_QUEUE), ("OncegateQueueNotDraining", STALLED_ROUTE),
                   ("OncegateOutcomesUnknown", DEAD_LETTER), ("OncegateOutcomesUnknown", UNCOUNTED),
-                  ("OncegateRetriesRefused", REFUSED_RETRY)]
+                  ("OncegateRetriesRefused", REFUSED_RETRY),
+                  *(("OncegateStoreReplaced", series) for series in (*RESTARTED, NEW_INSTALLATION))]
         tests = [self.case(name, series, firing) for name, series in [*ALERT_SERIES.items(), *others] for firing in (0, 1)]
         tests += [self.case(name, series, firing, "90m") for name, series in LATER_EVENTS for firing in (0, 1)]
         with tempfile.TemporaryDirectory() as directory:

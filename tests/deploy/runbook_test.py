@@ -1,5 +1,6 @@
 """Follows the procedures in how-to/troubleshooting.md, and counts how often each request executes."""
 
+import datetime
 import hmac
 import json
 import os
@@ -12,6 +13,7 @@ import pytest
 from tests.deploy.documents import read_text
 from tests.deploy.snippets import read_commands
 from tests.harness.cases import OnPostgres, SystemCase
+from tests.harness.failover_case import AsynchronousFailoverCase
 from tests.harness.http import response_bytes
 from tests.harness.proxy import binary
 from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
@@ -22,9 +24,15 @@ PAGE = "deploy/docs/how-to/troubleshooting.md"
 
 
 class RunbookCase(SystemCase):
-    def run_documented(self, proxy, part, page=PAGE):
-        """Runs the only command on `page` that contains `part`, and returns its output."""
-        command, = (each for each in read_commands(page) if part in each)
+    def run_documented(self, proxy, part, page=PAGE, replacements=()):
+        """Runs the only command on `page` that contains `part`, and returns its output. `replacements` maps example
+        values to real ones."""
+        command, = {each for each in read_commands(page) if part in each}
+        for example, value in dict(replacements).items():
+            command = command.replace(example, value)
+        return self.run_shell(proxy, command)
+
+    def run_shell(self, proxy, command):
         if not os.path.exists(link := f"{self.directory}/oncegate"):
             os.symlink(binary(), link)
         environment = {**os.environ, "PATH": f"{self.directory}:{os.environ['PATH']}", "STORE_URL": self.store_url(),
@@ -91,6 +99,103 @@ class LostSchema(OnPostgres, RunbookCase):
         self.assertEqual(merge.returncode, 0, merge)
         proxy.restart()
         self.assertEqual([proxy.post(key).replayed for key in ("saved", "lost", "interim")], [True, False, True])
+
+
+class EventCase(RunbookCase):
+    """`ledger` is the service's database. It has the ID of each event that was applied."""
+
+    def start(self, **policy):
+        def handle(request):
+            if not self.is_service_up:
+                return response_bytes(503, b"", [("Retry-After", "0")])
+            operation = request.get("Idempotency-Operation")
+            if not operation or (request.key, operation) not in self.ledger:
+                self.ledger.append((request.key, operation))
+            return response_bytes(200, b"", [("Idempotency-Receipt", "committed")] if operation else [])
+
+        self.ledger, self.is_service_up = [], True
+        config = self.config(self.upstream(handle), {"preset": "webhook", "key": {"from": "header:Idempotency-Key"},
+                                                     **policy})
+        config["routes"][0]["name"] = "inbox"
+        self.instance = self.proxy(config)
+
+    def send(self, events):
+        for event in events:
+            self.instance.post(event)
+
+    def applied(self):
+        return sorted(event for event, _ in self.ledger)
+
+    def wait_for_deliveries(self):
+        wait_until(lambda: not re.search(r"\w{32}", self.run_documented(self.instance, "list --state in_flight")),
+                   "no event is in flight")
+
+
+ASYNC = {"delivery": "async", "completer": {"attempts": 1000, "backoff": "50ms..50ms"}}
+EVENTS = [f"evt_{number:02}" for number in range(12)]
+
+
+class LostRecords(EventCase, AsynchronousFailoverCase):
+    def test_each_event_is_applied_once_if_only_the_missing_ones_are_resent(self):
+        """Of the lost records, four were delivered and four were still queued."""
+        self.start(**ASYNC)
+        self.send(EVENTS[:4])
+        self.wait_for_deliveries()
+        self.stop_replication()
+        self.send(EVENTS[4:8])
+        self.wait_for_deliveries()
+        self.is_service_up = False
+        self.send(EVENTS[8:])
+        self.fail_over()
+        self.assertEqual(self.wait_for_report(self.instance)[0], "8")
+        self.is_service_up = True
+        self.wait_for_deliveries()
+        self.assertEqual(self.applied(), EVENTS[:8])
+        self.send(set(EVENTS) - set(self.applied()))
+        self.wait_for_deliveries()
+        self.assertEqual(self.applied(), EVENTS)
+
+
+class RestoredService(EventCase):
+    def lose_events(self, **policy):
+        """Four events precede the restore point. Four fail before it and succeed after it, and four follow it."""
+        self.start(**policy)
+        self.send(EVENTS[:4])
+        self.wait_for_deliveries()
+        self.is_service_up = False
+        self.send(EVENTS[4:8])
+        backup, self.is_service_up = list(self.ledger), True
+        self.send(EVENTS[4:])
+        self.wait_for_deliveries()
+        self.assertEqual(self.applied(), EVENTS)
+        self.ledger[:] = backup
+        self.send(EVENTS)
+        self.wait_for_deliveries()
+        self.assertEqual(self.applied(), EVENTS[:4])
+
+    def assert_resend_applies_each_event_once(self):
+        self.send(EVENTS)
+        self.wait_for_deliveries()
+        self.assertEqual(self.applied(), EVENTS)
+
+    def check_without_receipts(self, **policy):
+        self.lose_events(**policy)
+        for event in set(EVENTS) - set(self.applied()):
+            self.run_documented(self.instance, "--key evt_17", replacements={"evt_17": event})
+        self.assert_resend_applies_each_event_once()
+
+    def test_synchronous_events_without_receipts(self):
+        self.check_without_receipts()
+
+    def test_queued_events_without_receipts(self):
+        self.check_without_receipts(**ASYNC)
+
+    def test_events_with_receipts(self):
+        self.lose_events(receipts=True)
+        now = datetime.datetime.now(datetime.UTC).isoformat()
+        preview = self.run_documented(self.instance, "--until", replacements={"2026-01-31T12:00:00Z": now})
+        self.run_shell(self.instance, re.search(r"oncegate keys release .*--confirm.*", preview)[0])
+        self.assert_resend_applies_each_event_once()
 
 
 class ProtectionOff(SystemCase):

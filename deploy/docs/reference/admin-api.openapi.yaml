@@ -549,14 +549,28 @@ components:
             not_ready: {$ref: "#/components/schemas/Strings"}
         store:
           type: object
-          required: [type, up, records]
+          required: [type, up, created_at, records, lost_records]
           properties:
             type: {enum: [sqlite, postgresql, none]}
             up: {type: boolean}
+            created_at:
+              type: [string, "null"]
+              format: date-time
+              description: When the store was created, or null if the instance has not reached it yet.
+            lost_records:
+              type: [object, "null"]
+              description: The records of this instance that the store has lost since startup, or null if none was found.
+              required: [count, earliest_created_at, lower_bound]
+              properties:
+                count: {type: integer}
+                earliest_created_at: {type: string, format: date-time}
+                lower_bound: {type: boolean, description: Further and earlier records may be lost.}
             records:
               type: [object, "null"]
-              description: Store-wide counts, or null if there is no recent count. Only blocked overlaps another one.
-              required: [unknown, undelivered, blocked, running, queued, oldest_queued_seconds]
+              description: >-
+                Store-wide counts, or null if there is no recent count. Only blocked overlaps another one. The members
+                unknown and blocked are absent if their exact count timed out, or if their estimate is 0.
+              required: [undelivered, running, queued, oldest_queued_seconds]
               properties:
                 unknown: {type: integer}
                 undelivered: {type: integer}

@@ -16,11 +16,11 @@ const is_in_last_minute = (time, window) => Date.parse(time) > Date.parse(window
 
 /** Returns the number of keys that need attention in the whole store, or undefined if it is not known. */
 export const count_attention = ({ store: { records } }) =>
-  (records ? records.blocked + records.undelivered : undefined);
+  (records?.blocked === undefined ? undefined : records.blocked + records.undelivered);
 
-export function make_tile(title, count, note, { href, warn = false } = {}) {
+export function make_tile(title, count, note, { href, warn = false, missing = 'Not available' } = {}) {
   const content = [make('span.title', title), make('strong', count === undefined ? '–' : format_count(count)),
-    make('span.muted', count === undefined ? 'Not available' : note)];
+    make('span.muted', count === undefined ? missing : note)];
   const classes = warn && count > 0 ? 'tile.warn' : 'tile';
   return href ? make(`a.${classes}`, content, { href }) : make(`div.${classes}`, content);
 }
@@ -53,8 +53,10 @@ function make_backlog_note(overview) {
 function describe_counts({ up, records }) {
   if (!records) return 'No recent count';
   if (!up) return 'Last known values';
-  const open = records.unknown + records.undelivered + records.running + records.queued;
-  return open >= max_exact_count ? 'Too many records for exact counts' : 'All instances, up to 15 s old';
+  const open = (records.unknown ?? 0) + records.undelivered + records.running + records.queued;
+  if (open >= max_exact_count) return 'Too many records for exact counts';
+  return records.blocked === undefined ? 'Estimates, because the exact count took too long'
+    : 'All instances, up to 15 s old';
 }
 
 // The store does not count records by status, and the counters of one instance cannot show that there are none.
@@ -68,7 +70,8 @@ function show_store_tiles(overview) {
   fill($('#store-tiles'), [
     make_tile('Keys that need attention', count_attention(overview),
       records && `${format_count(records.blocked)} blocked, ${format_count(records.undelivered)} undelivered`,
-      { href: records_url({ state: attention_states }), warn: true }),
+      { href: records_url({ state: attention_states }), warn: true,
+        missing: records ? `blocked keys not counted, ${format_count(records.undelivered)} undelivered` : undefined }),
     make_tile('Delivery backlog', records?.queued, records && make_backlog_note(overview), in_flight),
     make_tile('In progress', records?.running, 'keys with a valid lease', in_flight),
   ]);
@@ -128,7 +131,8 @@ function show_health(overview) {
   });
   fill($('#health'), [
     make_entry(`Store (${store.type === 'sqlite' ? 'SQLite' : 'PostgreSQL'})`, make_store_state(overview),
-      `This period: ${plural(window.store_errors, 'error')}${describe_p95('claim', window.store_latency_ms)}`),
+      `This period: ${plural(window.store_errors, 'error')}${describe_p95('claim', window.store_latency_ms)}`,
+      store.created_at && make('span', ['Created ', make_time(store.created_at)])),
     entries,
     make_entry(`Oncegate ${instance.version}`,
       ready ? make('span.pill.good', 'ready') : make('span.pill.bad', 'not ready'), `Host ${instance.host}`),
@@ -162,6 +166,15 @@ function show_recorded_errors({ routes }) {
   ]);
 }
 
+function show_lost_records({ store: { lost_records: lost } }) {
+  fill($('#lost-records'), lost && [
+    `The store has lost ${lost.lower_bound ? 'at least ' : ''}${plural(lost.count, 'record')} that this instance `,
+    'created, the earliest on ', make_time(lost.earliest_created_at), lost.lower_bound && ' or earlier',
+    '. Retries of these keys execute again, and their queued events are not delivered. Follow the runbook ',
+    make('code', 'deploy/docs/how-to/troubleshooting.md#lost-records'), '.',
+  ]);
+}
+
 function show_route_warnings({ routes }) {
   const show = (selector, counter, title, advice) => {
     const counts = routes.filter((route) => route[counter] > 0)
@@ -190,6 +203,7 @@ function show_observed({ routes }) {
 
 export function show_overview(overview, window) {
   for (const link of $$('#windows a')) link.ariaCurrent = link.hash.endsWith(`=${window}`) ? 'true' : null;
+  show_lost_records(overview);
   show_recorded_errors(overview);
   show_route_warnings(overview);
   show_store_tiles(overview);

@@ -36,6 +36,8 @@ CountRecords::Output merge_partitions(const CountRecords&, std::vector<CountReco
         total.queued += part->queued;
         total.oldest_queued_age = std::max(total.oldest_queued_age, part->oldest_queued_age);
         total.dead_letters += part->dead_letters;
+        total.is_approximate = total.is_approximate || part->is_approximate;
+        total.has_timed_out = total.has_timed_out || part->has_timed_out;
     }
     return total;
 }

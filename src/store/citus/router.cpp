@@ -300,9 +300,12 @@ class Router {
         tasks.push_back(probe_coordinator(self));
         auto results = co_await run_all(self->executor_, std::move(tasks));
         if (auto refusal = self->database_.refusal()) co_return std::move(*refusal);
-        results.pop_back();  // Keys are served without the coordinator.
-        for (auto& result : results) {
-            if (!std::holds_alternative<StoreError>(result)) co_return std::move(result);
+        // Keys are served without the coordinator, which only identifies the store.
+        const auto* identity = std::get_if<Probe::Output>(&results.back());
+        const auto output = identity != nullptr ? *identity : Probe::Output();
+        results.pop_back();
+        for (const auto& result : results) {
+            if (!std::holds_alternative<StoreError>(result)) co_return output;
         }
         co_return std::move(results.front());
     }

@@ -62,6 +62,13 @@ void set_partition(PgTransaction& transaction, const std::string& schema) {
     for (auto& query : transaction.queries) query.partition = schema;
 }
 
+/// Reads the result of check_schema.sql.
+Probe::Output read_identity(const PgResult& result) {
+    PgRow row(result);
+    row.integer();
+    return {row.integer(), row.integer(), row.integer()};
+}
+
 /// Returns whether `result` shows that the server has committed a write.
 bool is_committed(const Call& call, const CallResult& result) {
     if (const auto* outcome = std::get_if<ClaimOutcome>(&result)) return std::holds_alternative<Claimed>(*outcome);
@@ -171,13 +178,15 @@ class PgBackend final : public Backend, private QueryRunner {
             const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
             if (!result) co_return result.error();
             setup_->placement.update(result->back());
-            co_return Probe::Output();
+            auto identity = read_identity(result->front());
+            identity.server_started_at = 0;
+            co_return identity;
         }
         if (!placement_ && base::SteadyClock::now() < full_probe_at_) {
             auto transaction = make_transaction(make_query(Sql::check_schema));
             const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
             if (!result) co_return result.error();
-            co_return Probe::Output();
+            co_return read_identity(result->front());
         }
         TryClaim claim;
         claim.id = probe_id_;
@@ -191,6 +200,7 @@ class PgBackend final : public Backend, private QueryRunner {
         const bool identifies_node = partition_ && node_ && !is_direct_;
         if (identifies_node) transaction.queries.push_back(make_query(Sql::identify_holder));
         if (partition_) set_partition(transaction, placement_->schemas.at(*partition_));
+        if (!partition_) transaction.queries.push_back(make_query(Sql::check_schema));
         const auto result = co_await execute_until(std::move(transaction), deadline, OnTimeout::fail_over);
         if (!result) {
             probe_id_ = random_id();
@@ -198,7 +208,7 @@ class PgBackend final : public Backend, private QueryRunner {
         }
         if (connection_ && connection_->is_pooled()) full_probe_at_ = base::SteadyClock::now() + pooled_probe_interval;
         if (identifies_node) node_->started_at = PgRow(result->back()).integer();
-        co_return Probe::Output();
+        co_return partition_ ? Probe::Output() : read_identity(result->back());
     }
 
     std::size_t partition_count() const override { return placement_ ? placement_->schemas.size() : 1; }

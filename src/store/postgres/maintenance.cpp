@@ -199,10 +199,11 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_records(QueryR
     save(counting_, std::move(state));
     if (!counts || !*counts) co_return counts;
     const auto& found = **counts;
+    const auto unknown = found.has_timed_out ? std::nullopt : std::optional(found.unknown);
     auto publication = repeatable_transaction();
     publication.queries.push_back(
         make_query(Sql::publish_counts, std::chrono::ceil<milliseconds>(base::SteadyClock::now() - started),
-                   found.in_flight, found.unknown, found.with_receipts, found.completed, found.not_replayable,
+                   found.in_flight, unknown, found.with_receipts, found.completed, found.not_replayable,
                    found.tombstones, found.queued, found.dead_letters, found.used_bytes, found.oldest_queued_age));
     co_await database.execute(std::move(publication));  // After an error, the other instances count for themselves.
     co_return counts;
@@ -222,9 +223,11 @@ Task<StoreResult<PublishedCounts>> read_published_counts(QueryRunner& database) 
     published.age = milliseconds(row.integer());
     if (published.age.count() < 0) co_return published;
     auto& counts = published.counts.emplace();
+    counts.has_timed_out = row.boolean();
     for (auto* number : {&counts.in_flight, &counts.unknown, &counts.with_receipts, &counts.completed,
                          &counts.not_replayable, &counts.tombstones, &counts.queued, &counts.dead_letters})
         *number = static_cast<std::uint64_t>(row.integer());
+    counts.is_approximate = counts.in_flight + counts.unknown > max_exact_count;
     counts.used_bytes = row.integer();
     counts.used_bytes_lag = statistics_lag + published.age;
     if (const auto oldest = row.integer(); oldest >= 0) counts.oldest_queued_age = milliseconds(oldest);
@@ -291,17 +294,18 @@ Task<StoreResult<std::optional<RecordCounts>>> Maintenance::count_step(QueryRunn
     const auto estimates = co_await sample_records(database, state);
     if (!estimates) co_return estimates.error();
     auto counts = *estimates;
-    bool is_exact = false;
-    if (counts.in_flight + counts.unknown <= max_exact_count) {
+    counts.is_approximate = counts.in_flight + counts.unknown > max_exact_count;
+    if (!counts.is_approximate) {
         const auto open = co_await count_open_records(database, state);
         if (!open) co_return open.error();
-        is_exact = open->has_value();
+        counts.has_timed_out = !open->has_value();
         const auto exact = open->value_or(counts);
         counts.in_flight = exact.in_flight;
         counts.unknown = exact.unknown;
         counts.with_receipts = exact.with_receipts;
         counts.queued = exact.queued;
     }
+    const bool is_exact = !counts.is_approximate && !counts.has_timed_out;
     if (counts.unknown > counts.with_receipts || !is_exact) {
         const auto found =
             co_await database.query_within(count_timeout, make_query(Sql::count_dead_letters, max_exact_count));

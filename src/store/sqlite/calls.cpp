@@ -300,6 +300,7 @@ class SqliteCall {
             const auto queued = db_.query_one(SqliteSql::count_queued_requests, read_integer);
             if (!queued) return queued.error();
             auto& counts = **found;
+            counts.is_approximate = true;
             const auto total = static_cast<std::uint64_t>(queued->value_or(0));
             counts.in_flight += total - std::exchange(counts.queued, total);
         }
@@ -318,9 +319,13 @@ class SqliteCall {
         return PutRoutes::Output();
     }
 
-    /// Needs no statement: the writer has opened the file and prepared the claim statements, and it checks that the
-    /// file was not replaced. Waiting for the write lock would delay replays while another process holds that lock.
-    static CallResult run(const Probe&) { return Probe::Output(); }
+    /// Needs no write: the writer has opened the file and prepared the claim statements, and it checks that the file
+    /// was not replaced. Waiting for the write lock would delay replays while another process holds that lock.
+    CallResult run(const Probe&) {
+        const auto created_ms = db_.query_one(SqliteSql::read_creation_time, read_integer);
+        if (!created_ms) return created_ms.error();
+        return Probe::Output{.created_ms = created_ms->value_or(0)};
+    }
 
  private:
     StoreResult<std::optional<SqliteRecord>> find(const RecordId& id) {

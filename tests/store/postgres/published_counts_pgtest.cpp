@@ -41,6 +41,16 @@ TEST_CASE("another instance reads the published counts with their age") {
     CHECK_FALSE(reader.execute(store::ReadCounts()).counts);
 }
 
+TEST_CASE("an estimate of the unknown records is shown only if it is not zero and no exact count has timed out") {
+    store::RecordCounts counts;
+    CHECK(counts.if_reliable(0) == 0);
+    counts.is_approximate = true;
+    CHECK(counts.if_reliable(60'000) == 60'000);
+    CHECK_FALSE(counts.if_reliable(0));
+    counts.has_timed_out = true;
+    CHECK_FALSE(counts.if_reliable(3'412));
+}
+
 TEST_CASE("an expiry step reports whether its instance is the leader") {
     const auto sut = make_store(Kind::postgres);
     const auto other = sut->open();

@@ -54,6 +54,24 @@ TEST_CASE("a few unknown records among many completed ones are counted exactly")
     CHECK(counts->completed < completed_count * 2);
 }
 
+TEST_CASE("the number of blocked keys is not shown as zero if there are too many open records to count") {
+    const auto sut = make_store(Kind::postgres);
+    Client client(sut->database());
+    store_query(fmt::format(R"(
+        SET search_path TO {};
+        INSERT INTO records (id, owner, fingerprint, route, created_ms, lease_until_ms, expires_ms, ttl_ms,
+                             tombstone_ms, full_id)
+        SELECT sha256(int4send(n)), '', '', 'payments', now_ms(), now_ms() + 3600000, now_ms() + 86400000, 1, 0, ''
+        FROM generate_series(1, {}) n
+    )",
+                            table_path(sut->schema()), 2 * store::max_exact_count));
+    const auto counted = client.execute(store::CountRecords{}).value();
+    for (const auto& counts : {counted, client.execute(store::ReadCounts()).counts.value()}) {
+        CHECK(counts.in_flight > store::max_exact_count);
+        CHECK_FALSE(counts.if_reliable(counts.blocked()));
+    }
+}
+
 TEST_CASE("every instance counts a small table exactly, by effective state") {
     const auto sut = make_store(Kind::postgres);
     Client client(sut->database());

@@ -96,7 +96,7 @@ class Client {
     store::StoreResult<store::Reaped> reap(std::size_t limit, store::milliseconds grace = {}) {
         return run(io, store->execute(store::Reap{limit, grace}));
     }
-    store::StoreResult<std::monostate> probe() { return run(io, store->execute(store::Probe{})); }
+    store::StoreResult<store::Probe::Output> probe() { return run(io, store->execute(store::Probe{})); }
     /// Runs a command and returns its output. Throws on a store error.
     template <class CommandType>
     typename CommandType::Output execute(CommandType command) {

@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+from unittest.mock import ANY
 
 import h2.config
 import h2.connection
@@ -173,7 +174,7 @@ class Console(SystemCase):
         self.assertEqual(routes["pay <b>all</b>"]["outcomes"], {"forwarded": 1, "replayed": 1})
         self.assertEqual((routes["trial"]["mode"], routes["trial"]["would_be"]), ("observe", {"replayed": 1}))
         self.assertEqual(routes["rest"]["unprotected"], 1)
-        self.assertEqual(overview["store"], {"type": "sqlite", "up": True,
+        self.assertEqual(overview["store"], {"type": "sqlite", "up": True, "created_at": ANY, "lost_records": None,
                                              "records": {"unknown": 0, "undelivered": 1, "blocked": 0,
                                                          "running": 0, "queued": 0, "oldest_queued_seconds": None}})
         upstream, = overview["upstreams"]
@@ -237,12 +238,31 @@ class Console(SystemCase):
         overview["history"] = [{**overview["window"], "start": f"2026-01-31T12:0{minute}:00Z",
                                 "end": f"2026-01-31T12:0{minute + 1}:00Z", "delivered": delivered}
                                for minute, delivered in enumerate((0, 600, 72000))]
-        text = self.browser.evaluate(f"""
+        self.assertEqual(self.text_for_overview(overview, tile),
+                         "Delivery backlog 9,000 oldest: 90 min 1,200/s delivered")
+
+    def text_for_overview(self, overview, selector):
+        """Shows `overview` on the open page, and returns the text of an element with single spaces."""
+        return " ".join(self.browser.evaluate(f"""
             import(new URL('overview.js', document.querySelector('script[type=module]').src)).then((page) => {{
               page.show_overview({json.dumps(overview)}, '60m');
-              return document.querySelector('{tile}').innerText;
-            }})""")
-        self.assertEqual(" ".join(text.split()), "Delivery backlog 9,000 oldest: 90 min 1,200/s delivered")
+              return document.querySelector('{selector}').innerText;
+            }})""").split())
+
+    @pytest.mark.needs("chromium", "node")
+    def test_the_overview_shows_lost_records_and_omitted_counts(self):
+        self.open_console()
+        self.assertIn("Created ", self.wait_for_texts("#health li:first-child", 1)[0])
+        overview = self.overview()
+        self.assertEqual(self.text_for_overview(overview, "#lost-records"), "")
+        overview["store"]["lost_records"] = {"count": 40, "earliest_created_at": "2026-01-15T12:00:00Z",
+                                             "lower_bound": True}
+        self.assertRegex(self.text_for_overview(overview, "#lost-records"),
+                         r"lost at least 40 records .* Jan 1\d, .* or earlier\. .*troubleshooting.md#lost-records")
+        overview["store"]["records"] = {"undelivered": 2, "running": 0, "queued": 0, "oldest_queued_seconds": None}
+        self.assertEqual(self.text_for_overview(overview, "#store-tiles .tile"),
+                         "Keys that need attention – blocked keys not counted, 2 undelivered")
+        self.assertIn("Estimates", self.text_for_overview(overview, "#store-note"))
 
     def enable_receipts(self):
         self.settings["routes"][0]["idempotency"]["receipts"] = True

@@ -26,6 +26,7 @@ METRIC_TYPES = {"oncegate_requests_total": "counter", "oncegate_unrecorded_total
                 "oncegate_budget_used": "gauge", "oncegate_budget_limit": "gauge",
                 "oncegate_budget_refused_total": "counter", "oncegate_budget_shed_total": "counter",
                 "oncegate_store_up": "gauge", "oncegate_spans_total": "counter",
+                "oncegate_store_created_timestamp_seconds": "gauge", "oncegate_lost_records_total": "counter",
                 "oncegate_log_lines_dropped_total": "counter",
                 "oncegate_connections": "gauge", "oncegate_requests_in_flight": "gauge", "oncegate_build_info": "gauge"}
 SECRET = "secret-key-3141592653"

@@ -18,6 +18,12 @@ pytestmark = pytest.mark.ci
 
 PREVIOUS = os.environ.get("ONCEGATE_TEST_PREVIOUS_BIN")
 MAX_AGE_SECONDS = 15  # From the reference of the metrics.
+# Delays only count_open_records.sql, as an old snapshot does after millions of keys.
+SLOW_EXACT_COUNT = """CREATE OR REPLACE FUNCTION is_open(state record_state) RETURNS boolean IMMUTABLE LANGUAGE plpgsql
+    AS $$ BEGIN
+        IF current_query() LIKE '%is_open(state) AND created_ms >= $1%' THEN PERFORM pg_sleep(10); END IF;
+        RETURN state IN ('in_flight', 'unknown');
+    END $$"""
 
 
 class CountsCase(FleetCase):
@@ -58,6 +64,21 @@ class PublishedCounts(CountsCase):
         self.assert_metric(other, 3, "oncegate_records", state="completed")
         self.assertEqual(self.calls(other, "count_records"), counts)
         self.assertGreater(self.calls(leader, "count_records"), 1)
+
+    def test_blocked_and_unknown_keys_are_omitted_if_the_exact_count_times_out(self):
+        leader, other = self.instance(), self.instance()
+        counts = self.calls(other, "count_records")
+        self.assert_gauges_follow(leader, other)
+        self.observer.execute(SLOW_EXACT_COUNT)
+        self.assert_pays(other, 3)
+        for proxy in (leader, other):
+            self.wait(lambda proxy=proxy: proxy.metric("oncegate_records", state="completed") == 3
+                      and b"\noncegate_blocked_keys " not in proxy.admin("/metrics").body,
+                      f"{proxy.name} exports only the estimates", 2 * DEFAULT_TIMEOUT)
+            self.assertNotIn(b'oncegate_records{state="unknown"}', proxy.admin("/metrics").body)
+            self.assertCountEqual(proxy.admin_request("GET", "/v1/overview").json()["store"]["records"],
+                                  ["undelivered", "running", "queued", "oldest_queued_seconds"])
+        self.assertEqual(self.calls(other, "count_records"), counts)
 
     def test_instance_exports_the_gauges_of_the_queue(self):
         leader = self.instance({"delivery": "async", "unknown_outcome": "hold"})

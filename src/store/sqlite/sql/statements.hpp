@@ -15,6 +15,7 @@ enum class SqliteSql : std::uint8_t {
     begin_write,
     commit,
     read_data_version,
+    read_creation_time,
 
     // records/
     lookup,
