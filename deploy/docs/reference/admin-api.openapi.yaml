@@ -668,7 +668,8 @@ components:
       type: object
       description: Lists omit headers, trailers and body.
       required: [id, key_hash, route, state, cause, reason, attempt, request, labels, created_at, lease_until,
-                 completed_at, expires_at, fingerprint, operation_id, trace_id, delivery, status, body_bytes]
+                 completed_at, expires_at, fingerprint, operation_id, trace_id, delivery, release_effects, status,
+                 body_bytes]
       properties:
         id: {type: string, pattern: "^[0-9a-f]{64}$"}
         key_hash: {type: string, pattern: "^[0-9a-f]{32}$"}
@@ -710,6 +711,13 @@ components:
             next_attempt_at: {type: [string, "null"], format: date-time}
             reason: {type: [string, "null"]}
             maybe_executed: {type: boolean}
+        release_effects:
+          type: array
+          description: >-
+            What a release would mean. With has_executed or may_have_executed, a retry executes again. With has_receipt,
+            it executes only if the upstream has no receipt for it. With discards_request, a stored request is lost. A
+            later release can add values.
+          items: {enum: [has_executed, may_have_executed, has_receipt, discards_request]}
         status: {type: [integer, "null"]}
         server_error: {const: true, description: Present if the status is a 5xx or an equivalent gRPC status.}
         body_bytes: {type: [integer, "null"]}

@@ -2,17 +2,12 @@
 import { change_record, list_records } from './api.js';
 import { $, $$, fill, format_count, make, plural, words } from './dom.js';
 import {
-  describe_progress, describe_unreadable, has_recorded_error, make_identifiers, make_record_table, request_line,
+  describe_progress, describe_unreadable, make_identifiers, make_record_table, request_line,
 } from './record_table.js';
 
 const bulk_max = 2000;
 const actions = {
-  release: {
-    verb: 'Release', noun: 'key', done: 'released',
-    warning: 'After a release, the next request with the same key is forwarded. If the upstream has executed the '
-      + 'request or is still processing it, the operation is executed twice. Only the data of your service can show '
-      + 'that a request did not execute. A missing log entry does not show it.',
-  },
+  release: { verb: 'Release', noun: 'key', done: 'released' },
   resolve: {
     verb: 'Resolve', noun: 'record', done: 'resolved',
     warning: 'All retries will receive this response. The response cannot be edited afterwards.',
@@ -22,28 +17,26 @@ const actions = {
     warning: 'A redelivery sends the stored request to the upstream again.',
   },
 };
-const executed_warning = 'The upstream has already executed the request, so a retry will execute it a second time.';
+/** One sentence for each value of a record's `release_effects`, in the order in which they are shown. */
 const release_warnings = {
-  unknown: 'Requests with an unknown outcome may have executed, even if they failed in the same way.',
-  completed: executed_warning,
-  not_replayable: executed_warning,
-  undelivered: 'The stored request of an undelivered record is discarded and can no longer be redelivered.',
-  in_flight: 'A queued request is discarded and will not be delivered.',
+  discards_request: 'A stored request is discarded and cannot be redelivered.',
+  has_executed: 'The upstream has already executed a selected request, so a retry executes it a second time.',
+  may_have_executed: 'A request may have executed even if it failed, and a retry then executes it a second time. Only '
+    + 'the data of your service can show that a request did not execute. A missing log entry does not show it.',
+  has_receipt: 'With receipts, a retry is executed only if the service has no receipt, or if the retry has other '
+    + 'credentials or content.',
 };
-const recorded_error_warning = 'A request with a recorded 5xx response may have executed before it failed.';
-const receipt_warning = 'A release does not delete a receipt. While the receipt exists, an identical retry receives '
-  + 'the saved result, but a retry with other credentials or content executes again.';
+/** Version 1.2.0 does not report the effects. A load balancer can send a request to such an instance. */
+const worst_release_effects = ['discards_request', 'may_have_executed'];
 
-function warnings_for(action, record) {
+function warnings_for(action, records) {
   if (action !== 'release') return [actions[action].warning];
-  const error_warning = has_recorded_error(record) && recorded_error_warning;
-  if (record.operation_id) return [receipt_warning, error_warning, record.delivery && release_warnings[record.state]];
-  return [actions.release.warning, error_warning || release_warnings[record.state]];
+  const effects = records.flatMap((record) => record.release_effects ?? worst_release_effects);
+  return Object.entries(release_warnings).filter(([effect]) => effects.includes(effect)).map(([, text]) => text);
 }
 
 function show_warning(dialog, action, records) {
-  const warnings = records.flatMap((record) => warnings_for(action, record)).filter(Boolean);
-  fill($('.warning', dialog), [...new Set(warnings)].join(' '));
+  fill($('.warning', dialog), warnings_for(action, records).join(' '));
   $('.check', dialog).hidden = action !== 'redeliver' || !records.some((record) => record.delivery.maybe_executed);
 }
 
@@ -110,11 +103,11 @@ export async function confirm_change(action, record) {
   return message;
 }
 
-/** Returns whether a bulk change includes a record. A finished or queued record is released only on request. */
+/** Returns whether a bulk change includes a record. A release needs the state as its filter, unless it is unknown. */
 function is_eligible(action, record, filter) {
   if (action === 'redeliver') return Boolean(record.delivery);
   if (record.state === 'in_flight' && !record.delivery) return false;
-  return ['unknown', 'undelivered'].includes(record.state) || filter.get('state') === record.state;
+  return record.state === 'unknown' || filter.get('state') === record.state;
 }
 
 /** Shows the parts of the bulk dialog that belong to a stage: 'listing', 'preview', 'running' or 'finished'. */
@@ -139,8 +132,8 @@ async function show_preview(dialog, action, filter, run) {
   if (run.stopped) return [];
   const selected = records.filter((record) => is_eligible(action, record, filter));
   const rule = action === 'redeliver' ? 'Only a stored request can be redelivered.'
-    : 'A running request is never released. To release a finished or queued request, select its state in the State '
-      + 'filter. A recorded error has the state Completed.';
+    : 'A running request is never released. To release a finished, queued or undelivered request, select its state in '
+      + 'the State filter. A recorded error has the state Completed.';
   fill($('.result', dialog), [
     `Selected ${plural(selected.length, 'record')}. Nothing has been changed yet.`,
     selected.length < records.length && ` Left out ${plural(records.length - selected.length, 'record')}. ${rule}`,

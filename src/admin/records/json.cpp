@@ -64,6 +64,11 @@ const core::Cause& display_cause(const Record& record, const RecordDetails& deta
     return dead_lettered ? details.request->cause : record.cause;
 }
 
+json::array release_effects_json(const Record& record, const RecordDetails& details) {
+    const auto effects = release_effects(record, details);
+    return json::array(effects.begin(), effects.end());
+}
+
 }  // namespace
 
 std::string as_utf8(std::string_view bytes) {
@@ -119,6 +124,22 @@ bool is_maybe_executed(const RecordDetails& details) {
     return details.request && details.request->dead_lettered && details.request->maybe_executed;
 }
 
+std::vector<std::string_view> release_effects(const Record& record, const RecordDetails& details) {
+    // A response that the upstream did not send, or a server error, does not show that the request had an effect.
+    const bool has_upstream_result = record.state == State::completed && record.cause.empty() &&
+                                     record.response != nullptr && !core::is_server_error(*record.response);
+    std::vector<std::string_view> effects;
+    if (record.fingerprint.operation) {
+        effects.emplace_back("has_receipt");
+    } else {
+        effects.emplace_back(has_upstream_result || record.state == State::not_replayable ? "has_executed"
+                                                                                          : "may_have_executed");
+    }
+    // A record in flight can be released only while its stored request is queued.
+    if (details.request || record.state == State::in_flight) effects.emplace_back("discards_request");
+    return effects;
+}
+
 std::vector<State> stored_states(std::string_view name) {
     if (name == undelivered || name == blocked) return {State::unknown};
     if (name == in_flight) return {State::in_flight, State::unknown};
@@ -149,6 +170,7 @@ std::string record_json(const Record& record, std::string_view route, const Reco
                      {"operation_id", text_or_null(core::operation_id(record.fingerprint))},
                      {"trace_id", text_or_null(record.trace.trace())},
                      {"delivery", delivery_json(details)},
+                     {"release_effects", release_effects_json(record, details)},
                      {"status", response != nullptr ? json::value(response->status) : json::value()},
                      {"body_bytes", response != nullptr ? json::value(response->body_bytes) : json::value()}};
     if (response != nullptr && core::is_server_error(*response)) out["server_error"] = true;

@@ -56,6 +56,9 @@ std::string_view display_state(const core::Record& record, const RecordDetails& 
 bool has_state(const core::Record& record, const RecordDetails& details, std::string_view name);
 /// Returns true if the stored request is a dead letter whose last attempt may have been executed.
 bool is_maybe_executed(const RecordDetails& details);
+/// Returns what a release of the record would mean. The first value is `has_receipt`, `has_executed` or
+/// `may_have_executed`, and `discards_request` can follow. `oncegate keys` and the console show one sentence for each.
+std::vector<std::string_view> release_effects(const core::Record& record, const RecordDetails& details);
 /// Returns the stored states that has_state() can accept for `name`, or an empty list if the name is invalid.
 std::vector<core::State> stored_states(std::string_view name);
 

@@ -31,8 +31,8 @@ json::object precondition_of(const json::object& record) {
     return {{"state", record.at("state")}, {"attempt", record.at("attempt")}, {"created_at", record.at("created_at")}};
 }
 
-/// Lists the records to change, without duplicates. By default, a release selects only the states that need no
-/// confirmation with --state, and a redelivery selects dead letters and pending retries.
+/// Lists the records to change, without duplicates. By default, a release selects only unknown outcomes, which
+/// have no stored request to lose, and a redelivery selects dead letters and pending retries.
 json::array preview_records(const AdminClient& admin, KeysFilter filter, BulkAction action) {
     const bool is_release = action == BulkAction::release;
     if (!filter.statuses.empty() && (!is_release || std::ranges::count(filter.states, "completed") == 0)) {
@@ -40,7 +40,8 @@ json::array preview_records(const AdminClient& admin, KeysFilter filter, BulkAct
                                    is_release ? "add --state completed to release them"
                                               : "use --reason-contains to select failed deliveries"));
     }
-    if (filter.states.empty()) filter.states = {is_release ? "unknown" : "in_flight", "undelivered"};
+    if (filter.states.empty() && is_release) filter.states = {"unknown"};
+    if (filter.states.empty()) filter.states = {"in_flight", "undelivered"};
     auto listing = fetch_records(admin, filter, std::numeric_limits<std::size_t>::max());
     std::cerr << unreadable_warning(listing.unreadable);
     json::array preview;
@@ -143,34 +144,47 @@ std::string release_advice(const KeysOptions& options, const json::object& filte
 constexpr std::string_view evidence_advice =
     "Only the service's data can show that a request did not execute. A missing log line does not show it.\n";
 
-void print_preview(std::ostream& out, const json::array& preview) {
-    // Version 1.1.0 does not send `server_error`, which also covers gRPC errors.
-    const auto has_server_error = [](const json::value& record) {
-        const auto* status = record.at("status").if_int64();
-        return record.as_object().contains("server_error") || (status != nullptr && *status / 100 == 5);
+/// Returns the number of records whose `release_effects` contain `effect`.
+std::ptrdiff_t count_effect(const json::array& preview, std::string_view effect) {
+    return std::ranges::count_if(preview, [&](const json::value& record) {
+        const auto* effects = record.as_object().if_contains("release_effects");
+        return effects != nullptr && std::ranges::count(effects->as_array(), json::value(effect)) > 0;
+    });
+}
+
+void print_release_effects(std::ostream& out, const json::array& preview) {
+    if (const auto count = count_effect(preview, "discards_request"))
+        out << "The stored request of " << count << " of them is discarded, and cannot be redelivered.\n";
+    if (const auto count = count_effect(preview, "has_executed"))
+        out << "The upstream has executed " << count << " of them. A retry will execute again.\n";
+    if (const auto count = count_effect(preview, "may_have_executed")) {
+        out << "The upstream may already have executed " << count
+            << " of them, even if it reported an error. A retry will execute again.\n"
+            << evidence_advice;
+    }
+    if (const auto count = count_effect(preview, "has_receipt")) {
+        out << "Receipts apply to " << count
+            << " of them. A retry is executed only if the service has no receipt, or if it has other credentials or "
+               "content.\n";
+    }
+    const auto lacks_effects = [](const json::value& record) {
+        return !record.as_object().contains("release_effects");
     };
+    if (const auto count = std::ranges::count_if(preview, lacks_effects)) {
+        out << "The instance is too old to report the effects for " << count
+            << " of them. Each may have executed, and a retry can execute again. Any stored request is discarded, and "
+               "cannot be redelivered.\n"
+            << evidence_advice;
+    }
+}
+
+void print_preview(std::ostream& out, const json::array& preview, BulkAction action) {
     out << RecordTable().format(preview) << '\n' << records_count(preview.size()) << " selected.\n";
-    const auto uncertain = std::ranges::count_if(preview, [](const json::value& record) {
-        const auto& delivery = record.at("delivery");
-        const auto& state = record.at("state").as_string();
-        return state == "unknown" || (!delivery.is_null() && delivery.at("maybe_executed").as_bool());
-    });
-    if (uncertain > 0) out << "The upstream may already have executed " << uncertain << " of them.\n";
-    const auto errors = std::ranges::count_if(preview, has_server_error);
-    if (errors > 0)
-        out << "A 5xx response is recorded for " << errors
-            << " of them. Such a request may have executed, and a retry will execute it again.\n";
-    if (uncertain > 0 || errors > 0) out << evidence_advice;
-    const auto executed = std::ranges::count_if(preview, [&](const json::value& record) {
-        const auto& state = record.at("state").as_string();
-        return (state == "completed" && !has_server_error(record)) || state == "not_replayable" || state == "tombstone";
-    });
-    if (executed > 0) out << "The upstream has executed " << executed << " of them. A retry will execute again.\n";
-    const auto receipts =
-        std::ranges::count_if(preview, [](const json::value& record) { return record.at("operation_id").is_string(); });
-    if (receipts > 0)
-        out << "Receipts apply to " << receipts
-            << " of them. While a receipt exists, an identical retry is not executed again.\n";
+    if (action == BulkAction::release) return print_release_effects(out, preview);
+    const auto uncertain = std::ranges::count_if(
+        preview, [](const json::value& record) { return record.at("delivery").at("maybe_executed").as_bool(); });
+    if (uncertain > 0)
+        out << "The upstream may already have executed " << uncertain << " of them.\n" << evidence_advice;
 }
 
 void print_dry_run(const KeysOptions& options, const json::array& preview, BulkAction action) {
@@ -184,7 +198,7 @@ void print_dry_run(const KeysOptions& options, const json::array& preview, BulkA
     } else if (preview.empty()) {
         std::cout << "No records match.\n";
     } else {
-        print_preview(std::cout, preview);
+        print_preview(std::cout, preview, action);
         std::cout << fmt::format("Nothing was changed. To {} exactly these records, run{}:\n\n{}\n",
                                  action_name(action), options.reason.empty() ? " this command with --reason TEXT" : "",
                                  command);
@@ -207,7 +221,7 @@ void require_confirmation(const KeysOptions& options, const json::array& preview
         throw BadInput(fmt::format("{} selected, but nothing was changed; use --dry-run to get a value for --confirm",
                                    records_count(preview.size())));
     }
-    print_preview(std::cerr, preview);
+    print_preview(std::cerr, preview, action);
     std::cerr << "To " << action_name(action) << " these records, type their number: ";
     std::string answer;
     std::getline(std::cin, answer);
@@ -305,6 +319,8 @@ void print_incidents(const AdminClient& admin, const KeysOptions& options) {
 
 ExitCode change_matching_records(const AdminClient& admin, const KeysOptions& options, BulkAction action) {
     const auto preview = preview_records(admin, options.filter, action);
+    if (action == BulkAction::release && options.filter.states.empty() && !options.json)
+        std::cerr << "Without --state, only unknown outcomes are selected. Dead letters need --state undelivered.\n";
     if (options.dry_run) {
         print_dry_run(options, preview, action);
         return exit_ok;
