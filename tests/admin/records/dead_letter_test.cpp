@@ -56,6 +56,21 @@ TEST_CASE("a dead letter is listed as undelivered instead of unknown") {
     CHECK(record.at("delivery").at("next_attempt_at").is_null());
 }
 
+TEST_CASE("a record reports the effects of its release") {
+    AdminFixture fixture;
+    fixture.proxy.mark_unknown(fixture.proxy.claim(1));
+    fixture.proxy.complete(fixture.proxy.claim(2), "paid");
+    make_dead_letter(fixture, fixture.proxy.claim_with_request(3));
+    fixture.proxy.mark_unknown(fixture.proxy.claim_with_request(4));
+    const auto effects = [&](std::uint8_t key) {
+        return fixture.get("/v1/records/" + hex_id(key)).at("release_effects");
+    };
+    CHECK(effects(1) == boost::json::array{"may_have_executed"});
+    CHECK(effects(2) == boost::json::array{"has_executed"});
+    CHECK(effects(3) == boost::json::parse(R"(["may_have_executed", "discards_request"])"));
+    CHECK(effects(4) == effects(3));
+}
+
 TEST_CASE("a request with a scheduled retry is listed as in_flight instead of unknown") {
     AdminFixture fixture;
     fixture.proxy.mark_unknown(fixture.proxy.claim_with_request(1));

@@ -292,7 +292,9 @@ class Console(SystemCase):
         self.click("#results td.request a")
         self.assertIn("a retry resolves it", self.wait_for_texts("#advice:not(:empty)", 1)[0])
         self.click("#record [data-action=release]")
-        self.assertIn("does not delete a receipt", self.wait_for_texts("#change .warning", 1)[0])
+        self.assertEqual(self.wait_for_texts("#change .warning", 1), [
+            "With receipts, a retry is executed only if the service has no receipt, or if the retry has other "
+            "credentials or content."])
 
     @pytest.mark.needs("chromium", "node")
     def test_the_first_record_appears_on_an_open_page(self):

@@ -23,7 +23,7 @@ from tests.harness.http import request_bytes, response_bytes
 from tests.harness.proxy import binary, run_command
 from tests.harness.records_case import RecordsCase, audit_events
 from tests.harness.upstream import CLOSE, Gate
-from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass
+from tests.harness.waiting import DEFAULT_TIMEOUT, let_time_pass, wait_until
 
 LABELS = {"record": {"labels": {"order": "json:/order", "account": "header:X-Account"}}}
 RETRY = {**LABELS, "unknown_outcome": "retry"}
@@ -241,6 +241,39 @@ class Incidents(IncidentCase):
         self.assertEqual(orders(self.records(proxy)), ["completed", "new", "retried", "reused"])
         self.assertCountEqual([audit["outcome"] for audit in audit_events(proxy) if audit["reason"] == "bulk"],
                               ["released", *["rejected: precondition failed"] * 3])
+
+
+class ReleaseEffects(IncidentCase):
+    def test_a_bulk_release_discards_dead_letters_only_if_their_state_is_given(self):
+        upstream = self.upstream(CLOSE)
+        config = self.config(upstream, LABELS)
+        config["routes"].insert(0, {"name": "inbox", "match": {"path": "/inbox"}, "upstream": "app", "idempotency": {
+            "key": {"syntax": "any"}, "scope": ["route"], "delivery": "async", "unknown_outcome": "hold"}})
+        proxy = self.proxy(config)
+        for order in "ab":
+            self.send(proxy, order)
+        for number in range(5):
+            self.assertEqual(proxy.post(f"event-{number}", target="/inbox").status, 202)
+        wait_until(lambda: len(self.records(proxy, state="undelivered")) == 5, "five dead letters")
+
+        release = ("release", "--since", "1h", "--reason", "not in the ledger")
+        self.assertNotIn("discarded", proxy.keys(*release, "--dry-run").stdout)
+        self.assertEqual(run_command(*self.dry_run(proxy, *release)).returncode, 0)
+        self.assertEqual([record["state"] for record in self.records(proxy)], ["undelivered"] * 5)
+
+        release += ("--state", "undelivered")
+        self.assertIn("5 of them is discarded, and cannot be redelivered", proxy.keys(*release, "--dry-run").stdout)
+        self.assertEqual(run_command(*self.dry_run(proxy, *release)).returncode, 0)
+        self.assertEqual(self.records(proxy), [])
+
+    def test_a_preview_says_once_whether_a_retry_executes(self):
+        for receipts, statement in ((False, "A retry will execute again"), (True, "only if the service has no receipt")):
+            with self.subTest(receipts=receipts):
+                _, proxy = self.setup_pair(response_bytes(201), policy={**LABELS, "receipts": receipts})
+                self.send(proxy, "a")
+                preview = proxy.keys("release", "--state", "completed", "--reason", "r", "--dry-run").stdout
+                line, = (line for line in preview.splitlines() if "retry" in line)
+                self.assertIn(statement, line)
 
 
 class GroupCase(IncidentCase):

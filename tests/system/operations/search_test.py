@@ -113,7 +113,7 @@ class Commands(SearchCase):
         self.assertIn("add --state completed", self.gate.keys(*release).stderr)
         self.assertEqual(self.gate.keys("release", "capture", "--state", "completed", "--reason", "r").returncode, 1)
         preview = self.gate.keys(*release, "--state", "completed").stdout
-        self.assertRegex(preview, "5xx .* 2 of them.* may have executed.*\nOnly the service's data")
+        self.assertRegex(preview, "may already have executed 2 of them, even if it reported an error.*\nOnly the service's data")
         self.assertNotIn("has executed", preview)
         self.assertEqual(run_command(*shlex.split(preview.splitlines()[-1])[1:]).returncode, 0)
         self.assertEqual(self.found(), "bc")
