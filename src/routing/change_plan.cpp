@@ -281,7 +281,7 @@ void choose_rows(RouteVerdict& verdict, const ChangePlan& plan, const std::set<s
     std::set<std::string> changed, suspended;
     for (const auto& each : plan.changes) {
         if (!each.change.refusal.empty() || !each.change.warning.empty()) changed.insert(each.stored.id);
-        if (each.change.is_suspended) suspended.insert(each.stored.id);
+        if (!each.change.suspension.empty()) suspended.insert(each.stored.id);
     }
     verdict.rows = encode_identities(identities_to_store(plan, verdict, established));
     // The stored settings must still apply when the suspended requests are protected again.

@@ -28,6 +28,7 @@ struct RouteRow {
 struct RecordSearch {
     std::set<std::string> route_ids;  ///< An empty ID stands for all routes.
     std::vector<core::State> states;
+    bool needs_queued_event = false;  ///< Only a record with core::Record::awaits_delivery counts.
 };
 
 enum class SearchResult : std::uint8_t { none, found, timed_out };

@@ -8,6 +8,7 @@
 
 #include "base/text/ascii.hpp"
 #include "config/format.hpp"
+#include "core/policy/enum_names.hpp"
 #include "http/routing/variants.hpp"
 #include "http/target.hpp"
 #include "routing/stored_routes.hpp"
@@ -70,6 +71,8 @@ class ChangeFinder {
         // Otherwise, the route was removed or belongs to another service.
         if (is_configured_ || reaches_a_policy_) {
             for (const auto& [kind, text] : warnings_) change_.warning += (change_.warning.empty() ? "" : "; ") + text;
+        } else if (warnings_.contains(Loss::policy)) {
+            change_.removal = warnings_.at(Loss::policy);
         }
         change_.acknowledgment = encode_acknowledgment(stored_.id, refused_);
         change_.keeps_other_keys = examples_with_record_ > 0;
@@ -116,7 +119,10 @@ class ChangeFinder {
         const auto example = fmt::format("{} {}{}", method, request.host, request.path);
         // Such a mode must remain available in an emergency.
         if (next != next_.end() && next->mode.value_or(core::Mode::enforce) != core::Mode::enforce) {
-            change_.is_suspended = true;
+            if (change_.suspension.empty()) {
+                change_.suspension =
+                    fmt::format("{} uses route '{}' with mode: {}", example, next->id, core::to_string(*next->mode));
+            }
             return;
         }
         if (next == next_.end() || std::ranges::count(next->methods, method) == 0) {

@@ -18,8 +18,9 @@ struct IdentityChange {
     bool keeps_other_keys = false;  ///< The stored route also has requests that still find their records.
     /// The entry of `store.abandon_keys` for `refusal`. It depends neither on the database nor on unrelated settings.
     std::string acknowledgment;
-    std::string warning;        ///< The route has lost some of its requests or a key source.
-    bool is_suspended = false;  ///< Some of its requests use a route with `mode: observe` or `mode: off`.
+    std::string warning;     ///< The route has lost some of its requests or a key source.
+    std::string suspension;  ///< Some of its requests use a route with `mode: observe` or `mode: off`.
+    std::string removal;     ///< The ID is no longer configured, and none of its requests has a policy.
     /// The ID is no longer configured, and other routes find the records of all its requests, as after a rename.
     bool is_superseded = false;
     /// The RouteIdentity::access_rules that are missing from a new route that still finds the records.

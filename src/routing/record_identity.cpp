@@ -52,6 +52,7 @@ RouteIdentity policy_identity(const config::Route& route, const config::Server& 
     identity.scope_has_path = has_kind(policy.scope, ScopeKind::path);
     identity.keeps_tombstones = policy.after_ttl == core::AfterTtl::reject;
     identity.has_completer = policy.stores_requests() && policy.delivery == core::Delivery::sync;
+    identity.is_async = policy.delivery == core::Delivery::async;
     keys.scope = fmt::format("[{}]", config::comma_separated(policy.scope, scope_part_text));
     keys.ignore_uuid_case = config::yaml_text(policy.key.ignore_uuid_case);
     for (const auto& parts : policy.key.from) {

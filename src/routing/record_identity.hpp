@@ -30,6 +30,7 @@ struct RouteIdentity {
     bool has_completer = false;     ///< The route stores requests with `delivery: sync`.
     /// The route accepts only requests that a webhook sender has signed. This value is not stored.
     bool is_signed_webhook = false;
+    bool is_async = false;  ///< The route has `delivery: async`. This value is not stored.
 
     /// An unready instance has introduced the ID. Without this mark, the next comparison would mistake a renamed route
     /// for a removed one.

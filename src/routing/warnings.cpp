@@ -118,6 +118,18 @@ void warn_about_gateway_errors(const Route& route, std::vector<std::string>& mes
         route.name));
 }
 
+/// An event's sender expects another delivery after a failure, but the client of an API does not expect a second
+/// effect.
+void warn_about_preset_retries(const Route& route, std::vector<std::string>& messages) {
+    const auto& policy = *route.policy;
+    if (policy.unknown_outcome != core::UnknownOutcomeRule::retry || policy.receipts) return;
+    if (core::receives_events(policy) || route.sets_explicitly("unknown_outcome")) return;
+    messages.push_back(fmt::format(
+        "route '{}': preset: {} sets unknown_outcome: retry, so a retry after a crash or timeout executes again; set "
+        "unknown_outcome: hold, enable receipts, or set unknown_outcome: retry to accept duplicates",
+        route.name, policy.preset));
+}
+
 void warn_about_store(const config::Store& store, std::vector<std::string>& messages) {
     if (store.url.starts_with("sqlite:") && store.schema != config::Store().schema) {
         messages.emplace_back(
@@ -464,6 +476,7 @@ std::vector<std::string> setting_warnings(const Config& config) {
         }
         warn_about_recorded_errors(route, messages);
         warn_about_gateway_errors(route, messages);
+        warn_about_preset_retries(route, messages);
         warn_about_scope(route, messages);
         if (route.policy->store_down == core::StoreDown::pass && route.policy->mode != core::Mode::observe) {
             messages.push_back(

@@ -6,6 +6,7 @@
 #include <tuple>
 
 #include <fmt/ranges.h>
+#include "base/clock.hpp"
 #include "base/system_resources.hpp"
 #include "config/load/load.hpp"
 #include "config/units.hpp"
@@ -41,16 +42,16 @@ std::vector<std::string_view> needs_restart(const config::Config& a, const confi
     return names;
 }
 
-/// Replaces `memory: 0` with the automatic budget, and warns about a budget that does not fit. The resident memory can
-/// reach 5/4 of the budget.
-void resolve_memory_budget(config::Limits& limits, telemetry::Logger& log) {
+/// Replaces `memory: 0` with the automatic budget, and returns a warning if the budget does not fit. The resident
+/// memory can reach 5/4 of the budget.
+std::optional<std::string> resolve_memory_budget(config::Limits& limits) {
     const auto available = base::available_memory();
     const auto available_mib = available >> 20;
     if (limits.memory == 0) limits.memory = std::max<std::uint64_t>(available_mib * 3 / 4, 1) << 20;
-    if (limits.memory / 4 * 5 <= available) return;
-    log.warning(fmt::format(
+    if (limits.memory / 4 * 5 <= available) return std::nullopt;
+    return fmt::format(
         "server.limits.memory ({}) exceeds 80% of the available {}MiB, so the process can run out of memory",
-        config::size_text(limits.memory), available_mib));
+        config::size_text(limits.memory), available_mib);
 }
 
 /// Returns the modification time, inode and size of each existing certificate, key and secret file. Follows links.
@@ -104,7 +105,7 @@ ConfigReloader::ConfigReloader(Executor executor, ConfigLoader load, config::Con
       metrics_(metrics),
       log_(log),
       tasks_(executor_, LogTaskFailure{log, "file or key refresh"}) {
-    resolve_memory_budget(config.server.limits, log_);
+    if (const auto warning = resolve_memory_budget(config.server.limits)) log_.warning(*warning);
     if (const auto result = replace_snapshot(std::move(config), nullptr); !result)
         throw UnusableFile(result.error().message);
 }
@@ -120,7 +121,15 @@ void ConfigReloader::start(async::Services& services, std::function<void()> on_c
 }
 
 Task<void> ConfigReloader::reload(RouteCheck* check) {
-    std::vector<std::string> errors;
+    last_reload_ = admin::Reload{base::SteadyClock::now()};
+    const auto result = co_await try_reload(check);
+    report(result, "configuration reloaded");
+    if (!result && !result.error().message.empty()) last_reload_->errors.push_back(result.error().message);
+    last_reload_->state = result ? admin::Reload::State::succeeded : admin::Reload::State::failed;
+}
+
+Task<Result<void, Error>> ConfigReloader::try_reload(RouteCheck* check) {
+    auto& errors = last_reload_->errors;
     std::optional<config::Config> next;
     try {
         next = load_(errors);
@@ -128,16 +137,23 @@ Task<void> ConfigReloader::reload(RouteCheck* check) {
         errors.emplace_back(error.what());
     }
     for (const auto& error : errors) log_.error(error);
-    if (!next) co_return reject("");
-    for (const auto& warning : next->ignored_settings) log_.warning(warning);
-    for (const auto& warning : routing::startup_warnings(*next)) log_.warning(warning);
+    if (!next) co_return Error{""};
+    for (const auto& warning : next->ignored_settings) add_warning(warning);
+    for (const auto& warning : routing::startup_warnings(*next)) add_warning(warning);
     if (const auto names = needs_restart(snapshot_->config(), *next); !names.empty())
-        co_return reject(fmt::format("changes to {} require a restart", fmt::join(names, ", ")));
-    resolve_memory_budget(next->server.limits, log_);
-    if (check == nullptr) co_return report(apply(*next, nullptr), "configuration reloaded");
+        co_return Error{fmt::format("changes to {} require a restart", fmt::join(names, ", "))};
+    if (const auto warning = resolve_memory_budget(next->server.limits)) add_warning(*warning);
+    if (check == nullptr) co_return apply(*next, nullptr);
     const RouteCheck::Apply activate = [&](auto closed) { return apply(*next, std::move(closed)); };
-    const auto result = co_await check->replace(*next, activate);
-    report(result, "configuration reloaded");
+    const auto warnings = co_await check->replace(*next, activate);
+    if (!warnings) co_return warnings.error();
+    for (const auto& warning : *warnings) add_warning(warning);
+    co_return Result<void, Error>();
+}
+
+void ConfigReloader::add_warning(std::string message) {
+    log_.warning(message);
+    last_reload_->warnings.push_back(std::move(message));
 }
 
 Result<void, Error> ConfigReloader::replace_snapshot(config::Config next, std::shared_ptr<proxy::ClosedRoutes> closed) {

@@ -6,6 +6,7 @@
 #include <map>
 #include <stdexcept>
 
+#include "admin/api/endpoint.hpp"
 #include "async/services.hpp"
 #include "proxy/config_snapshot.hpp"
 #include "server/route_check.hpp"
@@ -40,6 +41,8 @@ class ConfigReloader {
     Task<void> reload(RouteCheck* check);
 
     const std::shared_ptr<const proxy::ConfigSnapshot>& snapshot() const { return snapshot_; }
+    /// Returns the state and the messages of the latest call of reload(), or nullopt before the first.
+    const std::optional<admin::Reload>& last_reload() const { return last_reload_; }
 
  private:
     struct Check {
@@ -50,6 +53,9 @@ class ConfigReloader {
 
     Result<void, Error> replace_snapshot(config::Config next, std::shared_ptr<proxy::ClosedRoutes> closed);
     Result<void, Error> apply(config::Config next, std::shared_ptr<proxy::ClosedRoutes> closed);
+    /// Loads and applies the configuration, and adds the messages to `last_reload_`.
+    Task<Result<void, Error>> try_reload(RouteCheck* check);
+    void add_warning(std::string message);
     void report(const Result<void, Error>& result, std::string_view success_message);
     void reject(std::string_view detail);
     /// Starts the checks of new or changed upstreams and stops the obsolete ones.
@@ -66,6 +72,7 @@ class ConfigReloader {
     std::function<void(const std::string&)> on_store_url_;
     async::Services::OnFailure on_failure_;
     FileStamps stamps_;
+    std::optional<admin::Reload> last_reload_;
     std::shared_ptr<const proxy::ConfigSnapshot> snapshot_;
     async::TaskSet tasks_;
     std::vector<Check> checks_;

@@ -7,6 +7,7 @@
 #include <exception>
 
 #include "base/clock.hpp"
+#include "routing/lost_protection.hpp"
 #include "routing/stored_routes.hpp"
 #include "store/citus/router.hpp"
 #include "store/sqlite/database.hpp"
@@ -20,6 +21,8 @@ using routing::RouteVerdict;
 using routing::SearchResult;
 
 constexpr auto record_search_limit = 3s;
+/// The searches that decide only a warning must not delay a switch-off for long.
+constexpr auto warning_search_limit = 1s;
 constexpr auto route_check_lock_limit = 24h;
 
 Error comparison_error(const std::string& reason) {
@@ -31,19 +34,47 @@ Task<Result<SearchResult, Error>> find_records(store::Store& store, const routin
                                                Clock::time_point deadline) {
     store::ListRecords query;
     query.states = search.states;
-    query.limit = 1;
+    if (!search.needs_queued_event) query.limit = 1;
     query.with_response_heads = false;
     for (const auto& id : search.route_ids) {
         query.route = id;
         do {
             auto page = co_await store.execute(query);
             if (!page) co_return comparison_error(page.error().detail);
-            if (!page->records.empty()) co_return SearchResult::found;
+            const auto counts = [&](const core::Record& each) {
+                return !search.needs_queued_event || each.awaits_delivery;
+            };
+            if (std::ranges::any_of(page->records, counts)) co_return SearchResult::found;
             query.cursor = std::move(page->next);
             if (!query.cursor.empty() && Clock::now() >= deadline) co_return SearchResult::timed_out;
         } while (!query.cursor.empty());
     }
     co_return SearchResult::none;
+}
+
+/// Adds the warnings about switched-off and removed routes to `verdict`. It cannot fail.
+Task<void> add_protection_warnings(store::Store& store, const routing::ChangePlan& plan, const config::Config& next,
+                                   RouteVerdict& verdict) {
+    std::vector<routing::RouteIdentity> stored;
+    for (const auto& change : plan.changes) stored.push_back(change.stored);
+    const auto warnings = routing::protection_warnings(stored, next);
+    const auto deadline = Clock::now() + warning_search_limit;
+    for (const auto& warning : warnings) {
+        Result<SearchResult, Error> result = SearchResult::timed_out;
+        if (Clock::now() < deadline) result = co_await find_records(store, warning.search, deadline);
+        if (warning.applies(result ? *result : SearchResult::timed_out)) verdict.warnings.insert(warning.text);
+    }
+}
+
+/// Returns the warnings that follow from the two configurations alone. If `has_searched`, the store has already decided
+/// those that depend on records.
+std::set<std::string> reload_warnings(const config::Config& active, const config::Config& next, bool has_searched) {
+    std::set<std::string> texts;
+    for (const auto& warning : routing::protection_warnings(routing::route_identities(active), next)) {
+        const bool is_switch_off = warning.condition == routing::ProtectionWarning::Condition::switch_off;
+        if (is_switch_off || (!has_searched && warning.applies(SearchResult::timed_out))) texts.insert(warning.text);
+    }
+    return texts;
 }
 
 Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const config::Config& next) {
@@ -61,7 +92,9 @@ Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const conf
         if (!result) co_return result.error();
         results.push_back(*result);
     }
-    co_return routing::decide_change(plan, results);
+    auto verdict = routing::decide_change(plan, results);
+    co_await add_protection_warnings(store, plan, next, verdict);
+    co_return verdict;
 }
 
 store::PutRoutes rows_to_store(const RouteVerdict& verdict) {
@@ -133,8 +166,9 @@ Task<async::NextStep> RouteCheck::refresh() {
         }
         if (verdict) closed_->set(verdict->conflicts);
         if (verdict && (!is_compared_ || verdict->refusal != accepted_.refusal ||
-                        verdict->prevents_readiness != accepted_.prevents_readiness))
-            accept(std::move(*verdict));
+                        verdict->prevents_readiness != accepted_.prevents_readiness)) {
+            for (const auto& warning : accept(std::move(*verdict))) log_.warning(warning);
+        }
     }
     if (is_store_changed_) co_await compare_with_changed_store();
     co_await save();
@@ -155,7 +189,7 @@ Task<void> RouteCheck::compare_with_changed_store() {
     unsaved_ = rows_to_store(*verdict);
 }
 
-Task<Result<void, Error>> RouteCheck::replace(const config::Config& next, const Apply& apply) {
+Task<Result<std::set<std::string>, Error>> RouteCheck::replace(const config::Config& next, const Apply& apply) {
     const auto permit = co_await lock_.acquire(route_check_lock_limit);
     // A new certificate, password, access rule or `mode: off` must not depend on the store or on other instances.
     const auto id_settings = [](const config::Config& source) {
@@ -181,30 +215,33 @@ Task<Result<void, Error>> RouteCheck::replace(const config::Config& next, const 
     auto closed = std::make_shared<proxy::ClosedRoutes>();
     closed->set(std::move(conflicts));
     if (!is_compared_ && !verdict) closed->set(std::nullopt);
-    if (auto applied = apply(closed); !applied) co_return applied;
+    if (auto applied = apply(closed); !applied) co_return applied.error();
+    auto warnings = reload_warnings(config_, next, uses_verdict);
     config_ = next;
     closed_ = std::move(closed);
     if (uses_verdict) {
-        accept(std::move(*verdict));
+        warnings.merge(accept(std::move(*verdict)));
         co_await save();
     }
-    co_return Result<void, Error>();
+    co_return warnings;
 }
 
-void RouteCheck::accept(RouteVerdict verdict) {
+/// Returns the warnings to log.
+std::set<std::string> RouteCheck::accept(RouteVerdict verdict) {
     is_compared_ = true;
     if (!verdict.prevents_readiness) {
         status_ = Result<void, Error>();
     } else if (!status_) {
         status_ = Error{"a route change was refused; see the log, or run oncegate check"};
     }
-    for (const auto& warning : verdict.warnings) log_.warning(warning);
+    auto warnings = verdict.warnings;
     if (!verdict.refusal.empty())
-        log_.warning(fmt::format("{}refusing the keyed requests that a route change affects: {}",
-                                 status_ ? "" : "not ready: ", verdict.refusal));
+        warnings.insert(fmt::format("{}refusing the keyed requests that a route change affects: {}",
+                                    status_ ? "" : "not ready: ", verdict.refusal));
     metrics_.route_conflicts = static_cast<int>(verdict.conflicts.size());
     unsaved_ = rows_to_store(verdict);
     accepted_ = std::move(verdict);
+    return warnings;
 }
 
 Task<void> RouteCheck::save() {

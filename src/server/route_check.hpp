@@ -4,6 +4,8 @@
 
 #include <functional>
 #include <memory>
+#include <set>
+#include <string>
 
 #include "async/semaphore.hpp"
 #include "async/services.hpp"
@@ -34,16 +36,17 @@ class RouteCheck {
     Task<async::NextStep> refresh();
     /// Makes refresh() store the routes again, because the schema was restored or replaced.
     void store_again() { is_store_changed_ = true; }
-    /// Calls `apply` if the routes of `next` add no conflict, and returns its result. Otherwise returns an error for
-    /// the operator. New or changed routes require the store. The arguments must outlive the task.
-    Task<Result<void, Error>> replace(const config::Config& next, const Apply& apply);
+    /// Calls `apply` if the routes of `next` add no conflict. Returns the warnings about the change, which the caller
+    /// must log, or an error for the operator. New or changed routes require the store. The arguments must outlive the
+    /// task.
+    Task<Result<std::set<std::string>, Error>> replace(const config::Config& next, const Apply& apply);
 
     /// Returns an error until the routes have been compared and no conflict prevents readiness. It never fails again
     /// after that.
     const Result<void, Error>& status() const { return status_; }
 
  private:
-    void accept(routing::RouteVerdict verdict);
+    std::set<std::string> accept(routing::RouteVerdict verdict);
     Task<void> compare_with_changed_store();
     Task<void> save();
 

@@ -36,11 +36,11 @@ Response problem(int status, std::string_view detail, http::Fields fields) {
     return {status, "application/problem+json", json::serialize(body), std::move(fields)};
 }
 
-Response problem(const StoreError& error) {
+Response problem(const StoreError& error, StoreAccess access) {
     auto detail = fmt::format("The store operation failed: {}.", error.detail);
     if (error.kind == StoreError::Kind::unreadable || error.kind == StoreError::Kind::rejected)
         return problem(500, detail);
-    if (error.certainty == StoreError::Certainty::uncertain)
+    if (access == StoreAccess::write && error.certainty == StoreError::Certainty::uncertain)
         detail += " It may still have been applied. Check the current state before retrying.";
     return problem(503, detail, {{"Retry-After", "1"}});
 }

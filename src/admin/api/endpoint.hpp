@@ -2,7 +2,10 @@
 // What an admin endpoint receives and returns: the request, the services, and JSON and error responses.
 
 #include <boost/json/object.hpp>
+#include <chrono>
+#include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -22,6 +25,16 @@ namespace oncegate::admin {
 
 class TrafficHistory;
 
+/// The progress and the messages of a reload that SIGHUP has started.
+struct Reload {
+    enum class State : std::uint8_t { running, succeeded, failed };
+
+    std::chrono::steady_clock::time_point started_at;  ///< Precedes the reading of the configuration.
+    State state = State::running;
+    std::vector<std::string> warnings{};
+    std::vector<std::string> errors{};
+};
+
 /// Provides the current server state to each admin request. Called on the admin listener's thread.
 class Status {
  public:
@@ -30,6 +43,10 @@ class Status {
     virtual std::vector<std::string> reasons_not_ready() const = 0;
     /// Returns the active configuration.
     virtual std::shared_ptr<const config::Config> config() const = 0;
+    /// Returns the absolute path of the configuration file, or an empty string if the process has none.
+    virtual std::string config_file() const { return {}; }
+    /// Returns the latest reload, or nullopt if there has been none.
+    virtual std::optional<Reload> last_reload() const { return std::nullopt; }
     /// Returns true if the process that made the record's latest attempt is known to have ended.
     virtual bool has_no_owner(const core::Record&) const { return false; }
 };
@@ -73,8 +90,10 @@ Response json_response(const boost::json::object& body, int status = 200);
 /// Returns a problem document (RFC 9457) with a human-readable `detail` and additional header `fields`.
 Response problem(int status, std::string_view detail, http::Fields fields = {});
 
+enum class StoreAccess : std::uint8_t { read, write };
+
 /// Converts a store error to a 503 response if a retry can succeed, and otherwise to a 500. The response includes the
-/// store's error message, so it must be sent only to operators.
-Response problem(const store::StoreError& error);
+/// store's error message, so it must be sent only to operators. It says whether a write may have been applied.
+Response problem(const store::StoreError& error, StoreAccess access = StoreAccess::read);
 
 }  // namespace oncegate::admin

@@ -121,7 +121,8 @@ AuditResult erase_result(const EraseProgress& progress, const std::string& next)
                               {"next", next.empty() ? json::value() : json::value(next)}};
     const auto text = json::serialize(counts);
     if (!progress.error) return {json_text_response(text), text};
-    return {problem(*progress.error), fmt::format("failed after {}: {}", text, progress.error->detail)};
+    return {problem(*progress.error, StoreAccess::write),
+            fmt::format("failed after {}: {}", text, progress.error->detail)};
 }
 
 }  // namespace

@@ -35,7 +35,9 @@ AuditResult rejected(int status, std::string_view outcome, std::string_view deta
     return {problem(status, detail), fmt::format("rejected: {}", outcome)};
 }
 
-AuditResult failed(const StoreError& error) { return {problem(error), "failed: " + error.detail}; }
+AuditResult failed(const StoreError& error, StoreAccess access) {
+    return {problem(error, access), "failed: " + error.detail};
+}
 
 AuditResult not_found() { return rejected(404, "not found", "The record does not exist."); }
 
@@ -160,7 +162,7 @@ Task<Result<void, AuditResult>> check_delivery_state(store::Store& store, const 
     // A record in this state has no stored request.
     if (target.state == to_string(State::unknown)) co_return result;
     const auto details = co_await load_details(store, target.record, Detail::summary);
-    if (details.has_error()) co_return failed(details.error());
+    if (details.has_error()) co_return failed(details.error(), StoreAccess::read);
     if (display_state(target.record, *details) != target.state) co_return superseded();
     co_return result;
 }
@@ -175,7 +177,7 @@ Task<Result<idempotency::Claim, AuditResult>> take_over(store::Store& store, con
     operation.lease = change_lease;
     operation.reject_tombstone = true;
     auto outcome = co_await idempotency::take_over(store, nullptr, std::move(operation), record);
-    if (outcome.has_error()) co_return failed(outcome.error());
+    if (outcome.has_error()) co_return failed(outcome.error(), StoreAccess::write);
     if (const auto* existing = std::get_if<idempotency::RecordPtr>(&*outcome))
         co_return *existing ? state_conflict((*existing)->state) : not_found();
     auto& claim = std::get<idempotency::Claim>(*outcome);
@@ -192,7 +194,7 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
     auto found = co_await store.execute(lookup);
     if (found.has_error()) {
         if (found.error().kind != StoreError::Kind::unreadable || event.action != "release")
-            co_return failed(found.error());
+            co_return failed(found.error(), StoreAccess::read);
         // The record cannot be decoded or decrypted, but the operator must still be able to free its key. Substitute a
         // placeholder in the `completed` state, so that the release can proceed. The deletion checks the creation time,
         // and the attempt number of a completed record cannot change.
@@ -207,7 +209,7 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
     const Record& record = **found;
     event.route = record.route;
     const auto details = co_await load_details(store, record, Detail::summary);
-    if (details.has_error()) co_return failed(details.error());
+    if (details.has_error()) co_return failed(details.error(), StoreAccess::read);
     const auto state = display_state(record, *details);
     if (!precondition.holds(record, state)) {
         co_return rejected(412, "precondition failed",
@@ -218,7 +220,7 @@ Task<Result<Target, AuditResult>> load_target(store::Store& store, core::RecordI
 
 AuditResult audit_result(const store::StoreResult<WriteResult>& outcome, const Target& target,
                          std::string_view new_state) {
-    if (outcome.has_error()) return failed(outcome.error());
+    if (outcome.has_error()) return failed(outcome.error(), StoreAccess::write);
     if (*outcome != WriteResult::applied) return superseded();
     const json::object body{{"id", base::to_hex(target.record.id)},
                             {"route", target.record.route},

@@ -1,0 +1,192 @@
+"""Tests the warnings about routes that lose their protection or their queue, and follows the remedy of each."""
+
+import json
+
+import pytest
+
+from tests.harness.cases import on_both_stores
+from tests.harness.http import response_bytes
+from tests.harness.records_case import RecordsCase
+from tests.harness.upstream import CLOSE
+from tests.harness.waiting import wait_until
+
+UNAVAILABLE = response_bytes(503, b"", [("Retry-After", "1")])
+KEY = {"key": {"syntax": "any"}}
+LABELS = {"record": {"labels": {"object": "json:/object", "version": "json:/version"}}}
+SLOW_RETRIES = {"completer": {"after": "30m", "backoff": "30m..30m"}}
+EVENTS = {**KEY, **LABELS, **SLOW_RETRIES, "preset": "webhook", "scope": ["route"], "delivery": "async",
+          "key": {"from": "header:Idempotency-Key", "syntax": "any"}}
+ORDER = {"order": {"entity": "json:/object", "sequence": "json:/version"}}
+
+
+def route(name, policy, path=None):
+    return {"name": name, "match": {"methods": ["POST"], "path": path or f"/{name}"}, "upstream": "app",
+            "idempotency": policy}
+
+
+class ChangeCase(RecordsCase):
+    def setUp(self):
+        super().setUp()
+        self.app = self.upstream(response_bytes(201))
+
+    def with_routes(self, *routes):
+        return {**self.config(self.app), "routes": [*routes, {"name": "rest", "match": {"path": "/**"}, "upstream": "app"}]}
+
+    def start(self, *routes):
+        self.instance = self.proxy(self.with_routes(*routes))
+
+    def check(self, *routes):
+        result = self.run_with_config("check", self.with_routes(*routes))
+        self.assertEqual(result.returncode, 0, result)
+        return result.stderr
+
+    def reload(self, *routes):
+        """Reloads the routes, and returns what the instance has logged since."""
+        before = len(self.instance.stderr_text())
+        self.instance.reload(self.with_routes(*routes))
+        return self.instance.stderr_text()[before:]
+
+    def assert_change_warns(self, pattern, *routes):
+        """The second check shows that the reload has left the stored routes unchanged."""
+        for messages in (self.check(*routes), self.reload(*routes), self.check(*routes)):
+            self.assertRegex(messages, pattern)
+
+    def assert_change_is_silent(self, *routes):
+        for messages in (self.check(*routes), self.reload(*routes)):
+            self.assertNotRegex(messages, "protection|was removed|not delivered")
+
+
+@on_both_stores
+@pytest.mark.ci_on_postgres
+class Keys(ChangeCase):
+    def assert_warning_and_remedy(self, protected, changed, pattern):
+        self.start(*protected)
+        self.instance.post("k")
+        self.assert_change_warns(pattern, *changed)
+        self.assertFalse(self.instance.post("k").replayed)
+        self.assert_change_is_silent(*protected)
+        self.assertTrue(self.instance.post("k").replayed)
+
+    def test_an_observed_route_for_a_protected_path(self):
+        everything = route("all", KEY, "/**")
+        self.assert_warning_and_remedy([everything], [route("pay", {**KEY, "mode": "observe"}), everything],
+                                       "route 'all' has lost its protection: .*'pay' with mode: observe.*execute again")
+
+    def test_a_removed_route(self):
+        other = route("other", KEY)
+        self.assert_warning_and_remedy([route("pay", KEY), other], [other], "route 'pay' was removed.*restore the route")
+
+    def test_a_switched_off_route(self):
+        for mode in ("off", "observe"):
+            with self.subTest(mode):
+                self.use_new_store()
+                self.assert_warning_and_remedy([route("pay", KEY)], [route("pay", {**KEY, "mode": mode})],
+                                               f"route 'pay' has lost its protection: .*mode: {mode}.*execute again")
+
+    def test_a_removed_route_without_keys_causes_no_warning(self):
+        self.start(route("pay", KEY), route("other", KEY))
+        self.instance.post("k", target="/other")
+        self.assert_change_is_silent(route("other", KEY))
+
+    def test_a_new_scope_after_a_switch_off_is_still_refused(self):
+        self.start(route("pay", KEY))
+        self.instance.post("k")
+        self.reload(route("pay", {**KEY, "mode": "off"}))
+        self.instance.reload(self.with_routes(route("pay", {**KEY, "scope": ["method"]})), expect="failure")
+
+
+class QueueCase(ChangeCase):
+    def send(self, name, version=1):
+        body = json.dumps({"object": name, "version": version}).encode()
+        return self.instance.post(f"{name}-{version}", body, "/inbox", [("Content-Type", "application/json")])
+
+    def queue(self, *names):
+        """Leaves one event for each name in the queue, after a failed attempt."""
+        self.app.respond_with(UNAVAILABLE)
+        for name in names:
+            self.assertEqual(self.send(name).status, 202)
+        self.assert_metric(self.instance, len(names), "oncegate_deliveries_total", route="inbox", result="rescheduled")
+        self.app.respond_with(response_bytes(201))
+
+    def deliver_queue(self):
+        """Makes the stored requests due, and waits until none is left."""
+        self.assertEqual(self.instance.keys_confirmed("redeliver", "--all", "--reason", "test").returncode, 0)
+        wait_until(lambda: not self.records(self.instance, state="in_flight,undelivered"), "the queue is empty")
+
+
+@on_both_stores
+@pytest.mark.ci_on_postgres
+class Queues(QueueCase):
+    def assert_warning_and_remedy(self, *changed):
+        self.start(route("inbox", EVENTS))
+        self.queue("a")
+        self.assert_change_warns("route 'inbox' no longer has delivery: async.*dead letters", *changed)
+        self.assert_change_is_silent(route("inbox", EVENTS))
+        self.deliver_queue()
+        self.assertEqual(self.app.hits(), 2)
+        self.assertNotIn("not delivered", self.check(*changed))
+
+    def test_a_change_to_synchronous_delivery(self):
+        self.assert_warning_and_remedy(route("inbox", {name: EVENTS[name] for name in ("preset", "scope", "key")}))
+
+    def test_a_removed_route(self):
+        self.assert_warning_and_remedy()
+
+
+@pytest.mark.ci
+class RestoredProtection(QueueCase):
+    """Follows "Restore the protection" in deploy/docs/how-to/upgrade.md."""
+
+    def switch_off(self, policy):
+        self.assert_change_warns("route 'inbox' is switched off.*upgrade.md#restore-the-protection",
+                                 route("inbox", {**policy, "mode": "off"}))
+        self.first_effect = self.app.hits()
+
+    def applied(self):
+        bodies = (json.loads(request.body) for request in self.app.requests[self.first_effect:])
+        return [(body["object"], body["version"]) for body in bodies]
+
+    def restore(self, policy):
+        listing = self.instance.keys("list", "--route", "inbox", "--state", "in_flight,undelivered", "--json")
+        for record in json.loads(listing.stdout)["records"]:
+            labels = record["labels"]
+            if any(name == labels["object"] and version >= int(labels["version"]) for name, version in self.applied()):
+                result = self.instance.keys("release", record["id"], "--state", record["state"], "--reason", "applied")
+                self.assertEqual(result.returncode, 0, result)
+        self.assert_change_is_silent(route("inbox", policy))
+        self.deliver_queue()
+
+    def test_an_old_event_does_not_overwrite_a_newer_one(self):
+        policy = {**EVENTS, **ORDER}
+        self.start(route("inbox", policy))
+        self.queue("changed", "unchanged")
+        self.switch_off(policy)
+        self.assertEqual(self.send("changed", 2).status, 201)
+        self.restore(policy)
+        self.assertEqual(self.applied(), [("changed", 2), ("unchanged", 1)])
+
+    def test_the_completer_does_not_repeat_a_retried_request(self):
+        policy = {**KEY, **LABELS, **SLOW_RETRIES, "unknown_outcome": "retry"}
+        self.start(route("inbox", policy))
+        for name in ("retried", "abandoned"):
+            self.app.respond_once(CLOSE)
+            self.assertEqual(self.send(name).status, 502)
+        self.switch_off(policy)
+        self.assertEqual(self.send("retried").status, 201)
+        self.restore(policy)
+        self.assertEqual(self.applied(), [("retried", 1), ("abandoned", 1)])
+
+
+class Presets(ChangeCase):
+    def test_a_preset_that_retries_unknown_outcomes(self):
+        warning = "route 'pay': preset: stripe-v2 sets unknown_outcome: retry"
+        self.assertIn(warning, self.check(route("pay", {"preset": "stripe-v2"})))
+        for remedy in ({"unknown_outcome": "hold"}, {"receipts": True}, {"unknown_outcome": "retry"}):
+            self.assertNotIn("sets unknown_outcome", self.check(route("pay", {"preset": "stripe-v2", **remedy})))
+        self.assertNotIn("sets unknown_outcome", self.check(route("inbox", EVENTS)))
+
+    def test_hold_prevents_the_second_execution(self):
+        self.start(route("pay", {"preset": "stripe-v2", "unknown_outcome": "hold"}))
+        self.app.respond_once(CLOSE)
+        self.assertEqual([self.instance.post("k").status for _ in range(2)], [502, 409])
+        self.assertEqual(self.app.hits(), 1)
