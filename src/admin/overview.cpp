@@ -55,6 +55,8 @@ TrafficSample take_sample(const Metrics& metrics) {
                 sample.server_errors[i] += route.server_errors.values[i];
                 sample.outcomes[i] += add_buckets(sample.requests, route.requests.values[i]);
             }
+            sample.recorded_errors += route.recorded_errors;
+            sample.unrecorded += route.unrecorded;
             sample.delivered += route.deliveries.values[static_cast<std::size_t>(Metrics::Delivery::delivered)];
         }
         add_buckets(sample.claims, view.claims);
@@ -103,6 +105,8 @@ json::object interval_json(const TrafficSample& from, const TrafficSample& to) {
             {"keyed_upstream_ms", latency_json(increase(from.keyed_upstream, to.keyed_upstream))},
             {"store_latency_ms", latency_json(increase(from.claims, to.claims))},
             {"store_errors", to.store_errors - from.store_errors},
+            {"recorded_errors", to.recorded_errors - from.recorded_errors},
+            {"unrecorded", to.unrecorded - from.unrecorded},
             {"delivered", to.delivered - from.delivered}};
 }
 

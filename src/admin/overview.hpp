@@ -25,6 +25,8 @@ struct TrafficSample {
     Buckets keyed_store{};
     Buckets keyed_upstream{};
     std::uint64_t store_errors = 0;
+    std::uint64_t recorded_errors = 0;
+    std::uint64_t unrecorded = 0;
     std::uint64_t delivered = 0;  ///< Successful background deliveries.
 };
 

@@ -18,6 +18,25 @@ const is_in_last_minute = (time, window) => Date.parse(time) > Date.parse(window
 export const count_attention = ({ store: { records } }) =>
   (records?.blocked === undefined ? undefined : records.blocked + records.undelivered);
 
+/** The share of failed requests at which the alert OncegateUpstreamFailing fires. */
+const outage_share = 0.05;
+
+/** Describes the upstreams that are failing now, or returns an empty string. Readiness does not depend on them. */
+export function describe_upstream_outage({ upstreams, history, window }) {
+  // Only the latest interval with requests counts, so that the banner ends soon after the upstream has recovered.
+  const { outcomes = {} } = history.findLast((interval) => is_in_last_minute(interval.end, window)
+    && count_all(interval.outcomes) > 0) ?? {};
+  const requests = count_all(outcomes);
+  const failures = (outcomes.bad_gateway ?? 0) + (outcomes.timeout ?? 0);
+  const is_failing = failures > outage_share * requests;
+  const names = upstreams.filter(({ servers, last_failure_at }) => servers.every((server) => !server.up)
+    || (is_failing && last_failure_at && is_in_last_minute(last_failure_at, window))).map(({ name }) => name);
+  if (names.length === 0) return '';
+  const evidence = failures === 0 ? 'All of its servers are down.'
+    : `Of the latest ${plural(requests, 'request')}, ${format_count(failures)} received 502 or 504.`;
+  return `The upstream ${names.join(', ')} is failing. ${evidence}`;
+}
+
 export function make_tile(title, count, note, { href, warn = false, missing = 'Not available' } = {}) {
   const content = [make('span.title', title), make('strong', count === undefined ? '–' : format_count(count)),
     make('span.muted', count === undefined ? missing : note)];
@@ -155,11 +174,11 @@ function show_routes({ routes }) {
   }, routes));
 }
 
-function show_recorded_errors({ routes }) {
+function show_recorded_errors({ routes, window }) {
   const counts = routes.flatMap(({ name, recorded_errors, server_errors: { replayed: replays = 0 } }) =>
     (recorded_errors + replays === 0 ? []
       : `${format_count(recorded_errors)} recorded and ${format_count(replays)} replayed on route ${name}`));
-  fill($('#recorded-errors'), counts.length > 0 && [
+  fill($('#recorded-errors'), (window.recorded_errors > 0 || window.server_errors.replayed > 0) && [
     `5xx responses on this instance since startup: ${counts.join(', ')}. Retries receive a recorded error until its `,
     "key expires. The request may have executed, so check the service's data before you release a key. ",
     make_errors_link(),
@@ -185,8 +204,13 @@ function show_route_warnings({ routes }) {
     'A retry can execute twice. Check that the handlers of these endpoints call once().');
   show('#redirects-without-receipt', 'redirects_without_receipt', 'Redirects without a receipt',
     'This is expected for a login page or a corrected path. If a handler sent them, a retry can execute twice.');
-  show('#unrecorded', 'unrecorded', 'Responses sent without being recorded first',
-    'The store failed. With store_down: pass, a retry can execute twice.');
+}
+
+function show_unrecorded({ window }) {
+  fill($('#unrecorded'), window.unrecorded > 0 && [
+    `In this period, the store failed, and ${plural(window.unrecorded, 'response')} could not be recorded before being `,
+    'sent. Follow the runbook ', make('code', 'deploy/docs/how-to/troubleshooting.md#unrecorded-responses'), '.',
+  ]);
 }
 
 function show_observed({ routes }) {
@@ -206,6 +230,7 @@ export function show_overview(overview, window) {
   show_lost_records(overview);
   show_recorded_errors(overview);
   show_route_warnings(overview);
+  show_unrecorded(overview);
   show_store_tiles(overview);
   show_instance_tiles(overview);
   draw_charts(overview);

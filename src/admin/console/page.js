@@ -1,7 +1,7 @@
 // The entry point of the web console. It selects the page for the URL, polls the admin API and handles signing in.
 import { ApiError, call_api, forget_token, has_token, set_token } from './api.js';
 import { $, $$, fill, format_clock, format_count, make } from './dom.js';
-import { count_attention, show_attention, show_overview } from './overview.js';
+import { count_attention, describe_upstream_outage, show_attention, show_overview } from './overview.js';
 import { open_record, refresh_record, set_up_record } from './record.js';
 import { open_records, refresh_records, set_up_records, show_attention_link, show_route_names } from './records.js';
 import { show_report } from './report.js';
@@ -80,8 +80,10 @@ function show_state(text, color, outage = '') {
 function show_status(overview) {
   const { instance, store } = overview;
   const reasons = instance.not_ready.join('; ');
-  const outage = `This instance is not ready (${reasons}).`;
-  if (!reasons) show_state(observing ? 'Observing only' : 'Ready', observing ? 'plain' : 'good');
+  const upstream_outage = describe_upstream_outage(overview);
+  const outage = `This instance is not ready (${reasons}). ${upstream_outage}`.trim();
+  if (!reasons && upstream_outage) show_state('Upstream failing', 'bad', upstream_outage);
+  else if (!reasons) show_state(observing ? 'Observing only' : 'Ready', observing ? 'plain' : 'good');
   else if (store.up) show_state('Not ready', 'bad', outage);
   else show_state('Store unavailable', 'bad', `${outage} Any records on this page may be outdated.`);
   if (latest && latest.overview.instance.started_at !== instance.started_at) {

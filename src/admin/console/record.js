@@ -94,6 +94,14 @@ function advice_for(record) {
   return record.operation_id && has_unknown_outcome(record) ? receipt_advice : advice[display_state(record)];
 }
 
+/** The number increases whenever the record gets a new owner, which does not always send the request. */
+function describe_attempt({ attempt, cause }) {
+  if (attempt === 1) return attempt;
+  return [attempt, ' ', make('span.muted', cause === 'resolved'
+    ? '(includes the resolution by an operator, which did not send the request again)'
+    : '(can include steps that do not send the request again, such as an outcome probe)')];
+}
+
 function describe_labels(record) {
   if (!record.request) return make('span.muted', 'The labels and the other details of the request are not available.');
   const labels = make_labels(record);
@@ -115,7 +123,7 @@ function show_record(record, requests) {
     'Request or trace ID': request_id_name(record) === 'request or trace ID' && request.request_id,
   }));
   fill($('#details'), make_terms({
-    Reason: record.reason, Attempt: record.attempt,
+    Reason: record.reason, Attempt: describe_attempt(record),
     'Delivery attempts': delivery?.attempts, 'Last delivery': delivery?.reason !== record.reason && delivery?.reason,
     Reference: make('code', record.key_hash), 'Trace ID': record.trace_id && make('code', record.trace_id),
     'Operation ID': record.operation_id && make('code', record.operation_id),

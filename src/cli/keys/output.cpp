@@ -213,8 +213,12 @@ std::string format_report(const json::object& report) {
 std::string format_record(const json::object& record) {
     std::string out;
     append_line(out, "reference", text_at(record, "key_hash"));
-    for (const char* name : {"id", "route", "state", "reason", "attempt"})
-        append_line(out, name, text_at(record, name));
+    for (const char* name : {"id", "route", "state", "reason"}) append_line(out, name, text_at(record, name));
+    const bool is_resolved = text_at(record, "cause") == "resolved";
+    append_line(
+        out, "attempt",
+        text_at(record, "attempt") +
+            (is_resolved ? " (includes the resolution by an operator, which did not send the request again)" : ""));
     append_line(out, "request", request_line(record, true));
     for (const auto& pair : label_pairs(record)) append_line(out, "label", pair);
     if (lacks_label(record)) append_line(out, "label", fmt::format("None. {}", label_advice));

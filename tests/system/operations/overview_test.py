@@ -116,6 +116,62 @@ class Page(PageCase):
         self.assert_shows("#health", "Upstream app recent failures")
         self.assertEqual(proxy.metric("oncegate_upstream_server_up", upstream="app"), 1)
 
+    def test_a_current_outage_comes_first_until_the_upstream_recovers(self):
+        upstream, proxy = self.setup_pair(ERROR)
+        self.assertEqual(proxy.post("error").status, 500)
+        upstream.stop()
+        self.assertEqual({proxy.post("k").status for _ in range(10)}, {502})
+        self.open_console(proxy)
+        self.assert_shows("#state", "Upstream failing")
+        self.assertRegex(self.text(".banner"), r"^The upstream app is failing\. .* received 502 or 504\.")
+        self.assertEqual(proxy.admin("/readyz").status, 200)
+        self.upstream(response_bytes(201), port=upstream.port)
+        wait_until(lambda: proxy.post("k").status == 201 and self.text("#state") == "Ready", "the outage has ended")
+        self.assertEqual(self.text("#outage"), "")
+
+    def test_banners_about_errors_appear_only_for_a_period_that_has_them(self):
+        gate = Gate()
+        upstream, proxy = self.setup_pair(gate, ERROR, store={"timeout": "500ms"})
+        client = self.enterContext(proxy.connect())
+        client.send(request_bytes("POST", "/pay", keyed("k"), b"1"))
+        upstream.wait_for(1)
+        earlier_period = proxy.admin_request("GET", "/v1/overview").json()["window"]
+        with blocked_store(self):
+            gate.set()
+            self.assertEqual(client.receive().get("Idempotency-Recorded"), "false")
+        self.open_console(proxy)
+        self.assert_shows("#recorded-errors", "1 recorded")
+        self.assert_shows("#unrecorded", "1 response could not be recorded")
+        self.assertNotIn("store_down", self.text("#unrecorded"))
+
+        overview = {**proxy.admin_request("GET", "/v1/overview").json(), "window": earlier_period}
+        self.assertEqual(self.browser.evaluate(f"""
+            import(new URL('overview.js', document.querySelector('script[type=module]').src)).then((page) => {{
+              page.show_overview({json.dumps(overview)}, '5m');
+              return ['#recorded-errors', '#unrecorded'].map((id) => document.querySelector(id).innerText);
+            }})"""), ["", ""])
+
+    def test_the_attempt_number_of_a_resolved_record_is_explained(self):
+        _, proxy = self.setup_pair(CLOSE)
+        self.assertEqual(proxy.post("k").status, 502)
+        record, = proxy.admin_request("GET", "/v1/records").json()["records"]
+        self.assertEqual(proxy.keys("resolve", record["id"], "--status", "201", "--reason", "found").returncode, 0)
+        explanation = "2 (includes the resolution by an operator, which did not send the request again)"
+        self.assertIn(explanation, proxy.keys("show", record["id"]).stdout)
+        self.open_console(proxy)
+        self.browser.evaluate(f"location.hash = '#/records/{record['id']}'")
+        self.assert_shows("#details", "Attempt " + explanation)
+
+
+class FailedCalls(OnPostgres, SystemCase):
+    def test_a_failed_read_does_not_say_that_it_was_applied(self):
+        _, proxy = self.setup_pair(store={"timeout": "500ms"})
+        self.assertEqual(proxy.admin_request("GET", "/v1/records").status, 200)
+        with blocked_store(self):
+            response = proxy.admin_request("GET", "/v1/records")
+        self.assertEqual(response.status, 503)
+        self.assertNotIn("applied", response.json()["detail"])
+
 
 @pytest.mark.full
 @pytest.mark.needs("chromium", "node")
