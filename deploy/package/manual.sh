@@ -88,6 +88,8 @@ exit immediately.
 .TP
 .B SIGHUP
 Reload the configuration. If the file has errors, the previous configuration remains active.
+.B oncegate reload
+sends this signal and reports the result.
 .SH EXIT STATUS
 .TP
 .B 0

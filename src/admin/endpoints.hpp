@@ -13,6 +13,8 @@ Task<Response> show_health(const Request& request);
 Task<Response> show_readiness(const Request& request);
 Task<Response> show_metrics(const Request& request);
 Task<Response> show_policies(const Request& request);
+/// Returns the process ID, the configuration file and the result of the latest reload.
+Task<Response> show_reload(const Request& request);
 
 /// Returns the current settings as `{ "level", "route", "duration" }`, where `duration` is the remaining time.
 Task<Response> show_log(const Request& request);

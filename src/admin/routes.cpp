@@ -51,6 +51,7 @@ constexpr std::array endpoints{
     Endpoint{"GET", "/readyz", Access::anyone, show_readiness},
     Endpoint{"GET", "/metrics", Access::observers, show_metrics},
     Endpoint{"GET", "/v1/policies", Access::observers, show_policies},
+    Endpoint{"GET", "/v1/reload", Access::message_readers, show_reload},
     Endpoint{"GET", "/v1/log", Access::operators, show_log},
     Endpoint{"PUT", "/v1/log", Access::operators, change_log},
 
@@ -99,7 +100,7 @@ Result<void, Response> check_access(Access access, const http::RequestHead& head
     }
     if (access == Access::message_readers && admin.token.empty() && head.fields.find("Oncegate-Admin") != "true") {
         return problem(403,
-                       "Reading a record requires the header Oncegate-Admin: true unless admin.token_file is set. "
+                       "This endpoint requires the header Oncegate-Admin: true unless admin.token_file is set. "
                        "Send the header, or use the oncegate command of the same version as this instance.");
     }
     if (is_read(head.method)) return {};

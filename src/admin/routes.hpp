@@ -21,7 +21,8 @@ enum class Access : std::uint8_t {
     observers,  ///< Requires the admin token, if one is configured.
     operators,  ///< Requires the admin token; if none is configured, Host must be an IP address or localhost.
     /// Like `operators`, but without a token it also requires `Oncegate-Admin: true`. Use it for every GET that returns
-    /// recorded headers or a recorded body, because a service that fetches URLs for its users can reach the listener.
+    /// recorded headers, a recorded body or configuration values, because a service that fetches URLs for its users can
+    /// reach the listener.
     message_readers,
 };
 

@@ -1,8 +1,11 @@
-// The endpoints that concern this instance: liveness, readiness, metrics, policies and temporary log settings.
+// The endpoints that concern this instance: liveness, readiness, metrics, policies, reloads and temporary log
+// settings.
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <boost/json/array.hpp>
 #include <boost/json/object.hpp>
 #include <string>
@@ -10,6 +13,7 @@
 
 #include "admin/api/json_body.hpp"
 #include "admin/endpoints.hpp"
+#include "admin/records/json.hpp"
 #include "base/clock.hpp"
 #include "config/units.hpp"
 #include "idempotency/discovery/page.hpp"
@@ -49,6 +53,22 @@ telemetry::LogOverride read_log_override(JsonBody& body, const config::Config& c
     return setting;
 }
 
+/// A message can quote a file or an environment variable in any encoding.
+json::array messages_json(const std::vector<std::string>& messages) {
+    json::array out;
+    for (const auto& message : messages) out.emplace_back(as_utf8(message));
+    return out;
+}
+
+json::value reload_json(const std::optional<Reload>& reload) {
+    if (!reload) return nullptr;
+    constexpr std::array reload_states{"running", "succeeded", "failed"};
+    return json::object{{"started_monotonic_us", reload->started_at.time_since_epoch() / std::chrono::microseconds(1)},
+                        {"state", reload_states.at(static_cast<std::size_t>(reload->state))},
+                        {"warnings", messages_json(reload->warnings)},
+                        {"errors", messages_json(reload->errors)}};
+}
+
 }  // namespace
 
 Task<Response> show_health(const Request&) { co_return Response{.body = "ok\n"}; }
@@ -66,6 +86,15 @@ Task<Response> show_metrics(const Request& request) {
 Task<Response> show_policies(const Request& request) {
     co_return json_text_response(
         idempotency::policy_page_json(*request.services.status.config(), "/.well-known/idempotency"));
+}
+
+Task<Response> show_reload(const Request& request) {
+    const auto& status = request.services.status;
+    const auto file = status.config_file();
+    const json::object body{{"pid", ::getpid()},
+                            {"config_file", file.empty() ? json::value() : json::value(as_utf8(file))},
+                            {"reload", reload_json(status.last_reload())}};
+    co_return json_response(body);
 }
 
 Task<Response> show_log(const Request& request) {

@@ -8,6 +8,7 @@
 #include "config/addresses.hpp"
 #include "config/config.hpp"
 #include "config/yaml/parser.hpp"
+#include "config/yaml/readers.hpp"
 #include "upstream/fetch.hpp"
 
 namespace oncegate::cli {
@@ -61,6 +62,15 @@ Result<base::Endpoint, Error> admin_endpoint(const std::string& option) {
     if (const auto server = config::parse_server(url); server && url.starts_with("http://")) return *server;
     return Error{fmt::format("{}: '{}' is not a valid admin address; use http://HOST:PORT",
                              option.empty() ? admin_variable : "--admin", config::redact_url(address))};
+}
+
+Result<std::string, Error> read_admin_token(const std::string& option) {
+    const auto path = option.empty() ? config::process_environment()(token_file_variable).value_or("") : option;
+    if (path.empty()) return {boost::system::in_place_value, ""};
+    auto token = config::read_file(path);
+    if (!token) return Error{fmt::format("cannot read file '{}': {}", path, token.error().message)};
+    while (token->ends_with('\n') || token->ends_with('\r')) token->pop_back();
+    return token;
 }
 
 }  // namespace oncegate::cli

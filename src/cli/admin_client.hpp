@@ -54,4 +54,8 @@ inline constexpr const char* token_file_variable = "ONCEGATE_TOKEN_FILE";
 /// or, if that is not set, the default address.
 Result<base::Endpoint, Error> admin_endpoint(const std::string& option);
 
+/// Returns the token in the file that --token-file names. An empty value stands for ONCEGATE_TOKEN_FILE or, if that is
+/// not set, an empty token.
+Result<std::string, Error> read_admin_token(const std::string& option);
+
 }  // namespace oncegate::cli

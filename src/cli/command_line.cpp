@@ -3,6 +3,7 @@
 #include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
+#include <limits>
 
 #include "cli/commands.hpp"
 #include "cli/serve.hpp"
@@ -100,6 +101,24 @@ CLI::App* add_health(CLI::App& program, HealthOptions& options) {
     return health;
 }
 
+CLI::App* add_reload(CLI::App& program, ReloadOptions& options) {
+    auto* reload =
+        program.add_subcommand("reload", "Reload the configuration of a running proxy, and print the result");
+    // kill() would send the signal to a whole group of processes for 0 or a negative number.
+    reload->add_option("--pid", options.pid, "Process ID of the proxy")
+        ->required()
+        ->type_name("PID")
+        ->check(CLI::Range(1, std::numeric_limits<int>::max()).description(""));
+    auto* file = reload->add_option("-c,--config", options.config_file, "The configuration file of that process");
+    file->type_name("FILE");
+    reload->add_option("--admin", options.admin, admin_help)->type_name("URL")->excludes(file);
+    reload->add_option("--token-file", options.token_file, "File with the admin token (default: ONCEGATE_TOKEN_FILE)")
+        ->type_name("FILE")
+        ->excludes(file);
+    add_examples(*reload, {"oncegate reload --pid 4711 -c oncegate.yaml"});
+    return reload;
+}
+
 }  // namespace
 
 int run(int argc, char** argv) {
@@ -137,6 +156,8 @@ int run(int argc, char** argv) {
     const auto* migrate = add_migrate(program, migrate_options);
     HealthOptions health_options;
     const auto* health = add_health(program, health_options);
+    ReloadOptions reload_options;
+    const auto* reload = add_reload(program, reload_options);
     add_verify_command(program, exit_code);
     add_report_command(program, exit_code);
     add_keys_command(program, exit_code);
@@ -159,6 +180,7 @@ int run(int argc, char** argv) {
     if (*explain) return run_explain(config_file, method, url, headers);
     if (*migrate) return run_migrate(migrate_options);
     if (*health) return run_health(health_options);
+    if (*reload) return run_reload(reload_options);
     if (*demo) return run_demo_upstream(bind);
     return exit_code;  // Any other command has already run inside program.parse() and has set `exit_code`.
 }

@@ -79,6 +79,19 @@ void add_proxy_command(CLI::App& program, int& exit_code);
 /// with its environment variables. Prints an error and returns nullopt if they are invalid or name no store.
 std::optional<config::Config> load_proxy_store(std::optional<std::string> store, std::optional<std::string> name);
 
+// reload.cpp
+
+struct ReloadOptions {
+    int pid = 0;
+    std::string config_file;  ///< If set, it replaces `admin` and `token_file`, and must be the file of the process.
+    std::string admin;        ///< See admin_endpoint().
+    std::string token_file;   ///< See read_admin_token().
+};
+
+/// Sends SIGHUP, and prints the result of the reload. Returns 0 if the process reports that the new configuration is
+/// active, 1 if it keeps the old one, and 2 if the result is unknown.
+int run_reload(const ReloadOptions& options);
+
 // init/command.cpp
 
 /// Adds `oncegate init`. `exit_code` is set to 1 if an input is invalid or the file exists, or 2 if it cannot be

@@ -16,8 +16,8 @@ constexpr std::chrono::seconds health_timeout{3};
 
 Result<base::Endpoint, Error> health_endpoint(const HealthOptions& options) {
     if (!options.config_file.empty()) {
-        if (const auto bind = config::read_admin_bind(options.config_file, config::process_environment()))
-            return local_endpoint(*bind);
+        if (const auto admin = config::read_admin_settings(options.config_file, config::process_environment()))
+            return local_endpoint(admin->bind);
         return Error{"cannot read the admin listener address from " + options.config_file};
     }
     return admin_endpoint(options.admin);

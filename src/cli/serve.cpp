@@ -4,6 +4,7 @@
 #include <sys/resource.h>
 
 #include <csignal>
+#include <filesystem>
 #include <iostream>
 
 #include "cli/commands.hpp"
@@ -34,7 +35,7 @@ int run_server(const ConfigSource& source) {
     std::signal(SIGPIPE, SIG_IGN);  // Writing to a closed connection must return an error, not kill the process.
     std::signal(SIGXFSZ, SIG_IGN);  // The same applies to a write beyond RLIMIT_FSIZE.
     try {
-        server::Server server(source.load, std::move(*config));
+        server::Server server(source.load, std::move(*config), source.file);
         return server.run() ? exit_ok : exit_runtime_error;
     } catch (const server::WaitInterrupted&) {
         return exit_ok;
@@ -54,7 +55,9 @@ int run_serve(const std::string& config_file) {
         for (const auto& error : loaded.errors) errors.push_back(error.text());
         return std::move(loaded.config);
     };
-    return run_server({config_file, load, [](const server::StartupError& error) { return error.what(); }});
+    std::error_code ignored;  // The path is invalid only if loading fails too.
+    return run_server({config_file, load, [](const server::StartupError& error) { return error.what(); },
+                       std::filesystem::absolute(config_file, ignored).string()});
 }
 
 }  // namespace oncegate::cli

@@ -98,8 +98,9 @@ class AbsentStore final : public store::Store {
 
 const char* version() { return ONCEGATE_VERSION; }
 
-Server::Server(ConfigLoader load, config::Config config)
-    : metrics_(version()),
+Server::Server(ConfigLoader load, config::Config config, std::string config_file)
+    : config_file_(std::move(config_file)),
+      metrics_(version()),
       access_log_(config.log),
       log_(config.log),
       log_ids_(random_secret()),

@@ -39,8 +39,8 @@ struct StartupError : std::runtime_error {
 class Server final : public admin::Status {
  public:
     /// Opens the store and binds all listeners. `load` has returned `config`, and is called again on a reload.
-    /// Throws StartupError, UnusableFile or WaitInterrupted.
-    Server(ConfigLoader load, config::Config config);
+    /// `config_file` is the absolute path that it reads, if any. Throws StartupError, UnusableFile or WaitInterrupted.
+    Server(ConfigLoader load, config::Config config, std::string config_file);
 
     /// Serves requests until SIGTERM, SIGINT or SIGQUIT, and then drains. Another stop signal more than a second later
     /// exits immediately. SIGHUP reloads the configuration. The calling thread
@@ -50,6 +50,8 @@ class Server final : public admin::Status {
     std::vector<std::string> reasons_not_ready() const override;
     bool has_no_owner(const core::Record& record) const override { return store_ && store_->has_no_owner(record); }
     std::shared_ptr<const config::Config> config() const override;
+    std::string config_file() const override { return config_file_; }
+    std::optional<admin::Reload> last_reload() const override { return reloader_.last_reload(); }
 
  private:
     void make_workers();
@@ -62,6 +64,7 @@ class Server final : public admin::Status {
     void start_drain();
     Task<void> drain();
 
+    const std::string config_file_;
     idempotency::SharedState idempotency_;
     telemetry::Metrics metrics_;
     admin::TrafficHistory history_{metrics_};

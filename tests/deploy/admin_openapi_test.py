@@ -154,6 +154,9 @@ class Responses(SystemCase):
         for path in ("/healthz", "/readyz", "/metrics", "/v1/policies", "/v1/overview", "/v1/report", "/v1/log",
                      "/v1/requests", "/console"):
             self.call(200, "GET", path)
+        self.call(200, "GET", "/v1/reload")
+        self.instance.reload()
+        self.call(200, "GET", "/v1/reload")
         self.call(200, "PUT", "/v1/log", body={"level": "info", "route": "pay", "duration": "1m"})
         self.call(400, "PUT", "/v1/log", body={"level": "odd"})
         self.call(302, "GET", "/")

@@ -38,7 +38,7 @@ STUBS = {
                 '*" health "*|*" keys "*|*" report "*) set -- "$@" --admin "$ADMIN" ;; esac\n'
                 'exec "$BINARY" "$@"',
     "journalctl": 'case "$*" in "-u oncegate"*) cat "$OUT" "$ERR" ;; *) exit 1 ;; esac',
-    "systemctl": '[ "$*" = "reload oncegate" ] && kill -HUP "$PID"',
+    "systemctl": '[ "$*" = "reload oncegate" ] && "$BINARY" reload --pid "$PID" -c "$CONFIG"',
 }
 
 
@@ -115,6 +115,7 @@ class RunnableCommands(OnPostgres, SystemCase):
             wait_until(lambda: self.instance.keys("resolve", *event[0].split(), "--status", "200",
                                                   "--reason", "test setup").returncode == 0, "the event is completed")
         replacements = {
+            "--pid PID": f"--pid {self.instance.process.pid}",
             "-c FILE": f"-c {self.instance.config_path}",
             "/etc/oncegate/oncegate.yaml": self.instance.config_path,
             "--token-file FILE": "--token-file token",
@@ -129,6 +130,7 @@ class RunnableCommands(OnPostgres, SystemCase):
         instance, command = self.instance, self.prepare_command(command)
         environment = {"ADMIN": f"http://127.0.0.1:{instance.admin_port}", "BINARY": binary(),
                        "OUT": instance.out_path, "ERR": instance.err_path, "PID": str(instance.process.pid),
+                       "CONFIG": instance.config_path,
                        "PATH": f"{self.directory}/bin:{os.environ['PATH']}", "no_proxy": "127.0.0.1"}
         result = subprocess.run(["bash", "-euo", "pipefail", "-c", command], cwd=self.directory,
                                 env={**os.environ, **environment}, text=True, capture_output=True,

@@ -55,6 +55,16 @@ head -c 3000000 /dev/zero | curl -fsS http://127.0.0.1:8080/v1/echo -H 'Idempote
 systemctl reload oncegate
 grep -E '^(Uid|CapBnd|NoNewPrivs|Seccomp):' "/proc/$(systemctl show -p MainPID --value oncegate)/status" | tr '\t' ' ' >/shared/privileges
 
+: a reload fails if the previous configuration stays active, even if the file is valid
+cp /etc/oncegate/oncegate.yaml /shared/original.yaml
+printf '\nlog: {level: error}\n' >>/etc/oncegate/oncegate.yaml
+oncegate check -c /etc/oncegate/oncegate.yaml
+if systemctl reload oncegate; then exit 1; fi
+timeout 20 sh -c 'until journalctl -u oncegate -o cat | grep "^oncegate: .*require a restart"; do sleep 0.1; done'
+systemctl is-active oncegate
+cat /shared/original.yaml >/etc/oncegate/oncegate.yaml
+systemctl reload oncegate
+
 : the journal receives every access log line despite a low global rate limit
 mkdir -p /run/systemd/journald.conf.d
 printf '[Journal]\nRateLimitIntervalSec=1h\nRateLimitBurst=10\n' >/run/systemd/journald.conf.d/rate-limit.conf

@@ -138,6 +138,13 @@ class Oncegate(HttpEndpoint):
         self.process.send_signal(signal.SIGHUP)
         wait_until(lambda: self.reloads(expect) > before, f"{self.name} reports the reload result {expect}")
 
+    def run_reload(self, config=None):
+        """Writes `config`, if given, runs `oncegate reload`, and returns the CompletedProcess."""
+        if config is not None:
+            self._config = config
+            self._write_config()
+        return run_command("reload", "--pid", self.process.pid, "-c", self.config_path, seconds=120)
+
     def requested_acknowledgment(self):
         """Returns the entries for `store.abandon_keys` from the latest refusal in the log."""
         refusals = wait_until(lambda: re.findall(r"'abandon_keys: \[(.*?)\]", self.stderr_text()), "a refusal")

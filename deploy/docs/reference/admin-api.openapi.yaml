@@ -42,6 +42,16 @@ paths:
           description: The effective policies.
           content: {application/json: {schema: {$ref: "#/components/schemas/Policies"}}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/reload:
+    get:
+      operationId: getReload
+      summary: Get the result of the latest reload
+      description: Without an admin token, the request needs the header `Oncegate-Admin` with the value `true`.
+      responses:
+        "200":
+          description: The process and its latest reload.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Reload"}}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/log:
     get:
       operationId: getLog
@@ -474,7 +484,7 @@ components:
     Interval:
       type: object
       required: [start, end, outcomes, latency_ms, store_latency_ms, store_errors, delivered, server_errors,
-                 keyed_store_ms, keyed_upstream_ms]
+                 keyed_store_ms, keyed_upstream_ms, recorded_errors, unrecorded]
       properties:
         start: {type: string, format: date-time}
         end: {type: string, format: date-time}
@@ -485,6 +495,8 @@ components:
         keyed_store_ms: {$ref: "#/components/schemas/Latency", description: All store calls of a keyed request.}
         keyed_upstream_ms: {$ref: "#/components/schemas/Latency", description: Its wait for the response headers.}
         store_errors: {type: integer}
+        recorded_errors: {type: integer, description: The 5xx responses that were recorded.}
+        unrecorded: {type: integer, description: The responses that were sent before they could be recorded.}
         delivered: {type: integer, description: Successful background deliveries.}
     WriteCounts:
       type: object
@@ -534,6 +546,21 @@ components:
               below_seconds: {type: integer, description: The lower limit is that of the previous item.}
               count: {type: integer}
         notes: {$ref: "#/components/schemas/Strings"}
+    Reload:
+      type: object
+      required: [pid, config_file, reload]
+      properties:
+        pid: {type: integer}
+        config_file: {type: [string, "null"], description: "The absolute path, or null for oncegate proxy."}
+        reload:
+          type: [object, "null"]
+          description: The latest reload that SIGHUP has started, or null if there has been none.
+          required: [started_monotonic_us, state, warnings, errors]
+          properties:
+            started_monotonic_us: {type: integer, description: "The host's CLOCK_MONOTONIC before the file was read."}
+            state: {enum: [running, succeeded, failed]}
+            warnings: {$ref: "#/components/schemas/Strings"}
+            errors: {$ref: "#/components/schemas/Strings"}
     Overview:
       type: object
       required: [instance, store, routes, upstreams, window, requests, rejections, keyless_repeats, step_seconds,

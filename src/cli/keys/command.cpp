@@ -44,11 +44,10 @@ AdminClient make_client(const KeysOptions& options) {
     const bool has_file = !options.config_file.empty();
     auto server = admin_endpoint(has_file && options.admin_url.empty() ? admin.bind : options.admin_url);
     if (!server) throw BadInput(server.error().message);
-    auto token_file = options.token_file;
-    if (token_file.empty() && !has_file) token_file = config::process_environment()(token_file_variable).value_or("");
-    if (!token_file.empty()) {
-        admin.token = read_file(token_file);
-        while (admin.token.ends_with('\n') || admin.token.ends_with('\r')) admin.token.pop_back();
+    if (!has_file || !options.token_file.empty()) {
+        auto token = read_admin_token(options.token_file);
+        if (!token) throw BadInput(token.error().message);
+        admin.token = std::move(*token);
     }
     return AdminClient(std::move(*server), std::move(admin.token));
 }

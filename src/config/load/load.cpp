@@ -108,14 +108,14 @@ LoadResult load_with_rules(std::string_view yaml, const std::string& file_name, 
     return result;
 }
 
-std::optional<std::string> read_admin_bind(const std::string& path, const Environment& environment) {
+std::optional<Admin> read_admin_settings(const std::string& path, const Environment& environment) {
     Diagnostics ignored;
     const auto yaml = read_file(path);
     auto root = yaml ? parse_yaml(*yaml, environment, ignored) : std::nullopt;
     if (!root) return std::nullopt;
     Admin admin;
     if (const Node* node = root->find("admin")) read_mapping<admin_table>(*node, ignored, admin);
-    return admin.bind;
+    return admin;
 }
 
 std::size_t worker_threads(const Config& config, std::size_t cpus) {

@@ -24,12 +24,12 @@ struct LoadResult {
 LoadResult load_with_rules(std::string_view yaml, const std::string& file_name, const Environment& environment,
                            const RouteRules& rules);
 
-/// Returns the `admin.bind` address from the configuration file at `path`, or the default address if it is not set.
-/// Returns nullopt if the file cannot be read or is not valid YAML.
+/// Returns the section `admin` of the configuration file at `path`, with the default for each missing or invalid
+/// setting. Returns nullopt if the file cannot be read or is not valid YAML.
 ///
-/// Other configuration errors are ignored, so that `oncegate health` can still check a running process after an
-/// operator has made a mistake elsewhere in the file.
-std::optional<std::string> read_admin_bind(const std::string& path, const Environment& environment);
+/// Other configuration errors are ignored, so that `oncegate health` and `oncegate reload` can still reach a running
+/// process after an operator has made a mistake elsewhere in the file.
+std::optional<Admin> read_admin_settings(const std::string& path, const Environment& environment);
 
 /// Returns `store` with the URL that its `url_file` contains now, if it has one. An error does not contain the URL.
 Result<Store, Error> reread_url_file(Store store);
