@@ -18,7 +18,9 @@ class AsynchronousFailoverCase(SystemCase):
         self._replication, self.address = Relay(self.primary.port), Relay(self.primary.port)
         self.addCleanup(self._replication.stop)
         self.addCleanup(self.address.stop)
-        self.standby = Postgres(NO_FSYNC, standby_of=self._replication).start()
+        # The relay is too slow for the base backup, so only the replication uses it.
+        source = f"primary_conninfo=host=127.0.0.1 port={self._replication.port} user=postgres"
+        self.standby = Postgres([*NO_FSYNC, source], standby_of=self.primary).start()
         self.addCleanup(self.standby.remove)
 
     def store_url(self):

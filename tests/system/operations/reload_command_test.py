@@ -6,7 +6,8 @@ import pathlib
 import pytest
 
 from tests.harness.cases import OnPostgres, SystemCase
-from tests.harness.http import response_bytes
+from tests.harness.client import Connection
+from tests.harness.http import request_bytes, response_bytes
 from tests.harness.ports import free_port
 from tests.harness.proxy import run_command
 from tests.harness.proxy_command import ProxyCommandCase
@@ -70,7 +71,9 @@ class Results(ReloadCase):
     def test_the_messages_are_protected_like_a_recorded_response(self):
         proxy = self.proxy(self.config(self.app), environment={"LIFETIME": "hunter2"})
         self.assert_not_reloaded(proxy.run_reload(self.config(self.app, {"ttl": "${LIFETIME}"})), "hunter2")
-        response = proxy.admin("/v1/reload", [("Host", "127.0.0.1")])
+        with Connection(proxy.admin_port) as connection:
+            connection.send(request_bytes("GET", "/v1/reload", host="127.0.0.1"))
+            response = connection.receive()
         self.assertEqual(response.status, 403)
         self.assertNotIn(b"hunter2", response.body)
 

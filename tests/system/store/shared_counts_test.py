@@ -68,7 +68,7 @@ class PublishedCounts(CountsCase):
     def test_blocked_and_unknown_keys_are_omitted_if_the_exact_count_times_out(self):
         leader, other = self.instance(), self.instance()
         counts = self.calls(other, "count_records")
-        self.assert_gauges_follow(leader, other)
+        self.wait(lambda: b"\noncegate_blocked_keys 0" in other.admin("/metrics").body, "the exact count is exported")
         self.observer.execute(SLOW_EXACT_COUNT)
         self.assert_pays(other, 3)
         for proxy in (leader, other):
