@@ -184,7 +184,8 @@ Task<void> RouteCheck::compare_with_changed_store() {
     is_store_changed_ = false;
     if (!verdict->conflicts.empty())
         log_.warning(
-            "the restored or replaced store has records of other routes, so a restart would close some routes: " +
+            "the restored or replaced store has records that were created with other route settings, so a restart "
+            "would close some routes: " +
             verdict->refusal);
     unsaved_ = rows_to_store(*verdict);
 }

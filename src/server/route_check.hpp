@@ -34,7 +34,7 @@ class RouteCheck {
     /// Compares the routes until they have no conflict, refuses the affected requests, and stores the settings.
     /// Returns the delay before the next call.
     Task<async::NextStep> refresh();
-    /// Makes refresh() store the routes again, because the schema was restored or replaced.
+    /// Makes refresh() store the routes again, because the store may have lost them.
     void store_again() { is_store_changed_ = true; }
     /// Calls `apply` if the routes of `next` add no conflict. Returns the warnings about the change, which the caller
     /// must log, or an error for the operator. New or changed routes require the store. The arguments must outlive the

@@ -223,7 +223,7 @@ bool Server::run() {
     services_.every("traffic history", sample_interval, sample, {.first_delay = sample_interval});
     if (store_) store_->limit_cache(services_, process_.budget);
     const auto check_routes = [this] {
-        if (store_->take_schema_change()) route_check_->store_again();
+        if (store_->take_route_loss()) route_check_->store_again();
         return store_->status() ? route_check_->refresh() : wait_for_store();
     };
     if (store_) services_.every("route check", std::chrono::seconds(1), check_routes);

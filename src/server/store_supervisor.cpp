@@ -222,9 +222,10 @@ Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& mainte
         if (!probed && probed.error().kind != store::StoreError::Kind::overloaded)
             current = Error{probed.error().detail};
         if (probed) loss_check_.after_probe(probed->server_started_at, sent_at);
-        if (probed && is_other_schema(*probed)) {
-            has_schema_changed_ = true;
-            schema_status_ = co_await blocking.run(prepare);  // No call fails if the change takes less than a second.
+        if (probed && update_identity(*probed)) {
+            may_lack_routes_ = true;
+            // A quick replacement makes no call fail, so nothing else would check the new schema.
+            schema_status_ = co_await blocking.run(prepare);
         }
         report_nodes();
     }
@@ -237,8 +238,8 @@ Task<void> StoreSupervisor::monitor(store::Store& requests, store::Store& mainte
     set_status(current);
 }
 
-/// Exports the creation time of the store, and returns whether an earlier probe found another schema.
-bool StoreSupervisor::is_other_schema(const store::Probe::Output& identity) {
+/// Keeps `identity` and exports its creation time. Returns whether an earlier probe found another schema.
+bool StoreSupervisor::update_identity(const store::Probe::Output& identity) {
     if (identity.created_ms == 0) return false;
     metrics_.store_created_ms = identity.created_ms;
     const auto previous = std::exchange(identity_, identity);
@@ -257,6 +258,7 @@ Task<void> StoreSupervisor::report_lost_records(store::Store& requests) {
         lost->is_lower_bound ? "at least " : "", lost->count, lost->count == 1 ? "" : "s",
         admin::format_time(lost->earliest_created_ms), lost->is_lower_bound ? " or earlier" : ""));
     metrics_.add_lost_records(*lost);
+    may_lack_routes_ = true;
 }
 
 /// Logs how each node of a Citus cluster is reached, at startup and after each change.

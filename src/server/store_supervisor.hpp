@@ -66,8 +66,9 @@ class StoreSupervisor {
     const Result<void, Error>& startup_status() const { return startup_status_; }
     /// Returns an error until the first probe has succeeded, and whenever the latest probe has failed.
     Result<void, Error> status() const;
-    /// Returns whether a probe has found a restored or newly created schema since the previous call.
-    bool take_schema_change() { return has_schema_changed_.exchange(false); }
+    /// Returns whether the store may have lost the routes since the previous call, because its schema was restored or
+    /// replaced, or because it has lost records.
+    bool take_route_loss() { return may_lack_routes_.exchange(false); }
     /// These functions have the same meaning as in StoreMaintenance.
     Task<void> find_previous_owners(store::Store& store) { return maintenance_.find_previous_owners(store); }
     bool has_no_owner(const core::Record& record) const { return maintenance_.has_no_owner(record); }
@@ -79,7 +80,7 @@ class StoreSupervisor {
     Result<void, Error> prepare_schema();
     void set_status(const Result<void, Error>& status);
     Task<void> monitor(store::Store& requests, store::Store& maintenance, async::BlockingThread& blocking);
-    bool is_other_schema(const store::Probe::Output& identity);
+    bool update_identity(const store::Probe::Output& identity);
     void report_nodes();
     Task<void> report_lost_records(store::Store& requests);
 
@@ -96,7 +97,7 @@ class StoreSupervisor {
     std::deque<store::StoreThread> store_threads_;
     std::deque<store::SharedStore> worker_batchers_;  ///< Empty if the batchers run on `store_threads_`.
     Result<void, Error> startup_status_;
-    std::atomic<bool> has_schema_changed_ = false;
+    std::atomic<bool> may_lack_routes_ = false;
 
     // After the constructor, only the periodic work uses these members.
     std::map<std::string, store::NodeAccess> node_access_;  ///< As last logged, by node name.

@@ -88,7 +88,8 @@ function show_store_tiles(overview) {
   const in_flight = { href: records_url({ state: 'in_flight' }) };
   fill($('#store-tiles'), [
     make_tile('Keys that need attention', count_attention(overview),
-      records && `${format_count(records.blocked)} blocked, ${format_count(records.undelivered)} undelivered`,
+      records?.blocked !== undefined
+        && `${format_count(records.blocked)} blocked, ${format_count(records.undelivered)} undelivered`,
       { href: records_url({ state: attention_states }), warn: true,
         missing: records ? `blocked keys not counted, ${format_count(records.undelivered)} undelivered` : undefined }),
     make_tile('Delivery backlog', records?.queued, records && make_backlog_note(overview), in_flight),

@@ -74,6 +74,16 @@ class Failover(AsynchronousFailoverCase):
         self.assertFalse(payments.post("lost0").replayed)
         self.assertEqual(self.loss_reports(unaffected), [])
 
+    def test_routes_that_were_lost_with_the_records_are_stored_again(self):
+        result = self.run_with_config("migrate", self.config(self.app))
+        self.assertEqual(result.returncode, 0, result)
+        self.stop_replication()
+        proxy = self.instance()
+        self.pay(proxy, "lost", 1)
+        self.fail_over()
+        wait_until(lambda: self.standby.sql("postgres", "SELECT count(*) FROM oncegate.routes") == "1",
+                   "the instance stores its route again", pause_seconds=0.05)
+
     def check_failover_without_an_error(self, proxy, switch):
         """The standby is promoted while the primary still runs. All records of the instance are lost."""
         self.stop_replication()
