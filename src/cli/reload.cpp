@@ -65,8 +65,9 @@ Result<boost::json::object, Error> wait_for_reload(const AdminClient& admin, con
         const auto reply = admin.get("/v1/reload");
         // A new token becomes valid only when the reload has succeeded.
         if (reply.status == 401 && waited < reload_response_limit) continue;
-        if (reply.status == 401) return Error{"the instance does not accept the admin token"};
-        if (reply.status == 404) return Error{"the instance does not report reloads, as before version 1.3.0"};
+        if (reply.status == 401)
+            return Error{"the admin token was refused, or its file cannot be read by this user from this directory"};
+        if (reply.status == 404) return Error{"the instance does not report reloads, as in version 1.2.0 and earlier"};
         if (reply.status != 200) return Error{fmt::format("the admin API returned status {}", reply.status)};
 
         const auto status = boost::json::parse(reply.body);
@@ -109,8 +110,9 @@ int run_reload(const ReloadOptions& options) {
         const auto reload = wait_for_reload(*admin, options, signalled_at);
         return reload ? print_reload(*reload) : fail_with_unknown_result(options, reload.error().message);
     } catch (const AdminUnreachable& error) {
-        return fail_with_unknown_result(
-            options, fmt::format("no response from {} (a change of admin.bind requires a restart)", error.what()));
+        return fail_with_unknown_result(options, fmt::format("no response from {} (the process may be starting, or the "
+                                                             "file may be invalid or have another admin.bind)",
+                                                             error.what()));
     } catch (const std::exception&) {
         return fail_with_unknown_result(options, "the server at the admin address is not an admin listener");
     }

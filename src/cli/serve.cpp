@@ -27,6 +27,7 @@ void raise_descriptor_limit() {
 int run_server(const ConfigSource& source) {
     // Disable core dumps regardless of system settings, because memory contains keys, responses and secrets.
     prctl(PR_SET_DUMPABLE, 0);
+    std::signal(SIGHUP, SIG_IGN);  // Until the server handles this signal, a reload would end the process.
     std::vector<std::string> errors;
     auto config = source.load(errors);
     for (const auto& error : errors) std::cerr << error << '\n';

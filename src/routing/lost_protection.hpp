@@ -1,7 +1,7 @@
 #pragma once
 // Warns about the changes that an operator needs in an emergency, and that are therefore never refused: a route is
-// switched off, is removed, or stops delivering its stored requests. These changes leave the stored routes as they are,
-// so whether a warning applies depends on the records that remain. The functions are pure.
+// switched off, is removed, or stops delivering its stored requests. The warnings do not affect which routes are
+// stored, so whether one applies depends on the records that remain. The functions are pure.
 
 #include <cstdint>
 #include <string>
@@ -31,8 +31,8 @@ struct ProtectionWarning {
 };
 
 /// Lists the warnings that may apply if `next` replaces the routes `previous`, which are either those in the store or
-/// those of the active configuration.
+/// those of the active configuration. `rows` has the rows of the store, and only affects the searches.
 std::vector<ProtectionWarning> protection_warnings(const std::vector<RouteIdentity>& previous,
-                                                   const config::Config& next);
+                                                   const std::vector<RouteRow>& rows, const config::Config& next);
 
 }  // namespace oncegate::routing

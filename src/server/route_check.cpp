@@ -57,7 +57,7 @@ Task<void> add_protection_warnings(store::Store& store, const routing::ChangePla
                                    RouteVerdict& verdict) {
     std::vector<routing::RouteIdentity> stored;
     for (const auto& change : plan.changes) stored.push_back(change.stored);
-    const auto warnings = routing::protection_warnings(stored, next);
+    const auto warnings = routing::protection_warnings(stored, plan.rows, next);
     const auto deadline = Clock::now() + warning_search_limit;
     for (const auto& warning : warnings) {
         Result<SearchResult, Error> result = SearchResult::timed_out;
@@ -70,7 +70,7 @@ Task<void> add_protection_warnings(store::Store& store, const routing::ChangePla
 /// those that depend on records.
 std::set<std::string> reload_warnings(const config::Config& active, const config::Config& next, bool has_searched) {
     std::set<std::string> texts;
-    for (const auto& warning : routing::protection_warnings(routing::route_identities(active), next)) {
+    for (const auto& warning : routing::protection_warnings(routing::route_identities(active), {}, next)) {
         const bool is_switch_off = warning.condition == routing::ProtectionWarning::Condition::switch_off;
         if (is_switch_off || (!has_searched && warning.applies(SearchResult::timed_out))) texts.insert(warning.text);
     }

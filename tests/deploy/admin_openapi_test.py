@@ -155,7 +155,7 @@ class Responses(SystemCase):
                      "/v1/requests", "/console"):
             self.call(200, "GET", path)
         self.call(200, "GET", "/v1/reload")
-        self.instance.reload()
+        self.assertEqual(self.instance.run_reload().returncode, 0)
         self.call(200, "GET", "/v1/reload")
         self.call(200, "PUT", "/v1/log", body={"level": "info", "route": "pay", "duration": "1m"})
         self.call(400, "PUT", "/v1/log", body={"level": "odd"})

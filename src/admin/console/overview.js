@@ -18,8 +18,8 @@ const is_in_last_minute = (time, window) => Date.parse(time) > Date.parse(window
 export const count_attention = ({ store: { records } }) =>
   (records?.blocked === undefined ? undefined : records.blocked + records.undelivered);
 
-/** The share of failed requests at which the alert OncegateUpstreamFailing fires. */
-const outage_share = 0.05;
+/** A smaller share of failed requests appears only in the charts and the list of upstreams. */
+const outage_share = 0.5;
 
 /** Describes the upstreams that are failing now, or returns an empty string. Readiness does not depend on them. */
 export function describe_upstream_outage({ upstreams, history, window }) {
@@ -28,7 +28,7 @@ export function describe_upstream_outage({ upstreams, history, window }) {
     && count_all(interval.outcomes) > 0) ?? {};
   const requests = count_all(outcomes);
   const failures = (outcomes.bad_gateway ?? 0) + (outcomes.timeout ?? 0);
-  const is_failing = failures > outage_share * requests;
+  const is_failing = failures > 0 && failures >= outage_share * requests;
   const names = upstreams.filter(({ servers, last_failure_at }) => servers.every((server) => !server.up)
     || (is_failing && last_failure_at && is_in_last_minute(last_failure_at, window))).map(({ name }) => name);
   if (names.length === 0) return '';

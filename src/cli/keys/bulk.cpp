@@ -154,7 +154,8 @@ std::ptrdiff_t count_effect(const json::array& preview, std::string_view effect)
 
 void print_release_effects(std::ostream& out, const json::array& preview) {
     if (const auto count = count_effect(preview, "discards_request"))
-        out << "The stored request of " << count << " of them is discarded, and cannot be redelivered.\n";
+        out << "A stored request belongs to " << count
+            << " of them. The release discards it, and it cannot be redelivered.\n";
     if (const auto count = count_effect(preview, "has_executed"))
         out << "The upstream has executed " << count << " of them. A retry will execute again.\n";
     if (const auto count = count_effect(preview, "may_have_executed")) {
@@ -164,8 +165,8 @@ void print_release_effects(std::ostream& out, const json::array& preview) {
     }
     if (const auto count = count_effect(preview, "has_receipt")) {
         out << "Receipts apply to " << count
-            << " of them. A retry is executed only if the service has no receipt, or if it has other credentials or "
-               "content.\n";
+            << " of them. A retry is executed only if the service has no receipt, or if the retry has other "
+               "credentials or content.\n";
     }
     const auto lacks_effects = [](const json::value& record) {
         return !record.as_object().contains("release_effects");
@@ -319,7 +320,7 @@ void print_incidents(const AdminClient& admin, const KeysOptions& options) {
 
 ExitCode change_matching_records(const AdminClient& admin, const KeysOptions& options, BulkAction action) {
     const auto preview = preview_records(admin, options.filter, action);
-    if (action == BulkAction::release && options.filter.states.empty() && !options.json)
+    if (action == BulkAction::release && options.filter.states.empty() && !options.json && options.confirm.empty())
         std::cerr << "Without --state, only unknown outcomes are selected. Dead letters need --state undelivered.\n";
     if (options.dry_run) {
         print_dry_run(options, preview, action);

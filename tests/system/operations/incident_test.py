@@ -257,12 +257,12 @@ class ReleaseEffects(IncidentCase):
         wait_until(lambda: len(self.records(proxy, state="undelivered")) == 5, "five dead letters")
 
         release = ("release", "--since", "1h", "--reason", "not in the ledger")
-        self.assertNotIn("discarded", proxy.keys(*release, "--dry-run").stdout)
+        self.assertNotIn("discard", proxy.keys(*release, "--dry-run").stdout)
         self.assertEqual(run_command(*self.dry_run(proxy, *release)).returncode, 0)
         self.assertEqual([record["state"] for record in self.records(proxy)], ["undelivered"] * 5)
 
         release += ("--state", "undelivered")
-        self.assertIn("5 of them is discarded, and cannot be redelivered", proxy.keys(*release, "--dry-run").stdout)
+        self.assertRegex(proxy.keys(*release, "--dry-run").stdout, "5 of them.*discards it.*cannot be redelivered")
         self.assertEqual(run_command(*self.dry_run(proxy, *release)).returncode, 0)
         self.assertEqual(self.records(proxy), [])
 

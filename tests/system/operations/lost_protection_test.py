@@ -70,18 +70,25 @@ class Keys(ChangeCase):
     def test_an_observed_route_for_a_protected_path(self):
         everything = route("all", KEY, "/**")
         self.assert_warning_and_remedy([everything], [route("pay", {**KEY, "mode": "observe"}), everything],
-                                       "route 'all' has lost its protection: .*'pay' with mode: observe.*execute again")
+                                       "route 'all' has lost protection: .*'pay' with mode: observe.*execute again")
 
     def test_a_removed_route(self):
         other = route("other", KEY)
         self.assert_warning_and_remedy([route("pay", KEY), other], [other], "route 'pay' was removed.*restore the route")
+
+    def test_a_removed_route_whose_keys_have_its_earlier_name(self):
+        other = route("other", KEY)
+        self.start(route("pay", KEY), other)
+        self.instance.post("k")
+        self.reload(route("renamed", KEY, "/pay"), other)
+        self.assert_change_warns("route 'renamed' was removed", other)
 
     def test_a_switched_off_route(self):
         for mode in ("off", "observe"):
             with self.subTest(mode):
                 self.use_new_store()
                 self.assert_warning_and_remedy([route("pay", KEY)], [route("pay", {**KEY, "mode": mode})],
-                                               f"route 'pay' has lost its protection: .*mode: {mode}.*execute again")
+                                               f"route 'pay' has lost protection: .*mode: {mode}.*execute again")
 
     def test_a_removed_route_without_keys_causes_no_warning(self):
         self.start(route("pay", KEY), route("other", KEY))
@@ -131,6 +138,12 @@ class Queues(QueueCase):
 
     def test_a_removed_route(self):
         self.assert_warning_and_remedy()
+
+    def test_an_observed_route_that_takes_the_new_events(self):
+        self.start(route("inbox", EVENTS, "/inbox/**"))
+        self.queue("a")
+        self.assert_change_warns("route 'inbox' still delivers its queued requests.*overwrite",
+                                 route("trial", {**KEY, "mode": "observe"}, "/inbox"), route("inbox", EVENTS, "/inbox/**"))
 
 
 @pytest.mark.ci

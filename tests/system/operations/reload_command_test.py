@@ -49,7 +49,7 @@ class Results(ReloadCase):
         self.assertTrue(self.is_protected(proxy))
         self.assert_active(result := proxy.run_reload(self.config(self.app, OFF)))
         self.assertFalse(self.is_protected(proxy))
-        self.assertIn("warning: route 'pay' has lost its protection", result.stderr)
+        self.assertIn("warning: route 'pay' has lost protection", result.stderr)
 
     def test_a_valid_file_that_needs_a_restart_fails(self):
         proxy = self.proxy(self.config(self.app))
@@ -143,7 +143,7 @@ class UnusableStore(OnPostgres, ReloadCase):
         self.assert_not_reloaded(proxy.run_reload(self.config(self.app, OFF, store={**store, "timeout": "20s"})),
                                  "require a restart")
         self.assert_active(result := proxy.run_reload(self.config(self.app, OFF, store=store)))
-        self.assertIn("route 'pay' has lost its protection", result.stderr)
+        self.assertIn("route 'pay' has lost protection", result.stderr)
         self.assertEqual(proxy.post("new").status, 201)
         self.assert_not_reloaded(proxy.run_reload(self.config(self.app, store=store)), "cannot compare")
 
