@@ -368,7 +368,7 @@ class Console(SystemCase):
         self.wait_for_texts("#results tbody tr", 1)
         self.click("#records [data-action=release]")
         self.assertIn("recorded error 500", self.wait_for_texts("#bulk tbody tr", 1)[0])
-        self.wait_for_text("#bulk .warning", "5xx response may have executed")
+        self.wait_for_text("#bulk .warning", "may have executed even if it failed")
 
         self.click("#bulk td.request a")
         self.wait_for_text("#record-state .bad", "500")
