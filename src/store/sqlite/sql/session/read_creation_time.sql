@@ -1,2 +1,2 @@
 -- Returns when the store was created.
-SELECT applied_at FROM schema_migrations ORDER BY version LIMIT 1;
+SELECT applied_at FROM schema_migrations WHERE version = (SELECT min(version) FROM schema_migrations);
