@@ -326,9 +326,10 @@ def recovery(options, fault, fault_seconds):
         after = fleet.load(RECOVERY_SECONDS - 2).result()
         # The tolerance covers the few temporary connections that a healthy fleet also has.
         unusual = [when for when, count in monitor.samples if abs(count - usual) > usual / 10]
+        counts_during = monitor.counts(fleet.started, ended) or [math.nan]  # A stopped server gives no samples.
         return [Invariant("refusals of the other application", fleet.refusals(), at_most=0),
                 Figure("most connections", max(monitor.counts(fleet.started))),
-                Figure("median connections during the fault", statistics.median(monitor.counts(fleet.started, ended))),
+                Figure("median connections during the fault", statistics.median(counts_during)),
                 Figure("connections at the end", monitor.samples[-1][1]),
                 Figure("time until the usual number, s", max([ended, *unusual]) - ended, at_most=RECOVERY_SECONDS),
                 Figure("longest time without a success, s", outage["gap"]),
