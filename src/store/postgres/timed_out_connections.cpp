@@ -33,7 +33,8 @@ void TimedOutConnections::close_finished() {
 bool TimedOutConnections::allows_connect(TimePoint now) const {
     // At the limit, a new connection serves only for a check, which is impossible behind a pooler.
     if (is_full() && std::ranges::all_of(entries_, &PgConnection::is_pooled, &Entry::connection)) return false;
-    return now >= next_check_at_ || (!is_full() && count_recent(std::nullopt) < max_stalled);
+    const auto on_this_server = count_recent(std::nullopt) - count_recent(Session::on_other_server);
+    return now >= next_check_at_ || (!is_full() && on_this_server < max_stalled);
 }
 
 auto TimedOutConnections::start_check(const PgConnection& connection, TimePoint now) -> ProcessIds {
