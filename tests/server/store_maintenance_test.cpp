@@ -108,7 +108,8 @@ TEST_CASE("an instance takes over when the leader's lease ends, and keeps its co
     Instance instance;
     instance.publish(3, 0s, 1h);
     instance.probe();
-    instance.publish(3, 0s, -1s);
+    // The scripted lease does not age, so it must have ended before any random delay of the takeover.
+    instance.publish(3, 0s, -store::MaintenanceSchedule::max_stagger);
     instance.own.reaped.is_leader = true;
     run_until(instance.io, [&] { return instance.exported() == 7; });
     instance.own.calls.clear();
