@@ -53,10 +53,19 @@ Task<Result<SearchResult, Error>> find_records(store::Store& store, const routin
 }
 
 /// Adds the warnings about switched-off and removed routes to `verdict`. It cannot fail.
+///
+/// The row of a removed route stays forever, and the search for its keys can read the whole store. An instance
+/// therefore considers only the routes of `next` and of its `active` configuration, which is null for `oncegate check`.
 Task<void> add_protection_warnings(store::Store& store, const routing::ChangePlan& plan, const config::Config& next,
-                                   RouteVerdict& verdict) {
+                                   const config::Config* active, RouteVerdict& verdict) {
+    const auto has_route = [](const config::Config& config, const std::string& id) {
+        return std::ranges::any_of(config.routes, [&](const config::Route& route) { return route.id() == id; });
+    };
     std::vector<routing::RouteIdentity> stored;
-    for (const auto& change : plan.changes) stored.push_back(change.stored);
+    for (const auto& change : plan.changes) {
+        if (active == nullptr || has_route(*active, change.stored.id) || has_route(next, change.stored.id))
+            stored.push_back(change.stored);
+    }
     const auto warnings = routing::protection_warnings(stored, plan.rows, next);
     const auto deadline = Clock::now() + warning_search_limit;
     for (const auto& warning : warnings) {
@@ -77,7 +86,8 @@ std::set<std::string> reload_warnings(const config::Config& active, const config
     return texts;
 }
 
-Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const config::Config& next) {
+Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const config::Config& next,
+                                                 const config::Config* active) {
     const store::ListRoutes list;
     const auto rows = co_await store.execute(list);
     if (!rows) co_return comparison_error(rows.error().detail);
@@ -93,7 +103,7 @@ Task<Result<RouteVerdict, Error>> compare_routes(store::Store& store, const conf
         results.push_back(*result);
     }
     auto verdict = routing::decide_change(plan, results);
-    co_await add_protection_warnings(store, plan, next, verdict);
+    co_await add_protection_warnings(store, plan, next, active, verdict);
     co_return verdict;
 }
 
@@ -104,7 +114,7 @@ store::PutRoutes rows_to_store(const RouteVerdict& verdict) {
 }
 
 Task<void> save_verdict(store::Store& store, const config::Config& next, Result<RouteVerdict, Error>& result) {
-    auto verdict = co_await compare_routes(store, next);
+    auto verdict = co_await compare_routes(store, next, nullptr);
     result = std::move(verdict);
 }
 
@@ -158,7 +168,7 @@ Task<async::NextStep> RouteCheck::refresh() {
     const auto permit = co_await lock_.acquire(route_check_lock_limit);
     const auto started = Clock::now();
     if (!is_compared_ || !accepted_.conflicts.empty()) {
-        auto verdict = co_await compare_routes(store_, config_);
+        auto verdict = co_await compare_routes(store_, config_, &config_);
         if (!verdict && !is_compared_) {
             const Result<void, Error> status = verdict.error();
             if (std::exchange(status_, status) != status) log_.error("not ready: " + status.error().message);
@@ -179,7 +189,7 @@ Task<async::NextStep> RouteCheck::refresh() {
 
 /// Like a reload without changes, this closes no route, because the instance is already serving these keys.
 Task<void> RouteCheck::compare_with_changed_store() {
-    const auto verdict = co_await compare_routes(store_, config_);
+    const auto verdict = co_await compare_routes(store_, config_, &config_);
     if (!verdict) co_return log_.warn_throttled("store", verdict.error().message);
     is_store_changed_ = false;
     if (!verdict->conflicts.empty())
@@ -199,7 +209,7 @@ Task<Result<std::set<std::string>, Error>> RouteCheck::replace(const config::Con
         return routing::encode_identities(routes);
     };
     const bool is_known = std::ranges::includes(id_settings(config_), id_settings(next));
-    auto verdict = co_await compare_routes(store_, next);
+    auto verdict = co_await compare_routes(store_, next, &config_);
     if (!verdict && !is_known) co_return verdict.error();
     const auto is_new = [this](const routing::RouteConflict& conflict) {
         return std::ranges::none_of(accepted_.conflicts, [&](const routing::RouteConflict& known) {

@@ -83,6 +83,18 @@ class Keys(ChangeCase):
         self.reload(route("renamed", KEY, "/pay"), other)
         self.assert_change_warns("route 'renamed' was removed", other)
 
+    def test_later_reloads_do_not_search_for_the_keys_of_a_removed_route(self):
+        def searches():
+            return self.instance.metric("oncegate_store_duration_seconds_count", operation="list_records")
+
+        other = route("other", KEY)
+        self.start(route("pay", KEY), other)
+        initial = searches()
+        self.reload(other)
+        self.assertGreater(after_removal := searches(), initial)
+        self.reload(other)
+        self.assertEqual(searches(), after_removal)
+
     def test_a_switched_off_route(self):
         for mode in ("off", "observe"):
             with self.subTest(mode):
