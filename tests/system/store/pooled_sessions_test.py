@@ -107,6 +107,14 @@ class WithoutPreparedStatements(PoolCase):
         self.assert_pays(self.instance(), count=100)
         self.assert_no_statement_failed()
 
+    def test_records_are_listed_on_a_session_that_pg_dump_has_used(self):
+        self.start_pooler(1)
+        proxy = self.instance()
+        # pg_dump sends this before its transaction, which can then run on another session.
+        psql(self.store_url(), "SELECT set_config(name, 'view, foreign-table', false) FROM pg_settings "
+                               "WHERE name = 'restrict_nonsystem_relation_kind'")
+        self.assert_pays(proxy, count=1)
+
     def test_commands_reloads_and_deliveries_succeed_in_a_rotating_pool(self):
         self.start_pooler(6, rotates=True)
         config = self.config(self.app, ASYNC, store={"migrate": "never"})

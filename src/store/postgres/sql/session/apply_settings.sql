@@ -19,6 +19,9 @@ SELECT set_config('search_path', $1, $2),
        set_config('enable_material', 'off', $2),
        set_config('enable_sort', 'off', $2),
        set_config('jit', 'off', $2),
+       -- pg_dump forbids views in its session, which a pooler then reuses. Older servers lack this setting.
+       CASE WHEN current_setting('restrict_nonsystem_relation_kind', true) <> ''
+            THEN set_config('restrict_nonsystem_relation_kind', '', $2) END,
        -- Citus repeats each SET LOCAL on the nodes to which it forwards a statement, and uses one connection to each.
        set_config('citus.propagate_set_commands', 'local', $2),
        set_config('citus.max_adaptive_executor_pool_size', '1', $2);
