@@ -363,8 +363,8 @@ void Checker::check_discard(const Key& key) const {
         for (const auto& attempt : other.attempts) {
             if (&other == &key && attempt.record == &key.records.back()) continue;
             const bool is_undone = attempt.is_refused || (attempt.restores_sequence() && attempt.has_timely_response);
-            if (attempt.sent && !is_undone)
-                return reach(Reached::discard_after_gateway_timeout, attempt.is_freed && !attempt.restores_sequence());
+            const bool is_gateway_timeout = attempt.is_freed && (attempt.status == 504 || attempt.status == 524);
+            if (attempt.sent && !is_undone) return reach(Reached::discard_after_gateway_timeout, is_gateway_timeout);
             if (!attempt.instance->is_undisturbed_since(attempt.claimed)) return;
         }
     }

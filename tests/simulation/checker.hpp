@@ -63,11 +63,14 @@ struct Attempt {
     bool is_open = false;                ///< The upstream has the request and has not ended its response.
     bool has_complete_response = false;  ///< The upstream has sent a whole response that must be recorded.
     bool has_timely_response = false;    ///< The upstream has sent a whole response of any kind before the timeout.
-    bool is_freed = false;  ///< The preset counts the status as not processed, even if the request was executed.
+    bool is_freed = false;        ///< The preset counts the status as not processed, even if the request was executed.
+    bool reports_commit = false;  ///< The upstream has sent an error with `Idempotency-Receipt: after-commit`.
 
     bool has_permanent_failure() const { return status == 400 && !is_freed; }
     /// Returns true if `order` counts the attempt as not processed.
-    bool restores_sequence() const { return is_refused || (is_freed && status != 504 && status != 524); }
+    bool restores_sequence() const {
+        return is_refused || (is_freed && !reports_commit && status != 504 && status != 524);
+    }
 };
 
 /// A response of the upstream or the operator. Its X-Response field has its index.

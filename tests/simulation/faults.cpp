@@ -112,7 +112,12 @@ WRAP("_ZN8oncegate4core17restores_sequenceERKNS0_6PolicyERKSt7variantIJNS0_7Fail
     if (active_fault == "504-restores-sequence" && classify(policy, outcome, attempt) == Disposition::retryable)
         return true;
     if (active_fault == "502-keeps-sequence" && cause_of(outcome).status == 502) return false;
-    return real_restores_sequence(policy, outcome, attempt);
+    auto changed = outcome;
+    auto* response = std::get_if<UpstreamResponse>(&changed);
+    if (active_fault == "after-commit-restores-sequence" && response != nullptr &&
+        response->receipt == Receipt::after_commit)
+        response->receipt = Receipt::none;
+    return real_restores_sequence(policy, changed, attempt);
 }
 
 WRAP("_ZN8oncegate4core13decide_resendERKNS0_6PolicyERKNS0_6RecordENS0_10StoredCopyE", ResendAction, decide_resend,

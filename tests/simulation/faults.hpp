@@ -107,6 +107,9 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"second-attempt-hides-receipt", Kind::retry, "hides a receipt", has_receipts},
     {"not-saved-ignored", Kind::retry, "invariant", has_receipts},
     {"after-commit-ignored", Kind::retry, "invariant", has_receipts},
+    // This bug restores the delivery of 1.2.0. Both the checker and an example must find it.
+    {"after-commit-restores-sequence", Kind::ordered, "was executed after", has_receipts},
+    {"after-commit-restores-sequence", Kind::examples, "received 1 requests, not 0"},
     // These bugs restore the delivery of 1.1.0. Both the checker and an example must find each of them.
     {"504-restores-sequence", Kind::ordered, "was executed after", has_freed_errors},
     {"504-restores-sequence", Kind::examples, "received 1 requests, not 0"},

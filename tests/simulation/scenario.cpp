@@ -246,7 +246,7 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
             interruption_rate = store_error_rate = store_delay_rate = slow_takeover_rate = lock_rate =
                 rare_call_error_rate = incidents = 0;
     }
-    if (kind == Kind::retry || kind == Kind::completer || kind == Kind::async)
+    if (kind == Kind::retry || kind == Kind::completer || is_async())
         has_receipts = allows_duplicates() && chance(kind == Kind::retry ? 55 : 40);
     mixes_receipts = has_receipts && kind == Kind::retry && chance(35);
     // `delivery: async` and the `fingerprint: off` of Kind::contention need an explicit scope.

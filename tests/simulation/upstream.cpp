@@ -322,9 +322,10 @@ void Upstream::fail(Link& link, Attempt& attempt) {
         const auto status = one_of({429, 503, 529, scenario.is_async() ? 400 : 409});
         // An upstream with receipts can return any 5xx after its commit.
         attempt.is_refused = status < 500 || !scenario.retries_server_errors(!attempt.operation.empty());
-        if (status < 500 && scenario.retries_server_errors(!attempt.operation.empty()) && chance(50)) {
+        if (status < 500 && !attempt.operation.empty() && chance(50)) {
             how.fields += "Idempotency-Receipt: after-commit\r\n";  // The handler relays another service's error.
             attempt.is_refused = false;
+            attempt.reports_commit = true;
         }
         if (!attempt.is_refused) execute(attempt, 0s);
         return transmit(link, world().checker.add_response(attempt, status), how);

@@ -176,11 +176,17 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
     return classify_response(policy, std::get<UpstreamResponse>(outcome), attempt.number);
 }
 
+bool reports_commit(const Policy& policy, const UpstreamResponse& response) {
+    return policy.receipts && (response.receipt == Receipt::committed || response.receipt == Receipt::after_commit);
+}
+
 bool restores_sequence(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt) {
     const auto disposition = classify(policy, outcome, attempt);
     if (disposition != Disposition::retryable && disposition != Disposition::permanent_failure) return false;
     const auto* response = std::get_if<UpstreamResponse>(&outcome);
-    if (response == nullptr || !cause_of(outcome).is_timeout()) return true;
+    if (response == nullptr) return true;
+    if (reports_commit(policy, *response)) return false;
+    if (!cause_of(outcome).is_timeout()) return true;
     return response->evidence == Evidence::not_forwarded || is_declared_free(policy.record, *response) ||
            !policy.record.free_statuses.is_assumed(response->status);
 }

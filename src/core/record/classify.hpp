@@ -102,8 +102,13 @@ struct AttemptFacts {
 /// that the policy does not list, 2xx completes the record, 5xx is an unknown outcome, and the rest fail permanently.
 Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, AttemptFacts attempt);
 
+/// Returns true if `response` states that the operation has committed. This holds for any status, even if the policy
+/// retries the request or makes it a dead letter.
+bool reports_commit(const Policy& policy, const UpstreamResponse& response);
+
 /// Returns true if an ordered message counts as not processed after `outcome`, so that older messages of its entity can
-/// still be delivered. That requires a result of `retryable` or `permanent_failure` from classify().
+/// still be delivered. That requires a result of `retryable` or `permanent_failure` from classify(), and no response
+/// that reports_commit().
 ///
 /// A gateway timeout (504 or 524) also needs evidence or an entry in the user's own `record.free_statuses`, because the
 /// receiver usually finishes such a request. A preset's entry only causes the message to be retried.

@@ -326,6 +326,25 @@ TEST_CASE("a gateway timeout keeps the sequence value unless there is evidence o
     CHECK_FALSE(restores(make_response(524)));
 }
 
+TEST_CASE("an error that follows a commit keeps the sequence value") {
+    auto policy = preset(GENERATE("webhook", "receipts")).value();
+    policy.delivery = Delivery::async;
+    policy.receipts = true;
+    const auto restores = [&](int status, Receipt receipt) {
+        return restores_sequence(policy, UpstreamResponse{.status = status, .outcome_field = "", .receipt = receipt},
+                                 {1});
+    };
+    for (const int status : {404, 429}) {
+        CAPTURE(status);
+        CHECK_FALSE(restores(status, Receipt::after_commit));
+        CHECK(restores(status, Receipt::not_saved));
+        CHECK(restores(status, Receipt::none));
+    }
+    CHECK_FALSE(restores(500, Receipt::committed));
+    policy.receipts = false;
+    CHECK(restores(429, Receipt::after_commit));
+}
+
 TEST_CASE("an unknown outcome blocks a key unless the policy retries or queues the request") {
     CHECK_FALSE(can_block_keys(make_policy(UnknownOutcomeRule::retry)));
     auto policy = make_policy(GENERATE(UnknownOutcomeRule::hold, UnknownOutcomeRule::ask, UnknownOutcomeRule::fail));

@@ -408,6 +408,23 @@ void order_after_errors() {
     }
 }
 
+/// An older version arrives after the receiver has committed a newer one, and has then responded with an error. The
+/// policy retries the 429, and makes the 404 a dead letter.
+void order_after_commit() {
+    begin({async_policy + "retry\npreset: webhook\nreceipts: true\nrecord: { free_statuses: [429] }" + order_rule});
+    for (const auto& [status, newer] : {std::pair(429, 2), std::pair(404, 4)}) {
+        new_key({{status, "Idempotency-Receipt: after-commit"}});
+        send_version(newer);
+        wait(100ms);
+        new_key();
+        send_version(newer - 1);
+        wait(100ms);
+        check_received(0);
+        wait(4s);
+        check_received(status == 429 ? 1 : 0);
+    }
+}
+
 /// Version 2 waits for the response to version 1, which arrives long after the timeout of five seconds.
 void order_after_timeout() {
     begin({async_policy + "hold\npreset: webhook" + order_rule});
@@ -455,6 +472,7 @@ void run_delivery_examples() {
     large_requests();
     ordering();
     order_after_errors();
+    order_after_commit();
     order_after_timeout();
     order_after_expired_lease();
     mark_after_expired_lease();

@@ -119,6 +119,27 @@ class Statuses(OrderCase):
         self.start({"record": {"free_statuses": ["remove 502"], "unknown_statuses": [502]}})
         self.assertEqual(self.versions_after(response_bytes(502)), [2])
 
+    def test_older_event_is_superseded_after_an_error_that_follows_a_commit(self):
+        for status, receipt, versions in ((429, "after-commit", [2]), (404, "after-commit", [2]),
+                                          (500, "committed", [2]), (429, "not-saved", [2, 1])):
+            with self.subTest(status=status, receipt=receipt):
+                self.use_new_store()
+                self.receiver = self.upstream()
+                self.start({"receipts": True})
+                failure = response_bytes(status, b"", [("Idempotency-Receipt", receipt)])
+                self.assertEqual(self.versions_after(failure), versions)
+
+    def test_dead_letter_after_a_commit_is_not_reported_as_unexecuted(self):
+        for receipt in ("after-commit", "not-saved"):
+            with self.subTest(receipt):
+                self.use_new_store()
+                self.start({"receipts": True, "record": {"free_statuses": [429]}})
+                self.receiver.respond_once(response_bytes(404, b"", [("Idempotency-Receipt", receipt)]))
+                self.send(2)
+                warning = wait_until(lambda: re.search("marked as a dead letter.*", self.oncegate.stderr_text()),
+                                     "the dead letter is reported")
+                self.assertEqual("it may have been executed" in warning[0], receipt == "after-commit")
+
     def test_event_is_retried_after_a_504(self):
         """With `hold`, an unknown outcome would make the event a dead letter instead."""
         for rule in ("retry", "hold"):
