@@ -148,6 +148,7 @@ install_dependencies() {
         install_missing patroni python3-etcd caddy git apache2-bin litmus docker-registry skopeo
         install_missing python3-fastapi python3-sqlalchemy python3-asyncpg python3-aiosqlite python3-djangorestframework
         install_missing mariadb-{server,client}-core nats-server golang-github-{lib-pq,mattn-go-sqlite3}-dev
+        install_missing golang-github-gin-gonic-gin-dev python3-alembic pgpool2
         install_missing libspring-{context,expression,jdbc,orm,web-servlet}-java libjackson2-databind-java
         install_missing lib{hibernate3,hikaricp,javassist,mariadb,postgresql-jdbc}-java
         install_missing puma ruby-railties ruby-activerecord ruby-pg

@@ -10,7 +10,7 @@ import uuid
 
 from tests.harness.waiting import wait_until
 from tests.receipts.probe import (ROLLBACK, TABLE, Probe, action, catch, has_response, once, query, sql, throw,
-                                  transaction, value, with_and_without_key)
+                                  transaction, value, with_and_without_key, with_and_without_key_if_confirmed)
 from tests.receipts.stacks import Postgresql
 
 # This number of concurrent requests exceeds the threads and the pooled connections of every example.
@@ -135,7 +135,7 @@ class Errors(Probe):
                 self.assert_response(self.attempt(status=status), status, "after-commit" if status < 500 else None)
             self.assert_saved(self.attempt(), self.attempt())
 
-    @with_and_without_key
+    @with_and_without_key_if_confirmed
     def test_rollback_after_the_call_replaces_the_response(self):
         for status, stream in ((201, False), (201, True), (303, False), (402, False)):
             self.assert_replaced(self.attempt(transaction(self.pay_once, ROLLBACK), status=status, stream=stream))
@@ -158,13 +158,13 @@ class Errors(Probe):
         self.assert_replaced(self.attempt(transaction(sql("SAVEPOINT own"), self.pay_once, sql("ROLLBACK TO own"))))
         self.assert_retry_executes()
 
-    @with_and_without_key
+    @with_and_without_key_if_confirmed
     def test_savepoint_around_the_call_is_not_a_commit(self):
         self.assert_replaced(self.attempt(transaction(transaction(self.pay_once), ROLLBACK)))
         self.assert_response(self.attempt(transaction(transaction(self.pay_once))), 201, "committed")
         self.assert_rows(1, 1)
 
-    @with_and_without_key
+    @with_and_without_key_if_confirmed
     def test_commit_of_another_transaction_confirms_nothing(self):
         rolled_back = catch(transaction(self.pay_once, throw(409)))
         self.assert_replaced(self.attempt(rolled_back, transaction(query("SELECT 1"))))

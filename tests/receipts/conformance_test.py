@@ -34,6 +34,7 @@ class Port(CASES, FromCommand, unittest.TestCase):
     """Tests the service that the shell command in RECEIPTS_COMMAND starts."""
 
     __test__ = bool(COMMAND)
+    confirms_without_key = False  # The protocol does not require it.
 
 
 @pytest.mark.full

@@ -87,8 +87,10 @@ class FromExample(StartsExample):
             for message, error_status in (("reply", 500), ("reply", 400), ("request", 409)):
                 check([self.lose_commit(message, error_status=error_status, **options()).status], [500, 201])
         refreshed = ("Authorization", "Bearer refreshed")
-        for status in (429, 409, 401):  # The handler relays the error of a mail service after its commit.
+        for status in (429, 409, 403, 401):  # The handler relays the error of a mail service after its commit.
             check([send(status=status), self.attempt(**options(refreshed)).status], [status, 409, 201])
+        for status in (402, 422):  # The guide recommends these statuses for a refusal that the function has saved.
+            check([send(status=status)], [status, status])
         # Without a commit, the key is released, so the other token reaches the service.
         check([send(transaction(once(throw(401)))), self.attempt(**options(refreshed)).status], [401, 401, 201])
         check([send(status=500), send(status=400)], [500, 400, 201])  # A retry's error must not hide the payment.

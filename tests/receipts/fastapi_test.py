@@ -1,5 +1,7 @@
 """Runs the conformance cases on the FastAPI example, and tests what is specific to FastAPI and SQLAlchemy."""
 
+import itertools
+import re
 import unittest
 
 import pytest
@@ -52,6 +54,21 @@ class Fastapi(OnPostgres, FromExample):
                         [catch(once(SESSION_ROLLBACK, self.pay))]):
             self.assert_replaced(self.attempt(session(*actions, COMMIT), error_status=400))
         self.assert_retry_executes()
+
+    def listener_calls(self, *later_actions, event="after_commit", **options):
+        """Registers a listener inside `once`. Returns how many committed payments there were at each of its calls."""
+        self.new_operation()
+        listen = action("listen", event=event, reference=self.operation, **{"once": False, "guarded": False, **options})
+        self.attempt(transaction(once(self.pay, listen), *later_actions))
+        return [int(count) for count in re.findall(rf"{self.operation} {event}: (\d)", self.service.log_text())]
+
+    @with_and_without_key
+    def test_commit_listener_runs_once_for_the_real_commit(self):
+        """The README of 1.2.0 recommended a guard, which a listener may still have."""
+        for is_once, is_guarded in itertools.product((False, True), repeat=2):
+            self.assertEqual(self.listener_calls(once=is_once, guarded=is_guarded), [1])
+        self.assertEqual(self.listener_calls(event="before_commit"), [0])
+        self.assertEqual(self.listener_calls(ROLLBACK), [])
 
     @with_and_without_key
     def test_pending_objects_are_flushed(self):

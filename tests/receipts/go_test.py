@@ -4,9 +4,12 @@ import unittest
 
 import pytest
 
+from tests.harness.http import request_bytes
+from tests.harness.waiting import wait_until
 from tests.receipts.conformance import OnPostgres, OnSqlite
 from tests.receipts.examples import FromExample
 from tests.receipts.probe import ROLLBACK, action, catch, once, sql, throw, transaction, with_and_without_key
+from tests.receipts.stacks import AUTHORIZATION
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("go")]
 PANIC = action("panic")
@@ -66,6 +69,13 @@ class Go(FromExample):
     def test_hijack(self):
         self.assert_response(self.attempt(action("hijack"), silent=True), 204, None)
         self.assert_replaced(self.attempt(transaction(self.pay_once, ROLLBACK), action("hijack"), silent=True))
+
+    def test_gin_streams_a_response_until_the_client_disconnects(self):
+        with self.service.connect() as connection:
+            connection.send(request_bytes("GET", "/gin", [AUTHORIZATION]))
+            response = connection.receive_head()
+            self.assertEqual(response and response.status, 200, self.service.log_text()[-2000:])
+        wait_until(lambda: "Gin has noticed the disconnect" in self.service.log_text(), "the stream ends")
 
     def test_middleware_that_replaces_the_writer_and_the_request(self):
         self.assert_saved(self.attempt(target="/timeout"), self.attempt(target="/timeout"))

@@ -1,36 +1,26 @@
 """Runs the conformance cases on the Node.js file with each library, and tests what is specific to that file."""
 
-import re
 import unittest
 
 import pytest
 
+from tests.harness.pgbouncer import PgBouncer
 from tests.harness.relay import Relay
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import let_time_pass, wait_until
 from tests.receipts.conformance import OnMariadb, OnMysql, OnPostgres
 from tests.receipts.examples import FromExample
-from tests.receipts.probe import ROLLBACK, action, catch, once, transaction, with_and_without_key
-from tests.receipts.stacks import EXAMPLES, PROBES
+from tests.receipts.probe import (ROLLBACK, TABLE, action, catch, has_response, once, query, transaction,
+                                  with_and_without_key)
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("node")]
 
 POOL_SIZE = 10
 
 
-class Readme(unittest.TestCase):
-    def test_query_functions_are_those_of_the_tests(self):
-        def definitions(*paths):
-            return [text.split() for path in paths for text in re.findall(r"const via = [^;]+", path.read_text())]
-
-        documented = definitions(EXAMPLES / "README.md")
-        self.assertEqual(len(documented), 6)
-        self.assertCountEqual(documented, definitions(PROBES / "node/libraries.js", EXAMPLES / "express/app.js"))
-
-
 class Node(FromExample):
     has_parallel = True
+    confirms_without_key = False
 
-    @with_and_without_key
     def test_confirmation_fails_inside_the_transaction(self):
         """With Sequelize, a statement for the pool joins the implicit transaction."""
         for confirm in (action("confirm"), action("confirm", pool=True)):
@@ -54,6 +44,27 @@ class Node(FromExample):
         start = len(self.service.log_text())
         self.assertEqual(self.fill_pool(), {201})
         self.assertNotIn("timed out", self.service.log_text()[start:])
+
+    def test_committed_request_without_a_key_does_not_wait_for_the_pool(self):
+        self.keyed = False
+        first_gate, is_queued, second_gate = self.gate(), self.gate(), self.gate()
+        is_queued.open()
+        first = [self.send(transaction(self.pay_once, first_gate)) for _ in range(POOL_SIZE)]
+        first_gate.wait(POOL_SIZE)
+        second = [self.send(is_queued, transaction(self.pay_once, second_gate)) for _ in range(POOL_SIZE)]
+        is_queued.wait(POOL_SIZE)
+        for gate, connections in ((first_gate, first), (second_gate, second)):
+            gate.open()
+            self.assertEqual({connection.receive().status for connection in connections}, {201})
+        self.assert_rows(2 * POOL_SIZE, 0)
+
+    def test_request_without_a_key_does_not_use_the_table(self):
+        self.keyed = False
+        self.database.rows(f"ALTER TABLE {TABLE} RENAME TO renamed")
+        response = self.attempt()
+        self.database.rows(f"ALTER TABLE renamed RENAME TO {TABLE}")
+        self.assert_response(response, 201, None)
+        self.assert_rows(1, 0)
 
     def test_early_confirmation_does_not_deadlock_a_full_pool(self):
         self.assertEqual(self.fill_pool(action("confirm", pool=True)), {500})
@@ -101,7 +112,9 @@ class Knex(Node):
         self.assert_replaced(self.attempt(transaction(self.pay_once, ROLLBACK), write_head=True))
         self.assert_response(self.attempt(write_head=True), 201, "committed")
 
-    @with_and_without_key
+    def test_handler_of_the_readme(self):
+        self.assert_saved(*(self.attempt(target="/readme", reference=self.operation) for _ in range(2)))
+
     def test_transaction_without_a_callback(self):
         """Knex does not reject the promise of commit() if the commit fails."""
         self.assert_replaced(self.lose_commit("request", lambda *actions: action("knex-transaction", *actions)))
@@ -151,7 +164,60 @@ class PgPostgres(WithPgDriver, Node, unittest.TestCase):
 
 
 class PrismaPostgres(WithPgDriver, Node, unittest.TestCase):
-    pass
+    def pay_out_from_locked_account(self, enclose, await_timeout, service=None):
+        """Sends a debit with a nested payout while the account is locked, and retries it after the lock has ended.
+
+        Returns the balance, which starts at 100, and the number of payouts."""
+        account = self.operation
+        self.database.rows("CREATE TABLE IF NOT EXISTS accounts (id text PRIMARY KEY, balance int);"
+                           "CREATE TABLE IF NOT EXISTS payouts (id serial PRIMARY KEY, account_id text);"
+                           f"INSERT INTO accounts VALUES ('{account}', 100)")
+        handler = enclose(once(action("prisma-nested-write", account=account)))
+        with self.database.transaction(f"UPDATE accounts SET balance = balance WHERE id = '{account}'"):
+            connection = self.send(handler, service=service)
+            wait_until(self.database.has_lock_wait, "the handler waits")
+            await_timeout(connection)
+        self.assert_response(connection.receive(), 500, None)
+        self.assert_response(self.attempt(handler, service=service), 201, "committed")
+        (balance, payouts), = self.database.rows(
+            f"SELECT balance, (SELECT count(*) FROM payouts WHERE account_id = '{account}') "
+            f"FROM accounts WHERE id = '{account}'")
+        return int(balance), int(payouts)
+
+    def assert_one_payout(self, service=None):
+        def await_response(connection):
+            wait_until(lambda: has_response(connection), "the statement timeout expires", 60)
+
+        self.assertEqual(self.pay_out_from_locked_account(transaction, await_response, service), (0, 1))
+
+    def test_nested_write_that_waits_for_a_lock_pays_once(self):
+        self.assert_one_payout()
+
+    def test_control_with_the_default_timeout_pays_twice(self):
+        result = self.pay_out_from_locked_account(lambda call: action("prisma-default-transaction", call),
+                                                  lambda _: let_time_pass(7, "Prisma's timeout of 5 seconds expires"))
+        self.assertEqual(result, (0, 2))
+
+    @pytest.mark.needs("pgbouncer")
+    def test_timeouts_apply_through_pgbouncer_and_end_with_the_transaction(self):
+        pooler = PgBouncer(self.database.server, pool=1)
+        self.addCleanup(pooler.remove)
+        service = self.another_instance(DATABASE_URL=self.database.url(pooler.start().port))
+        self.assert_one_payout(service)
+        self.keyed = False
+        timeouts = query("SELECT current_setting('statement_timeout') || ' ' || "
+                         "current_setting('idle_in_transaction_session_timeout')")
+        self.assertEqual(self.attempt(transaction(once(timeouts)), service=service).json(), {"value": "5s 1min"})
+        self.assertEqual(self.attempt(timeouts, service=service).json(), {"value": "0 0"})
+
+    def test_name_of_the_table_must_include_the_schema(self):
+        self.database.rows("CREATE SCHEMA shop; CREATE TABLE shop.payments (LIKE payments INCLUDING ALL);"
+                           f"CREATE TABLE shop.receipts (LIKE {TABLE} INCLUDING ALL)")
+        for table, statuses in (("receipts", [500, 500]), ("shop.receipts", [201, 201])):
+            service = self.another_instance(PROBE_PRISMA_SCHEMA="shop", RECEIPTS_TABLE=table)
+            options = {"service": service, "target": "/payments", "reference": self.operation, "amount": 1}
+            self.assertEqual([self.attempt(**options).status for _ in statuses], statuses)
+        self.assertEqual(self.database.rows("SELECT reference FROM shop.payments"), [[self.operation]])
 
 
 class DrizzlePostgres(WithPgDriver, Node, unittest.TestCase):

@@ -105,6 +105,15 @@ def with_and_without_key(test):
     return run_twice
 
 
+def with_and_without_key_if_confirmed(test):
+    """Is with_and_without_key for a service that confirms a commit without a key. Otherwise, the test has a key."""
+    @functools.wraps(test)
+    def run(self):
+        (with_and_without_key(test) if self.confirms_without_key else test)(self)
+
+    return run
+
+
 def has_response(connection, seconds=0):
     return bool(select.select([connection.sock], [], [], seconds)[0])
 
@@ -117,6 +126,7 @@ class Probe:
     keyed = True
     has_parallel = False  # whether the probe has the action `parallel`
     saves_after_overlap = False  # whether the outer call must save its receipt after an inner call has failed
+    confirms_without_key = True  # whether the service detects a missing commit in a request without a key
     queries_before_commit = False  # whether the service checks its receipt with one query when it commits
 
     @classmethod

@@ -49,6 +49,11 @@ class RailsPostgres(OnPostgres, FromExample, unittest.TestCase):
         self.assert_response(response, 404, "after-commit")
         self.assert_rows(1, 1)
 
+    def test_constants_do_not_hide_those_of_the_application(self):
+        classes = self.attempt(target="/names").json()
+        self.assertLessEqual({"Store", "Attempt", "Error"}, set(classes))
+        self.assertEqual(classes, {name: name for name in classes})
+
     def test_missing_middleware_is_reported(self):
         service = self.another_instance(PROBE_WITHOUT_MIDDLEWARE="1")
         for self.keyed in (True, False):

@@ -121,8 +121,12 @@ class Postgresql:
     def has_lock_wait(self):
         return self.rows("SELECT 1 FROM pg_locks WHERE NOT granted")
 
+    def transaction(self, statement):
+        """Runs `statement` in a transaction that rolls back when the block ends."""
+        return open_session([f"{bin_directory()}/psql", "-XAtq", self.url()], f"BEGIN; {statement}")
+
     def lock_payments(self):
-        return open_session([f"{bin_directory()}/psql", "-XAtq", self.url()], "BEGIN; LOCK payments")
+        return self.transaction("LOCK payments")
 
     def count_table_waits(self):
         return len(self.rows("SELECT 1 FROM pg_locks WHERE NOT granted AND locktype = 'relation'"))

@@ -163,6 +163,18 @@ async def perform(request, session, action):
             await result_of(once(session, request, inner if IS_SYNC else lambda: None))
         case "wrong-session":
             await result_of(once(await result_of(session.connection()), request, inner))
+        case "listen":  # The listener logs the number of payments that another connection can read.
+            def log_payments(_):
+                count = f"SELECT count(*) FROM payments WHERE reference = '{action['reference']}'"
+                with getattr(engine, "sync_engine", engine).connect() as connection:
+                    logging.error("%s %s: %d", action["reference"], action["event"], connection.scalar(sa.text(count)))
+
+            def guarded(sync_session):
+                if not sync_session.in_nested_transaction():
+                    log_payments(sync_session)
+
+            sa.event.listen(getattr(session, "sync_session", session), action["event"],
+                            guarded if action["guarded"] else log_payments, once=action["once"])
         case "cancel":
             raise asyncio.CancelledError
         case unknown:

@@ -7,12 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log"
 	"net/http"
 	"os"
 	"sync"
 	"time"
 
+	"github.com/gin-gonic/gin"
 	"github.com/lib/pq"
 )
 
@@ -230,7 +232,21 @@ func withRecovery(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
+// streamWithGin sends lines until the client disconnects.
+func streamWithGin(c *gin.Context) {
+	c.Stream(func(w io.Writer) bool {
+		fmt.Fprintln(w, "line")
+		time.Sleep(10 * time.Millisecond)
+		return true
+	})
+	log.Print("Gin has noticed the disconnect")
+}
+
 func init() {
+	gin.SetMode(gin.ReleaseMode)
+	router := gin.New()
+	router.GET("/gin", streamWithGin)
+	http.Handle("/gin", router)
 	http.Handle("/probe", withRecovery(probe))
 	http.Handle("/no-middleware", withoutMiddleware(probe))
 	http.Handle("/outer-recovery",

@@ -106,7 +106,15 @@ class LookupFirstController < ApplicationController
   end
 end
 
+# The application has its own classes with the names of all constants in Receipts.
+NAMES = Receipts.constants.each { |name| Object.const_set(name, Class.new) }
+
+class NamesController < ApplicationController
+  def create = render(json: NAMES.to_h { |name| [name, self.class.class_eval(name.to_s).name] })
+end
+
 Service.routes.draw do
+  post "names", to: "names#create"
   resources :payments, only: %i[create destroy]
   resources :lookup_first, only: :destroy
   post "probe", to: "probes#create"

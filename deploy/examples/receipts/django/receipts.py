@@ -1,3 +1,4 @@
+# Last changed in Oncegate 1.2.0.
 """Receipts for Django, on PostgreSQL or SQLite.
 
 Copy this file next to manage.py, and make "receipts.middleware" the first entry of MIDDLEWARE.

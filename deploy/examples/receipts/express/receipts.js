@@ -1,6 +1,6 @@
 // Receipts for Node.js, on PostgreSQL, MariaDB or MySQL. Copy this file into your service.
+// Last changed in Oncegate 1.3.0.
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { randomBytes } from 'node:crypto';
 
 export const settings = {
   // Each service needs its own table. With a shared table, one service can return the receipt of another.
@@ -101,22 +101,21 @@ async function findOrSave(query, attempt, work, step) {
     throw error;
   }
   await release(); // This fails if the transaction has failed or ended in the meantime.
-  if (id || !step) {
-    // Only a row can prove the commit, so a request without a key saves one without the value. `confirm` deletes it.
-    const row = id ? { id, json } : { id: randomBytes(16).toString('hex'), json: 'null' };
+  if (id) {
     // An UPDATE can scan a small table, and would then conflict with unrelated SERIALIZABLE transactions.
     await run(query, `INSERT INTO ${table()} (id, body) VALUES ($1, $2) ${settings.mysql
       ? 'ON DUPLICATE KEY UPDATE body = VALUES(body)'
-      : 'ON CONFLICT (id) DO UPDATE SET body = excluded.body'}`, row.id, Buffer.from(row.json));
-    usedIds.add(row.id);
-    if (!step) attempt.saved = row;
+      : 'ON CONFLICT (id) DO UPDATE SET body = excluded.body'}`, id, Buffer.from(json));
+    usedIds.add(id);
   }
+  if (!step) attempt.saved = { id, json };
   return JSON.parse(json);
 }
 
 /**
  * Checks that the final receipt has committed, and throws otherwise. Call this function when the transaction has ended
- * without an error, and before the response. It does nothing unless this request has saved a final receipt.
+ * without an error, and before the response. It runs SQL only if this request has saved a final receipt. A request
+ * without a key has no receipt, so this function then only allows the response.
  *
  * @param {Query} query runs on the primary, outside any transaction. If the caller still holds a connection, `query`
  *   must use that connection, because the pool may have no other.
@@ -127,10 +126,10 @@ export async function confirm(query, response) {
   const saved = attempt?.saved;
   if (!saved) return;
   // Without a timeout, callers that hold all connections and each request another would wait for each other forever.
-  const isCommitted = await new Promise((resolve, reject) => {
+  const isCommitted = !saved.id || await new Promise((resolve, reject) => {
     const expire = () => reject(new Error('confirm() timed out; if the caller holds a connection, it must use that'));
     const timer = setTimeout(expire, CONFIRM_SECONDS * 1000);
-    hasCommitted(query, saved, !attempt.operation).then(resolve, reject).finally(() => clearTimeout(timer));
+    hasCommitted(query, saved).then(resolve, reject).finally(() => clearTimeout(timer));
   });
   if (!isCommitted) throw new Error('the receipt is not committed: its transaction is still open or has rolled back');
   if (attempt.saved === saved) Object.assign(attempt, { state: 'committed', saved: null });
@@ -138,11 +137,9 @@ export async function confirm(query, response) {
 
 // A transaction can read its own uncommitted row. MariaDB and MySQL refuse SET TRANSACTION inside a transaction, and
 // READ WRITE is their default. PostgreSQL assigns an ID to each transaction that has written.
-async function hasCommitted(query, { id, json }, isTemporary) {
+async function hasCommitted(query, { id, json }) {
   if (settings.mysql) await run(query, 'SET TRANSACTION READ WRITE /* confirm() must follow the commit */');
   const row = await read(query, id, settings.mysql ? '' : 'AND txid_current_if_assigned() IS NULL');
-  // If this statement fails, deleteOldReceipts() deletes the row later.
-  if (row && isTemporary) await run(query, `DELETE FROM ${table()} WHERE id = $1`, id).catch(() => {});
   return jsonOf(row) === json;
 }
 

@@ -1,3 +1,4 @@
+# Last changed in Oncegate 1.3.0.
 """Receipts for FastAPI with the Session or AsyncSession of SQLAlchemy 1.4 or 2, on PostgreSQL.
 
 Copy this file into your service. Call `app.add_middleware(ReceiptMiddleware)` after you have added all other middleware
@@ -168,7 +169,7 @@ def _savepoint(session, attempt):
             yield
         finally:
             sa.event.remove(session, "before_commit", refuse_commit)
-        savepoint.commit()
+        _release(session, savepoint)
     except BaseException:
         if has_tried_commit:
             attempt.state = "unconfirmed"
@@ -178,6 +179,17 @@ def _savepoint(session, attempt):
             except sa.exc.ResourceClosedError:  # The block has called session.rollback(), and may have written since.
                 session.rollback()
         raise
+
+
+def _release(session, savepoint):
+    """Releases a savepoint without calling the commit listeners, which must run only for the real commit."""
+    events = session.dispatch  # SQLAlchemy has no documented way to suppress an event.
+    listeners = events.before_commit, events.after_commit
+    events.before_commit = events.after_commit = lambda _: None
+    try:
+        savepoint.commit()
+    finally:
+        events.before_commit, events.after_commit = listeners
 
 
 class ReceiptMiddleware:

@@ -1,4 +1,5 @@
 // Receipts for net/http with database/sql, on PostgreSQL or SQLite. Copy this file into your service.
+// Last changed in Oncegate 1.3.0.
 
 package main
 
@@ -318,6 +319,14 @@ func (a *receiptAttempt) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return hijacker.Hijack()
 	}
 	return nil, nil, http.ErrNotSupported
+}
+
+// CloseNotify is deprecated in net/http, but Gin requires it to stream a response.
+func (a *receiptAttempt) CloseNotify() <-chan bool {
+	if notifier, ok := a.ResponseWriter.(interface{ CloseNotify() <-chan bool }); ok {
+		return notifier.CloseNotify()
+	}
+	return nil
 }
 
 // Unwrap lets http.ResponseController set deadlines.

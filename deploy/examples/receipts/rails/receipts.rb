@@ -1,5 +1,7 @@
 # frozen_string_literal: true
 
+# Last changed in Oncegate 1.3.0.
+
 # Receipts for Rails, on PostgreSQL. The table and the writes must be in the primary database.
 # Copy this file to config/initializers, and add `include Receipts` to ApplicationController.
 module Receipts
@@ -11,27 +13,33 @@ module Receipts
 
   class Error < StandardError; end
 
-  # Runs the block and saves its value in the current transaction, or returns what an earlier attempt committed.
-  #
-  #   payment = Payment.transaction { once { Payment.create!(payment_params).slice(:id) } }
-  #   render json: payment, status: :created
-  #
-  # All code outside the block runs again in a retry, including each `before_action`, so put every write and every check
-  # of stored data inside it. The value always passes through `to_json`, and its hashes accept symbol and string keys.
-  # If the block raises an exception, its writes and commit callbacks are discarded. The block must not render, call
-  # `once`, or end with `return`, `break` or `throw`. This method never begins or ends a transaction, and database
-  # errors propagate unchanged.
-  #
-  # If an operation has several transactions, give each call except the last a `step` name.
-  private def once(step: nil)
-    attempt = request.env["receipts.attempt"]
-    attempt ||= Attempt.new(request.env) if Rails.env.test? # A controller test runs without any middleware.
-    raise Error, "once() requires Receipts::Middleware, so receipts.rb must be in config/initializers" unless attempt
+  # `include Receipts` adds only this module. If it added Receipts itself, our constants would hide those of the
+  # application, such as a model named Store.
+  module Controller
+    # Runs the block and saves its value in the current transaction, or returns what an earlier attempt committed.
+    #
+    #   payment = Payment.transaction { once { Payment.create!(payment_params).slice(:id) } }
+    #   render json: payment, status: :created
+    #
+    # All code outside the block runs again in a retry, including each `before_action`, so put every write and every
+    # check of stored data inside it. The value always passes through `to_json`, and its hashes accept symbol and string
+    # keys. If the block raises an exception, its writes and commit callbacks are discarded. The block must not render,
+    # call `once`, or end with `return`, `break` or `throw`. This method never begins or ends a transaction, and
+    # database errors propagate unchanged.
+    #
+    # If an operation has several transactions, give each call except the last a `step` name.
+    private def once(step: nil)
+      attempt = request.env["receipts.attempt"]
+      attempt ||= Attempt.new(request.env) if Rails.env.test? # A controller test runs without any middleware.
+      raise Error, "once() requires Receipts::Middleware, so receipts.rb must be in config/initializers" unless attempt
 
-    ActiveRecord::Base.connection_pool.with_connection do |connection|
-      attempt.once(self, Store.new(connection), step.presence) { yield }
+      ActiveRecord::Base.connection_pool.with_connection do |connection|
+        attempt.once(self, Store.new(connection), step.presence) { yield }
+      end
     end
   end
+
+  def self.append_features(base) = base.include(Controller)
 
   # Creates the table, and fails if it exists. Call this method from a migration, as `Receipts.create_table(self)`.
   def self.create_table(migration)

@@ -1,24 +1,15 @@
-// Each function connects one database library, with a pool of 10 connections, and returns these members:
+// Each function connects one database library as the examples' README shows, with a pool of 10 connections, and returns
+// these members:
 //   db                                        The object that runs statements outside a transaction
-//   via(db)                                   The line from the README of the examples
+//   via(db)                                   The README's function
 //   transaction(db, work, serializable, end)  Calls work(tx) in a transaction, or in a savepoint inside another.
 //                                             If the caller owns the connection, it calls end(connection) after COMMIT.
 //   pay(tx, fields)                           Inserts a payment, and returns its ID.
-import driver from 'pg';
-import { settings } from '../../../../deploy/examples/receipts/express/receipts.js';
+import { confirm, once, settings } from '../../../../deploy/examples/receipts/express/receipts.js';
+import { runHandler, setUp } from './readme.js';
 
-const url = process.env.DATABASE_URL;
 const ignore = () => {};
-
-// An error event without a listener ends the process. The README of the examples recommends this class.
-class Client extends driver.Client {
-  constructor(options = {}) {
-    super(options);
-    this.on('error', ignore);
-  }
-}
-
-const connectPg = () => new driver.Pool({ connectionString: url, Client }).on('error', ignore);
+const omitOnMysql = (text) => (code) => (settings.mysql ? code.replace(text, '') : code);
 
 // MySQL refuses the first statement, and MariaDB ignores the second. Both run before any later statement.
 function setIdleTimeout(connection) {
@@ -27,8 +18,7 @@ function setIdleTimeout(connection) {
 }
 
 export async function pg() {
-  const pool = connectPg();
-  const via = (db) => (text, values) => db.query(text, values).then((r) => r.rows);
+  const { db: pool, via } = await setUp('pg');
   async function enclose(client, work, begin, commit, rollback) {
     await client.query(begin);
     try {
@@ -58,53 +48,41 @@ export async function pg() {
 }
 
 export async function prisma() {
-  const { PrismaClient } = await import('@prisma/client');
-  const { PrismaPg } = await import('@prisma/adapter-pg');
-  const via = (db) => (text, values) => db.$queryRawUnsafe(text, ...values);
-  // The tests pause transactions for longer than the default limits.
-  const transactionOptions = { maxWait: 60_000, timeout: 600_000 };
+  const schema = process.env.PROBE_PRISMA_SCHEMA;
+  const addSchema = (code) => (schema ? code.replace('Client })', `Client }, { schema: '${schema}' })`) : code);
+  // Some tests make requests wait for a connection for longer than the default limit.
+  const { db: pool, via, transaction } = await setUp('Prisma', { transactionOptions: { maxWait: 60_000 } }, addSchema);
   return {
-    db: new PrismaClient({ adapter: new PrismaPg({ connectionString: url, Client }), transactionOptions }),
+    db: pool,
     via,
     transaction: (db, work, serializable) =>
-      db.$transaction(work, serializable ? { isolationLevel: 'Serializable' } : undefined),
+      (db === pool ? transaction(work, serializable ? { isolationLevel: 'Serializable' } : {}) : db.$transaction(work)),
     pay: async (tx, data) => (await tx.payments.create({ data })).id,
   };
 }
 
 export async function drizzle() {
-  const { sql } = await import('drizzle-orm');
   const { integer, pgTable, serial, varchar } = await import('drizzle-orm/pg-core');
-  const { drizzle: connect } = await import('drizzle-orm/node-postgres');
   const payments = pgTable('payments', { id: serial(), reference: varchar(), amount: integer() });
-  const via = (db) => (text, values) => db.execute(sql(text.split(/\$\d/), ...values)).then((r) => r.rows);
-  const pool = connectPg();
-  async function transaction(db, work, serializable) {
-    if (db.$client !== pool) return db.transaction(work);
-    const options = serializable ? { isolationLevel: 'serializable' } : undefined;
-    const client = await pool.connect(); // If BEGIN fails, Drizzle does not release a connection that it took itself.
-    let hasBegun = false;
-    return connect(client)
-      .transaction((tx) => { hasBegun = true; return work(tx); }, options)
-      .finally(() => client.release(!hasBegun));
-  }
+  const serializableLevel = { isolationLevel: 'serializable' };
+  const { db: pool, via, transaction } = await setUp('Drizzle', { schema: { payments } });
   return {
-    db: connect(pool),
+    db: pool,
     via,
-    transaction,
+    transaction: (db, work, serializable) =>
+      (db === pool ? transaction(work, serializable ? serializableLevel : undefined) : db.transaction(work)),
     pay: async (tx, fields) => (await tx.insert(payments).values(fields).returning())[0].id,
   };
 }
 
 export async function typeorm() {
-  const { DataSource, EntitySchema } = await import('typeorm');
+  const { EntitySchema } = await import('typeorm');
   const payments = new EntitySchema({ name: 'payments', columns: {
     id: { type: Number, primary: true, generated: true }, reference: { type: String }, amount: { type: Number } } });
-  const options = settings.mysql ? { type: 'mysql' } : { type: 'postgres', extra: { Client } };
-  const source = new DataSource({ ...options, url, entities: [payments] });
+  const options = { type: settings.mysql ? 'mysql' : 'postgres', entities: [payments] };
+  const { db: source, via } = await setUp('TypeORM', options, omitOnMysql(', Client'));
   await source.initialize();
   if (settings.mysql) source.driver.pool.on('acquire', setIdleTimeout); // The first connection already exists.
-  const via = (db) => (text, values) => db.query(text, values);
   return {
     db: source,
     via,
@@ -118,25 +96,26 @@ export async function typeorm() {
 export async function sequelize() {
   const { DataTypes, Sequelize } = await import('sequelize');
   Sequelize.useCLS((await import('cls-hooked')).default.createNamespace('probe'));
-  const options = settings.mysql ? {} : { dialectModule: { ...driver, Client } };
-  const sequelize = new Sequelize(url, { ...options, logging: false, pool: { max: 10 } });
-  if (settings.mysql) sequelize.afterConnect(setIdleTimeout);
+  const options = { logging: false, pool: { max: 10 } };
+  const { db, via } = await setUp('Sequelize', options, omitOnMysql(/, dialectModule: {.*?}/));
+  if (settings.mysql) db.afterConnect(setIdleTimeout);
   const columns = { reference: DataTypes.STRING, amount: DataTypes.INTEGER };
-  const payments = sequelize.define('payments', columns, { timestamps: false });
-  const via = (transaction) => (text, replacements) =>
-    sequelize.query(text.replace(/\$\d/g, '?'), { replacements, transaction }).then((r) => r[0]);
+  const payments = db.define('payments', columns, { timestamps: false });
   return {
     db: undefined,
     via,
     transaction: (transaction, work, serializable) =>
-      sequelize.transaction({ transaction, ...(serializable && { isolationLevel: 'SERIALIZABLE' }) }, work),
+      db.transaction({ transaction, ...(serializable && { isolationLevel: 'SERIALIZABLE' }) }, work),
     pay: async (tx, fields) => (await payments.create(fields)).id,
   };
 }
 
-// The example has its own endpoint for payments.
+// The example has its own endpoint for payments. The README's handler is added beside it.
 export async function knex() {
-  const { knex: db, via } = await import('../../../../deploy/examples/receipts/express/app.js');
+  const { app, knex: db } = await import('../../../../deploy/examples/receipts/express/app.js');
+  const { via } = await setUp('Knex');
+  const createPayment = (tx, { reference }) => tx('payments').insert({ reference, amount: 1 }).then(() => reference);
+  app.post('/readme', (req, res) => runHandler({ db, via, once, confirm, createPayment, req, res }));
   return {
     db,
     via,

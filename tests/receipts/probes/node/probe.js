@@ -72,6 +72,10 @@ async function perform(request, db, action) {
     case 'respond':
       request.respond(resultOf(body, 'early'));
       return finished(response.raw ?? response);
+    case 'prisma-default-transaction': return db.$transaction(inner).then(() => tryConfirm(db));
+    case 'prisma-nested-write':
+      return db.accounts.update({ where: { id: action.account },
+        data: { balance: { decrement: 100 }, payouts: { create: {} } } });
     case 'knex-transaction': {
       const trx = await db.transaction();
       const value = await inner(trx);

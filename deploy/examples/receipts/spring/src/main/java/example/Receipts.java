@@ -1,3 +1,4 @@
+// Last changed in Oncegate 1.2.0.
 package example;
 
 import com.fasterxml.jackson.databind.ObjectMapper;
