@@ -109,7 +109,7 @@ std::optional<store::Schedule> next_delivery(const core::Policy& policy, const c
     store::Schedule schedule{decision.pause, finished.cause, core::dequeue_count_after(policy, attempts)};
     if (decision.kind == Kind::dead_letter) {
         schedule.after = std::nullopt;
-        schedule.maybe_executed = finished.disposition == Disposition::unknown || finished.has_committed;
+        schedule.maybe_executed = finished.disposition == Disposition::unknown || finished.reports_commit;
     }
     return schedule;
 }
@@ -181,7 +181,7 @@ Finished Attempt::classify_and_report(const proxy::RouteContext& request, const 
     if (const auto* response = std::get_if<core::UpstreamResponse>(&outcome)) {
         finished.retry_after = response->retry_after;
         finished.is_blocking_response = core::blocks_key(policy, *response);
-        finished.has_committed = core::reports_commit(policy, *response);
+        finished.reports_commit = core::reports_commit(policy, *response);
         if (core::lacks_evidence(policy, *response)) {
             warn_about_missing_evidence(request, *response);
         } else if (finished.is_blocking_response && response->grpc_status.empty() &&

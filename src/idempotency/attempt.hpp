@@ -43,7 +43,7 @@ struct Finished {
     core::Cause cause;
     std::chrono::seconds retry_after{0};  ///< The upstream's Retry-After.
     bool is_blocking_response = false;    ///< The result of core::blocks_key(), if a response arrived.
-    bool has_committed = false;           ///< The result of core::reports_commit(), if a response arrived.
+    bool reports_commit = false;          ///< The result of core::reports_commit(), if a response arrived.
     /// The next step for the stored request, if a background attempt has not finished the record.
     std::optional<store::Schedule> schedule;
 };

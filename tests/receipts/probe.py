@@ -106,7 +106,7 @@ def with_and_without_key(test):
 
 
 def with_and_without_key_if_confirmed(test):
-    """Is with_and_without_key for a service that confirms a commit without a key. Otherwise, the test has a key."""
+    """Runs a test with a key, and also without one if `confirms_without_key` is true."""
     @functools.wraps(test)
     def run(self):
         (with_and_without_key(test) if self.confirms_without_key else test)(self)

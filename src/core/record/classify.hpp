@@ -107,8 +107,8 @@ Disposition classify(const Policy& policy, const UpstreamOutcome& outcome, Attem
 bool reports_commit(const Policy& policy, const UpstreamResponse& response);
 
 /// Returns true if an ordered message counts as not processed after `outcome`, so that older messages of its entity can
-/// still be delivered. That requires a result of `retryable` or `permanent_failure` from classify(), and no response
-/// that reports_commit().
+/// still be delivered. That requires a result of `retryable` or `permanent_failure` from classify(), and
+/// reports_commit() must be false.
 ///
 /// A gateway timeout (504 or 524) also needs evidence or an entry in the user's own `record.free_statuses`, because the
 /// receiver usually finishes such a request. A preset's entry only causes the message to be retried.

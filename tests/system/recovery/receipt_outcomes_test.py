@@ -73,6 +73,23 @@ class ReceiptOutcomes(SystemCase):
             app.respond_once(response_bytes(402, b"declined", [("Idempotency-Receipt", value)]))
             self.assert_replay_of(proxy.post(value), proxy.post(value))
 
+    @pytest.mark.ci
+    def test_saved_refusal_becomes_a_dead_letter_unless_its_status_is_recorded(self):
+        """The guide to receipts therefore recommends 402 or 422 for a wrong PIN."""
+        def refuse(request):
+            return response_bytes(int(request.body), b"wrong PIN", [("Idempotency-Receipt", "after-commit")])
+
+        def statuses(state):
+            records = proxy.admin_request("GET", f"/v1/records?state={state}").json()["records"]
+            return sorted(int(record["labels"]["status"]) for record in records)
+
+        _, proxy = self.setup_pair(refuse, policy={**RECEIPTS, "completer": {"after": "10ms", "attempts": 1},
+                                                   "record": {"labels": {"status": "key"}}})
+        for status in (401, 402, 403, 409, 422):
+            self.assertEqual(proxy.post(str(status), b"%d" % status).status, status)
+        wait_until(lambda: statuses("undelivered") == [401, 403, 409], "the completer gives up")
+        self.assertEqual(statuses("completed"), [402, 422])
+
     def test_only_a_2xx_without_a_receipt_is_counted_for_the_alert(self):
         def counts():
             return [proxy.metric(f"oncegate_{name}_total", route="pay")

@@ -115,7 +115,7 @@ async function findOrSave(query, attempt, work, step) {
 /**
  * Checks that the final receipt has committed, and throws otherwise. Call this function when the transaction has ended
  * without an error, and before the response. It runs SQL only if this request has saved a final receipt. A request
- * without a key has no receipt, so this function then only allows the response.
+ * without a key has no receipt, so this function then assumes that the transaction has committed.
  *
  * @param {Query} query runs on the primary, outside any transaction. If the caller still holds a connection, `query`
  *   must use that connection, because the pool may have no other.

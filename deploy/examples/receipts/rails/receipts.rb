@@ -13,8 +13,7 @@ module Receipts
 
   class Error < StandardError; end
 
-  # `include Receipts` adds only this module. If it added Receipts itself, our constants would hide those of the
-  # application, such as a model named Store.
+  # The methods that `include Receipts` adds.
   module Controller
     # Runs the block and saves its value in the current transaction, or returns what an earlier attempt committed.
     #
@@ -39,6 +38,8 @@ module Receipts
     end
   end
 
+  # Ruby calls this method for `include Receipts`. If it included Receipts itself, our constants would hide those of the
+  # application, such as a model named Store.
   def self.append_features(base) = base.include(Controller)
 
   # Creates the table, and fails if it exists. Call this method from a migration, as `Receipts.create_table(self)`.

@@ -13,7 +13,7 @@ export function blocks(heading) {
 // A module with a data URL can import only absolute URLs.
 function urlOf(code) {
   const resolve = (name) => {
-    if (name === './client.js') return urlOf(blocks('Node.js')[1]);
+    if (name === './client.js') return urlOf(blocks('client.js')[0]);
     return name === './receipts.js' ? new URL('express/receipts.js', EXAMPLES) : import.meta.resolve(name);
   };
   const resolved = code.replace(/ from '([^']+)'/g, (_, name) => ` from "${resolve(name)}"`);
