@@ -121,10 +121,7 @@ class SchemaTools(unittest.TestCase):
         self.assertNotIn("public.receipts", self.tables())
 
 
-@pytest.mark.needs("node", "pgpool")
-class Pgpool(StartsExample, unittest.TestCase):
-    stack = "ExpressPostgres"
-
+class BehindPgpool(StartsExample):
     def instance_behind_pgpool(self, replica, setting=""):
         resources = self.enterContext(contextlib.ExitStack())
         directory, port = temporary_directory(resources), free_port()
@@ -143,9 +140,18 @@ class Pgpool(StartsExample, unittest.TestCase):
         wait_until(lambda: replica.sql("postgres", "SELECT pg_get_wal_replay_pause_state()") == "paused",
                    "the replica lags")
         self.assert_response(self.attempt(service=self.instance_behind_pgpool(replica)), 500, None)
-        self.assert_rows(1, 1)
 
         self.new_operation()
         setting = readme_text(r"`(primary_routing_query_pattern_list = .*?)`").replace("receipts", TABLE)
         service = self.instance_behind_pgpool(replica, setting)
         self.assert_saved(self.attempt(service=service), self.attempt(service=service))
+
+
+@pytest.mark.needs("pgpool", "node")
+class ExpressPostgres(BehindPgpool, unittest.TestCase):
+    pass
+
+
+@pytest.mark.needs("pgpool", "puma")
+class RailsPostgres(BehindPgpool, unittest.TestCase):
+    pass

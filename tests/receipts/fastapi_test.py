@@ -58,7 +58,8 @@ class Fastapi(OnPostgres, FromExample):
     def listener_calls(self, *later_actions, event="after_commit", **options):
         """Registers a listener inside `once`. Returns how many committed payments there were at each of its calls."""
         self.new_operation()
-        listen = action("listen", event=event, reference=self.operation, **{"once": False, "guarded": False, **options})
+        options = {"once": False, "guarded": False, "late": False, **options}
+        listen = action("listen", event=event, reference=self.operation, **options)
         self.attempt(transaction(once(self.pay, listen), *later_actions))
         return [int(count) for count in re.findall(rf"{self.operation} {event}: (\d)", self.service.log_text())]
 
@@ -68,6 +69,7 @@ class Fastapi(OnPostgres, FromExample):
         for is_once, is_guarded in itertools.product((False, True), repeat=2):
             self.assertEqual(self.listener_calls(once=is_once, guarded=is_guarded), [1])
         self.assertEqual(self.listener_calls(event="before_commit"), [0])
+        self.assertEqual(self.listener_calls(late=True), [1])
         self.assertEqual(self.listener_calls(ROLLBACK), [])
 
     @with_and_without_key

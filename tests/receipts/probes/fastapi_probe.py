@@ -173,8 +173,15 @@ async def perform(request, session, action):
                 if not sync_session.in_nested_transaction():
                     log_payments(sync_session)
 
-            sa.event.listen(getattr(session, "sync_session", session), action["event"],
-                            guarded if action["guarded"] else log_payments, once=action["once"])
+            def listen(*_):
+                sa.event.listen(target, action["event"], guarded if action["guarded"] else log_payments,
+                                once=action["once"])
+
+            target = getattr(session, "sync_session", session)
+            if action["late"]:  # The next transaction that ends is the savepoint of `once`.
+                sa.event.listen(target, "after_transaction_end", listen, once=True)
+            else:
+                listen()
         case "cancel":
             raise asyncio.CancelledError
         case unknown:

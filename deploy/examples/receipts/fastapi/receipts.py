@@ -181,11 +181,24 @@ def _savepoint(session, attempt):
         raise
 
 
+class _Muted:
+    """Replaces the listeners of an event, and calls none of them. A flush can still register another listener."""
+
+    def __init__(self, listeners):
+        self._listeners = listeners
+
+    def __call__(self, session):
+        pass
+
+    def __getattr__(self, name):
+        return getattr(self._listeners, name)
+
+
 def _release(session, savepoint):
     """Releases a savepoint without calling the commit listeners, which must run only for the real commit."""
     events = session.dispatch  # SQLAlchemy has no documented way to suppress an event.
-    listeners = events.before_commit, events.after_commit
-    events.before_commit = events.after_commit = lambda _: None
+    listeners = events.before_commit.for_modify(events), events.after_commit.for_modify(events)
+    events.before_commit, events.after_commit = map(_Muted, listeners)
     try:
         savepoint.commit()
     finally:
