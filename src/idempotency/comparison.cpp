@@ -11,11 +11,12 @@ namespace {
 void report_credential(proxy::RequestContext& request, const std::string& name) {
     request.info.differing_credential = name;
     const bool may_be_ignored = !request.info.differing_credential.ends_with(":authorization");
+    // If the value changes the operation, as X-Dry-Run does, ignoring it would replay the response to another request.
+    constexpr auto advice =
+        "; add that value to credentials.ignore only if it identifies no caller and does not change the operation";
     request.warn("credentials on route",
                  fmt::format("a request differs from the first request with its key in {}{}; key_hash {}",
-                             request.info.differing_credential,
-                             may_be_ignored ? "; if that value identifies no caller, add it to credentials.ignore" : "",
-                             request.info.key_hash));
+                             request.info.differing_credential, may_be_ignored ? advice : "", request.info.key_hash));
 }
 
 }  // namespace

@@ -41,7 +41,7 @@ KeyResult parse_parts(const KeyRule& rule, const KeyParts& parts, const std::vec
     for (std::size_t i = 0; i < parts.size(); ++i) {
         const bool repeated = values[i].kind == ExtractedKey::Kind::repeated;
         if (repeated) return malformed(rule, parts[i], "was sent more than once.");
-        auto key = parse_key_text(rule, parts[i], values[i].text);
+        auto key = parse_sent_key(rule, parts[i], values[i].text);
         if (!key) return key.error();
         if (parts.size() == 1) return std::move(*key);
         append_key_part(compound, *key);
@@ -143,11 +143,11 @@ KeyResult read_key(const KeyRule& rule, const http::RequestHead& head, std::stri
                 // An intermediary can join repeated lines, so both forms must give the same key.
                 const auto value = head.fields.combined(first.name).value_or("");
                 if (value.find_first_not_of(", \t\"") == std::string::npos) continue;
-                return note_spelling(parse_key_text(rule, first, value), value);
+                return note_spelling(parse_sent_key(rule, first, value), value);
             }
             if (head.fields.count(first.name) == 1) {
                 const auto value = head.fields.find(first.name).value_or("");
-                return note_spelling(parse_key_text(rule, first, value), value);
+                return note_spelling(parse_sent_key(rule, first, value), value);
             }
         }
         if (!content && is_in_body(parts)) {

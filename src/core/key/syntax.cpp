@@ -7,6 +7,8 @@
 #include <re2/re2.h>
 
 #include <algorithm>
+#include <boost/algorithm/string/split.hpp>
+#include <vector>
 
 #include "base/text/encoding.hpp"
 #include "core/key/pii.hpp"
@@ -147,6 +149,24 @@ Result<void, KeyError> check_limits(const KeyRule& rule, const KeyLocation& loca
                                          describe(personal)));
 }
 
+/// The text that common languages produce for a variable that is unset, or that does not hold a string.
+constexpr auto placeholders = std::to_array<std::string_view>(
+    {"undefined", "null", "NULL", "None", "nil", "<nil>", "[object Object]", "[object Promise]",
+     "00000000-0000-0000-0000-000000000000", "00000000000000000000000000000000"});
+
+/// Returns true if `text` is a list of identical copies of one value, which can itself contain commas.
+bool repeats_one_value(std::string_view text) {
+    if (text.find(',') == std::string_view::npos) return false;
+    std::vector<std::string> members;
+    boost::split(members, text, [](char c) { return c == ','; });
+    for (auto& member : members) member = std::string(base::trim_ows(member));
+    const auto count = std::ssize(members);
+    for (std::ptrdiff_t length = 1; length <= count / 2; ++length) {
+        if (count % length == 0 && std::equal(members.begin() + length, members.end(), members.begin())) return true;
+    }
+    return false;
+}
+
 }  // namespace
 
 Result<std::shared_ptr<const KeyPattern>, Error> KeyPattern::compile(std::string_view expression) {
@@ -222,6 +242,19 @@ KeyResult parse_key_text(const KeyRule& rule, const KeyLocation& location, std::
     if (const auto valid = check_limits(rule, location, *key); !valid) return valid.error();
     if (rule.ignore_uuid_case && is_uuid(*key)) return base::to_lower(*key);
     return key;
+}
+
+KeyResult parse_sent_key(const KeyRule& rule, const KeyLocation& location, std::string_view text) {
+    // A retry hook that appends the header in each attempt would otherwise give each attempt its own record.
+    if (repeats_one_value(text) && accepts_any_value(rule, location))
+        return malformed(rule, location, "was sent more than once.");
+    auto key = parse_key_text(rule, location, text);
+    const bool is_placeholder = key && std::ranges::find(placeholders, *key) != placeholders.end();
+    // An event or a tenant can have a nil ID, so other locations accept these values.
+    if (!is_placeholder || location.kind != KeyLocation::Kind::header || !is_key_header(location.name)) return key;
+    return invalid(location,
+                   "is a placeholder, such as undefined, null or the nil UUID. The client probably sent a variable "
+                   "that does not contain the key. Send a new random value, such as a UUID, for each operation.");
 }
 
 }  // namespace oncegate::core

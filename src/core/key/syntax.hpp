@@ -62,6 +62,11 @@ KeyError malformed(const KeyRule& rule, const KeyLocation& location, std::string
 /// The resulting key is valid UTF-8 without control characters.
 Result<std::string, KeyError> parse_key_text(const KeyRule& rule, const KeyLocation& location, std::string_view text);
 
+/// Applies parse_key_text() to the value of a request. In a header that is_key_header(), it also rejects the values
+/// that a defective client sends instead of a key: a placeholder such as `undefined`, and identical copies such as `K,
+/// K`. Earlier versions have stored such keys, so an operator's lookup uses parse_key_text() instead.
+Result<std::string, KeyError> parse_sent_key(const KeyRule& rule, const KeyLocation& location, std::string_view text);
+
 /// Returns true for a UUID of any version: 8-4-4-4-12 hexadecimal digits (RFC 9562, section 4).
 bool is_uuid(std::string_view text);
 

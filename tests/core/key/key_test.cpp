@@ -349,6 +349,46 @@ TEST_CASE("with key.syntax 'any', every value of a vendor's header that is not e
     CHECK(read_key(rule, keyed_request("caf\xC3\xA9")).has_error());
 }
 
+TEST_CASE("identical copies of a vendor's header are rejected, and other lists remain keys") {
+    constexpr auto vendor = "X-Idempotency-Key";
+    auto rule = rule_with(KeySyntax::any);
+    rule.from = {{{KeyLocation::Kind::header, vendor}}};
+    if (GENERATE(false, true)) rule.from.front().push_back({KeyLocation::Kind::header, "X-Tenant"});
+    const auto with_value = [&](std::string_view value) { return request({{vendor, value}, {"X-Tenant", "t"}}); };
+    for (const auto* value : {"k, k", "k,k", "k, k,k", R"("k", "k")", "a,b, a,b", "a,b, a,b, a,b"}) {
+        CAPTURE(value);
+        CHECK(contains(error_detail(rule, with_value(value)), "was sent more than once"));
+    }
+    CHECK(contains(error_detail(rule, request({{vendor, "k"}, {vendor, "k"}, {"X-Tenant", "t"}})), "more than once"));
+    for (const std::string_view value : {"a,b", "k, K", "k, k, j", "a, b, a", "k,", ",k", "k,k,"}) {
+        CAPTURE(value);
+        CHECK(key_parts(read_key(rule, with_value(value)).value()).front() == value);
+    }
+    CHECK(key_parts(read_key(rule, with_value(R"("k,k")")).value()).front() == "k,k");
+}
+
+TEST_CASE("a placeholder is rejected only as the whole value of a key header") {
+    const std::string value =
+        GENERATE("undefined", "null", "None", "[object Object]", "00000000-0000-0000-0000-000000000000");
+    CAPTURE(value);
+    auto rule = rule_with(KeySyntax::any);
+    for (const auto name : key_headers) {
+        rule.from = {{{KeyLocation::Kind::header, std::string(name)}}};
+        for (const auto& sent : {value, '"' + value + '"'})
+            CHECK(contains(error_detail(rule, request({{name, sent}})), "is a placeholder"));
+        CHECK(read_key(rule, request({{name, value + "-1"}})).value() == value + "-1");
+        CHECK(parse_key(rule, value).value() == value);
+    }
+
+    rule.from = {{{KeyLocation::Kind::header, "webhook-id"}}};
+    CHECK(read_key(rule, request({{"webhook-id", value}})).value() == value);
+    rule.from = {{{KeyLocation::Kind::json, "/idempotency_key"}}};
+    CHECK(read_key(rule, request({}), R"({"idempotency_key":")" + value + R"("})").value() == value);
+    rule.from = {{{KeyLocation::Kind::header, "Idempotency-Key"}, {KeyLocation::Kind::header, "X-Tenant"}}};
+    CHECK(read_key(rule, request({{"Idempotency-Key", "k"}, {"X-Tenant", value}})).value() == join_key({"k", value}));
+    CHECK(contains(error_detail(rule, request({{"Idempotency-Key", value}, {"X-Tenant", "t"}})), "is a placeholder"));
+}
+
 TEST_CASE("joining the parts of a key preserves their boundaries") {
     CHECK(join_key({"a"}) == "a");
     CHECK(join_key({"ab", "c"}) != join_key({"a", "bc"}));

@@ -197,6 +197,11 @@ class Forwarding(ProxyCase):
         self.assertIn(f"h2c://127.0.0.1:{port}", proxy.stderr_text())
 
 
+VENDOR_HEADERS = ("X-Idempotency-Key", "chargebee-idempotency-key", "Cko-Idempotency-Key", "PayPal-Request-Id",
+                  "Idempotence-Key", "x-trigger-request-idempotency-key", "x-amzn-client-token",
+                  "Repeatability-Request-ID")
+
+
 class KeyHeaders(ProxyCase):
     def setUp(self):
         super().setUp()
@@ -209,9 +214,7 @@ class KeyHeaders(ProxyCase):
         return response.replayed
 
     def test_headers_of_sdks_are_keys(self):
-        for name in ("X-Idempotency-Key", "chargebee-idempotency-key", "Cko-Idempotency-Key", "PayPal-Request-Id",
-                     "Idempotence-Key", "x-trigger-request-idempotency-key", "x-amzn-client-token",
-                     "Repeatability-Request-ID"):
+        for name in VENDOR_HEADERS:
             self.assertEqual([self.replayed((name, name)) for _ in range(2)], [False, True], name)
 
     def test_key_of_the_application_precedes_the_key_of_an_sdk(self):
@@ -227,6 +230,25 @@ class KeyHeaders(ProxyCase):
         self.assertFalse(self.replayed(("PayPal-Request-Id", "c"), ("PayPal-Request-Id", "d")))
         self.assertTrue(self.replayed(("PayPal-Request-Id", "c, d")))
         self.assert_problem(self.instance.order("a,b"), "key-invalid")
+
+    def assert_refused(self, fields, cause):
+        response = self.instance.request("POST", "/", fields, b"{}")
+        self.assert_problem(response, "key-invalid")
+        self.assertIn(cause, response.json()["detail"])
+
+    def test_placeholder_is_not_a_key(self):
+        for name in ("Idempotency-Key", *VENDOR_HEADERS):
+            for value in ("undefined", "null", "None", "[object Object]", "00000000-0000-0000-0000-000000000000"):
+                self.assert_refused([(name, value)], "placeholder")
+        self.assertEqual(self.service.hits(), 0)
+
+    def test_retry_that_appends_the_header_again_does_not_execute(self):
+        for name in VENDOR_HEADERS:
+            self.assertFalse(self.replayed((name, name)))
+            for copies in (2, 3):
+                self.assert_refused([(name, name)] * copies, "more than once")
+                self.assert_refused([(name, ", ".join([name] * copies))], "more than once")
+        self.assertEqual(self.service.hits(), len(VENDOR_HEADERS))
 
     def test_empty_header_is_not_a_key(self):
         empty = ("X-Idempotency-Key", "")
