@@ -2,6 +2,7 @@
 
 import json
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -73,13 +74,19 @@ class WalkthroughCase(SystemCase):
         return result.stdout
 
     def environment(self):
-        """Returns an environment with Debian's Python, in which `oncegate` defaults to this test's admin listener."""
+        """Returns an environment in which `oncegate` defaults to this test's admin listener.
+
+        As with pyenv or conda, the first `python3` and `gunicorn` in PATH cannot import Debian's packages."""
         path = os.path.join(self.directory, "bin")
         os.makedirs(path, exist_ok=True)
         with open(f"{path}/oncegate", "w", encoding="utf-8") as file:
             os.fchmod(file.fileno(), 0o755)
             file.write(f'#!/bin/sh\ncase "$1 $*" in *--admin*|*" -c "*) ;; health*|keys*) set -- "$@" --admin '
                        f'http://{self.addresses["127.0.0.1:9901"]} ;; esac\nexec {binary()} "$@"\n')
+        for name, arguments in (("python3", ""), ("gunicorn", "/usr/bin/gunicorn")):
+            script = pathlib.Path(path, name)
+            script.write_text(f'#!/bin/sh\nexec /usr/bin/python3 -S {arguments} "$@"\n')
+            script.chmod(0o755)
         return {**os.environ, **private_home(self.directory), "PATH": f"{path}:/usr/bin:{os.environ['PATH']}",
                 "no_proxy": "127.0.0.1"}
 
@@ -160,7 +167,7 @@ class Tutorial(WalkthroughCase):
     def run_step(self, command):
         if command.startswith(("export ", "pay()")):
             self.definitions += f"{command}\n"
-        elif command.startswith("gunicorn"):
+        elif command.startswith("/usr/bin/gunicorn"):
             self.start_django(command)
         elif command.startswith("oncegate serve"):
             self.start(command)
@@ -246,8 +253,8 @@ class Readme(OnPostgres, PageCase):
         view, = self.blocks("python")
         self.write(f"# readme.py\nfrom app import *\n{view}urlpatterns[:] = [path('payments', post_payment)]\n")
         self.definitions = "export API_TOKEN=alice DATABASE_URL=sqlite:payments.db\n"
-        self.run_shell("python3 app.py init")
-        self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 readme"))
+        self.run_shell("/usr/bin/python3 app.py init")
+        self.start_django(self.replace_addresses("/usr/bin/gunicorn -b 127.0.0.1:3000 readme"))
         self.start_proxy("--receipts")
         response = self.request("POST", "/payments", keyed("k", [("Authorization", "Bearer alice")]), b'{"amount":5}')
         self.assertEqual(response.status, 201)
@@ -260,10 +267,26 @@ class ReceiptsGuide(WalkthroughCase):
     def test_one_operation_id_pays_once(self):
         shutil.copytree(repo_path("deploy/examples/receipts/django"), self.directory, dirs_exist_ok=True)
         self.definitions = "export API_TOKEN=alice DATABASE_URL=sqlite:payments.db\n"
-        self.run_shell("python3 app.py init")
-        self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 app"))
+        self.run_shell("/usr/bin/python3 app.py init")
+        self.start_django(self.replace_addresses("/usr/bin/gunicorn -b 127.0.0.1:3000 app"))
         transcript, = (text for language, text in read_blocks("deploy/docs/how-to/receipts.md") if language == "console")
         self.run_transcript(transcript)
+
+
+@pytest.mark.ci
+class DifferencesFromNginx(WalkthroughCase):
+    def test_django_sees_a_chunked_body_only_with_a_key(self):
+        shutil.copytree(repo_path("deploy/examples/receipts/django"), self.directory, dirs_exist_ok=True)
+        self.definitions = "export API_TOKEN=alice DATABASE_URL=sqlite:payments.db\n"
+        self.run_shell("/usr/bin/python3 app.py init")
+        self.start_django(self.replace_addresses("/usr/bin/gunicorn -b 127.0.0.1:3000 app"))
+        self.start(self.replace_addresses(
+            "oncegate proxy --to http://127.0.0.1:3000 --listen 127.0.0.1:8080 --admin 127.0.0.1:9901"))
+        curl = self.replace_addresses("curl -s -o /dev/null -w '%{http_code}' http://127.0.0.1:8080/payments "
+                                      "-H 'Authorization: Bearer alice' --json '{\"reference\":\"r\",\"amount\":1}'")
+        chunked = f"{curl} -H 'Transfer-Encoding: chunked'"
+        self.assertEqual([self.run_shell(command) for command in (curl, chunked, f"{chunked} -H 'Idempotency-Key: k'")],
+                         ["201", "422", "201"])
 
 
 @pytest.mark.full
@@ -308,8 +331,8 @@ urlpatterns[:] = [path("payments", as_alice)]
         url = shared_postgres().new_database()
         psql(url, "CREATE TABLE bank_account AS SELECT 'alice' AS owner, 0 AS wrong_pins")
         self.definitions = f"export API_TOKEN=alice DATABASE_URL={url}\n"
-        self.run_shell("python3 app.py init")
-        self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 --threads 8 bank"))
+        self.run_shell("/usr/bin/python3 app.py init")
+        self.start_django(self.replace_addresses("/usr/bin/gunicorn -b 127.0.0.1:3000 --threads 8 bank"))
         self.start_proxy("--receipts")
 
         for replayed in (False, True):
@@ -361,8 +384,8 @@ class VerifyGuide(PageCase):
     def test_receipts_example_makes_two_payments(self):
         shutil.copytree(repo_path("deploy/examples/receipts/django"), self.directory, dirs_exist_ok=True)
         self.definitions = "export API_TOKEN=alice DATABASE_URL=sqlite:payments.db\n"
-        self.run_shell("python3 app.py init")
-        self.start_django(self.replace_addresses("gunicorn -b 127.0.0.1:3000 app"))
+        self.run_shell("/usr/bin/python3 app.py init")
+        self.start_django(self.replace_addresses("/usr/bin/gunicorn -b 127.0.0.1:3000 app"))
         self.start(self.replace_addresses("oncegate proxy --to http://127.0.0.1:3000 --receipts /payments "
                                           "--listen 127.0.0.1:8080 --admin 127.0.0.1:9901"))
         self.run_shell(self.replace_addresses(self.command("oncegate verify")))

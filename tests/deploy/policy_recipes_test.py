@@ -1,4 +1,4 @@
-"""Runs the examples in how-to/recipes.md, and reproduces the mistakes that the page warns about."""
+"""Runs the recipes of the manual, and reproduces the mistakes that it warns about."""
 
 import glob
 import json
@@ -14,16 +14,17 @@ from tests.deploy.documents import read_text, yaml
 from tests.deploy.manual_examples import DEFAULT_ROUTE
 from tests.deploy.snippets import BLOCK, parse_commands
 from tests.harness.cases import SystemCase, merge_config
-from tests.harness.http import response_bytes
+from tests.harness.http import request_bytes, response_bytes
 from tests.harness.tokens import HmacSigner, bearer
-from tests.harness.upstream import CLOSE
-from tests.harness.waiting import wait_until
+from tests.harness.upstream import CLOSE, Gate
+from tests.harness.waiting import let_time_pass, wait_until
 
 EXECUTED, REPLAYED = (201, "executed"), (201, "replayed")
 KEY_MISSING, KEY_REUSED = (400, "key-missing"), (422, "key-reused")
 
 
 class RecipeCase(SystemCase):
+    page = "how-to/recipes.md"
     title = None  # The heading of the recipe.
 
     def setUp(self):
@@ -32,7 +33,7 @@ class RecipeCase(SystemCase):
         self.signer = HmacSigner(self.directory)
 
     def blocks(self, language):
-        section = read_text("deploy/docs/how-to/recipes.md").split(f"\n## {self.title}\n")[1].split("\n## ")[0]
+        section = read_text("deploy/docs", self.page).split(f"\n## {self.title}\n")[1].split("\n## ")[0]
         return [text for _, name, text in BLOCK.findall(section) if name == language]
 
     def routes(self, index=0, **policy):
@@ -213,6 +214,146 @@ class CorrectedRequest(RecipeCase):
         self.keys("release", "--route", "create-payment", "--scope", "caller=Bearer a", "--key", "k",
                   "--state", "completed", "--reason", "corrected")
         self.expect(EXECUTED, "k")
+
+
+@pytest.mark.ci
+class HeaderThatChangesTheOperation(RecipeCase):
+    title = "Compare a header that changes the operation"
+    PREVIEW = [("X-Dry-Run", "true")]
+
+    def setUp(self):
+        super().setUp()
+        self.key = str(uuid.uuid4())
+
+    def start_with(self, **policy):
+        self.start([{**DEFAULT_ROUTE, "idempotency": policy}])
+
+    def test_real_request_receives_the_preview_by_default(self):
+        self.start_with()
+        self.expect(EXECUTED, self.key, fields=self.PREVIEW)
+        self.expect(REPLAYED, self.key)
+
+    def test_real_request_needs_a_new_key(self):
+        self.start(self.routes())
+        self.expect(EXECUTED, self.key, fields=self.PREVIEW)
+        self.expect(KEY_REUSED, self.key)
+        for result in (EXECUTED, REPLAYED):
+            self.expect(result, "new", {"amount": 1})
+        self.expect(KEY_REUSED, "new", {"amount": 2})
+
+    def test_list_is_the_default_with_one_more_header(self):
+        default = re.search(r"### `fingerprint.include`\s+.*?`(\[.*?\])`", read_text("deploy/docs/reference/policy.md"))
+        self.assertEqual(self.routes()[0]["idempotency"]["fingerprint"]["include"],
+                         [*yaml.safe_load(default[1]), "header:X-Dry-Run?"])
+
+    def test_header_alone_replays_another_amount(self):
+        self.start_with(fingerprint={"include": ["header:X-Dry-Run?"]}, scope=["route", "caller"])
+        self.expect(EXECUTED, self.key, {"amount": 1})
+        self.expect(REPLAYED, self.key, {"amount": 2})
+
+    def test_declared_preview_leaves_the_key_unused(self):
+        self.start_with(record={"upstream_decides": True})
+        for key in (self.key, "order-17"):
+            self.app.respond_once(response_bytes(200, b"preview", [("Idempotency-Outcome", "free")]))
+            self.expect((200, "executed"), key, fields=self.PREVIEW)
+            for result in (EXECUTED, REPLAYED):
+                self.expect(result, key)
+
+    def test_header_in_the_scope_executes_twice(self):
+        self.start_with(scope=["caller", "header:X-Dry-Run?"])
+        self.expect(EXECUTED, self.key)
+        self.expect(EXECUTED, self.key, fields=[("X-Dry-Run", "false")])
+
+    def test_log_does_not_recommend_ignoring_the_header(self):
+        self.start_with()
+        self.expect(EXECUTED, "order-17", fields=self.PREVIEW)
+        self.expect((409, "credentials-mismatch"), "order-17")
+        wait_until(lambda: re.search("credentials.ignore only if .* does not change the operation",
+                                     self.instance.stderr_text()), "the warning is logged")
+
+
+@pytest.mark.ci
+class Form(RecipeCase):
+    page, title = "how-to/duplicates.md", "Protect a form"
+    GENERAL_ROUTE = {**DEFAULT_ROUTE, "idempotency": {"preset": "lenient"}}
+
+    def submit(self, form_id, address="Main+Street"):
+        connection = self.enterContext(self.instance.connect())
+        fields = [("Content-Type", "application/x-www-form-urlencoded"), ("Cookie", "sessionid=alice")]
+        connection.send(request_bytes("POST", "/checkout", fields, f"form_id={form_id}&address={address}".encode()))
+        return connection
+
+    def test_second_click_receives_the_response_to_the_first(self):
+        self.start([*self.routes(), self.GENERAL_ROUTE])
+        form_id, commit = uuid.uuid4(), Gate()
+        self.app.respond_once(commit, response_bytes(303, b"", [("Location", "/orders/1")]))
+        first = self.submit(form_id)
+        self.app.wait_for(1)
+        first.close()  # A browser cancels the first request.
+        second = self.submit(form_id)
+        let_time_pass(0.3, "the second request reaches the proxy")
+        commit.set()
+        response = second.receive()
+        self.assertEqual((response.status, response.get("Location"), self.app.hits()), (303, "/orders/1", 1))
+
+    def test_corrected_form_needs_a_new_id(self):
+        self.start(self.routes())
+        form_id = uuid.uuid4()
+        self.app.respond_once(response_bytes(200, b"The address is missing."))
+        self.assertEqual(self.submit(form_id, "").receive().status, 200)
+        self.assert_problem(self.submit(form_id).receive(), "key-reused")
+        self.assertEqual(self.submit(uuid.uuid4()).receive().status, 201)
+
+    def test_route_can_be_added_to_a_running_proxy(self):
+        self.start([self.GENERAL_ROUTE])
+        self.expect(EXECUTED, "k")
+        self.reload([*self.routes(), self.GENERAL_ROUTE])
+        self.expect(REPLAYED, "k")
+        form_id = uuid.uuid4()
+        self.assertEqual([self.submit(form_id).receive().replayed for _ in range(2)], [False, True])
+
+
+@pytest.mark.ci
+class ShortAdvice(RecipeCase):
+    """The advice that has no example of its own."""
+
+    def test_new_signature_executes_again_only_with_an_unknown_scheme_and_a_key_that_is_not_random(self):
+        def attempts(key, authorization):
+            before = self.app.hits()
+            for signature in ("c2ln", "b3Ro"):
+                self.instance.request("POST", "/", [("Idempotency-Key", key),
+                                                    ("Authorization", authorization.format(signature))], b"{}")
+            return self.app.hits() - before
+
+        self.start([{**DEFAULT_ROUTE, "idempotency": {}}])
+        for number, scheme in enumerate((
+                "AWS4-HMAC-SHA256 Credential=A1/20270103/eu/api/aws4_request, Signature={}", "AWS A1:{}",
+                "SharedKey shop:{}", 'Digest username="alice", response="{}"', 'Hawk id="alice", mac="{}"',
+                'Signature keyId="alice", signature="{}"', 'OAuth oauth_consumer_key="shop", oauth_signature="{}"')):
+            self.assertEqual(attempts(f"rent-{number}", scheme), 1, scheme)
+        self.assertEqual([attempts(key, "Acme alice.{}") for key in ("rent", str(uuid.uuid4()))], [2, 1])
+
+    def test_characters_of_a_key(self):
+        self.start([{**DEFAULT_ROUTE, "idempotency": {}}])
+        for key in ("\xfc", '"\xfc"', "a,b", "a\\b", 'a"b', "k" * 256):
+            self.expect((400, "key-invalid"), key)
+        for key in ("".join(sorted(set(map(chr, range(0x21, 0x7F))) - set(',"\\'))), "a b", '"a,b"', "k" * 255):
+            self.expect(EXECUTED, key)
+
+    def test_object_and_update_time_do_not_identify_an_event(self):
+        key = {"from": {"all": ["json:/id", "json:/updated_at"]}}
+        self.start([{**DEFAULT_ROUTE, "match": {"path": "/v1/payments"},
+                     "idempotency": {"preset": "webhook", "scope": ["route"], "key": key}}])
+        self.expect(EXECUTED, body={"id": 1, "updated_at": 100, "state": "created"})
+        for _ in range(2):
+            self.expect(KEY_REUSED, body={"id": 1, "updated_at": 100, "state": "paid"})
+
+    def test_listing_shows_whether_the_pointer_of_a_label_matches(self):
+        command = re.search(r"`oncegate keys (list --limit 1)`", read_text("deploy/docs/how-to/production.md"))[1]
+        for pointer, is_shown in (("json:/orderId", False), ("json:/order_id", True)):
+            self.start([{**DEFAULT_ROUTE, "idempotency": {"record": {"labels": {"order": pointer}}}}])
+            self.expect(EXECUTED, "k", {"order_id": 1042})
+            self.assertEqual("order=1042" in self.keys(*command.split()), is_shown)
 
 
 class FindRecord(RecipeCase):

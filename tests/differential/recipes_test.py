@@ -122,11 +122,12 @@ class Recipes(ProxyCommandCase):
 
     def test_request_executes_after_a_402_challenge(self):
         def attempts(proxy):
-            return [curl(url(proxy), "-H", f"X-Payment:{proof}") for proof in ("", "paid", "paid", "")]
+            return [curl(url(proxy), "-H", f"{header}:{proof}") for proof in ("", "paid", "paid", "")]
 
-        upstream = self.upstream(lambda request: response_bytes(201 if request.get("X-Payment") else 402))
-        self.assertEqual(attempts(self.with_defaults(upstream)), ["402", *["402 true"] * 3])
-        self.assertEqual(attempts(self.with_recipe(upstream, "402 challenges")), ["402", "201", "201 true", "409"])
+        for header in ("X-Payment", "PAYMENT-SIGNATURE"):
+            upstream = self.upstream(lambda request, name=header: response_bytes(201 if request.get(name) else 402))
+            self.assertEqual(attempts(self.with_defaults(upstream)), ["402", *["402 true"] * 3])
+            self.assertEqual(attempts(self.with_recipe(upstream, "402 challenges")), ["402", "201", "201 true", "409"])
 
     def test_upload_with_one_key_succeeds_if_only_its_creation_is_protected(self):
         def upload(proxy):

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Books rides while processes crash or freeze, and verifies that each booking takes effect exactly once.
 
 The script starts PostgreSQL, the provider, two instances of the service, and Oncegate with the route in oncegate.yaml.
