@@ -1,4 +1,4 @@
-"""Runs the conformance cases on another implementation. deploy/docs/reference/receipts.md describes the command."""
+"""Runs the conformance cases on another implementation. tests/receipts/README.md describes the command."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""Sends lists of actions to the probe endpoint of a service. deploy/docs/reference/receipts.md defines the actions."""
+"""Sends lists of actions to the probe endpoint of a service. tests/receipts/README.md defines the actions."""
 
 import contextlib
 import functools

@@ -1,4 +1,4 @@
-"""Adds the probe endpoint to the Django example. deploy/docs/reference/receipts.md describes it.
+"""Adds the probe endpoint to the Django example. tests/receipts/README.md describes it.
 
 `/atomic` is the same endpoint with ATOMIC_REQUESTS. PROBE_REST_FRAMEWORK adds a ModelViewSet with the mixin.
 """

@@ -1,4 +1,4 @@
-"""Adds the probe endpoint to the FastAPI example. deploy/docs/reference/receipts.md describes it.
+"""Adds the probe endpoint to the FastAPI example. tests/receipts/README.md describes it.
 
 The other endpoints perform the same actions with other sessions and middleware. With PROBE_SYNC, the actions use a
 synchronous Session in a worker thread, as an endpoint that is declared with `def` does.

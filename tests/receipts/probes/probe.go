@@ -1,4 +1,4 @@
-// Adds the probe endpoint to the Go example. deploy/docs/reference/receipts.md describes it.
+// Adds the probe endpoint to the Go example. tests/receipts/README.md describes it.
 package main
 
 import (

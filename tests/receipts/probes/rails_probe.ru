@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# Adds the probe endpoint to the Rails example. deploy/docs/reference/receipts.md describes it.
+# Adds the probe endpoint to the Rails example. tests/receipts/README.md describes it.
 # `/unhandled` is the same endpoint without `rescue_from`, and `/live` uses ActionController::Live.
 require "logger"
 require "rails"

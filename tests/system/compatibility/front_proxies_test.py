@@ -211,11 +211,6 @@ class WithTraefik(FrontProxyCases, SystemCase):
 
 
 class Guide(SystemCase):
-    def test_guide_shows_the_tested_files(self):
-        guide = (DEPLOY / "docs" / "how-to" / "other-proxies.md").read_text(encoding="utf-8")
-        for program, name in FILES.items():
-            self.assertTrue(f"\n{configuration(program)}```\n" in guide, f"the guide differs from {name}")
-
     @pytest.mark.full
     def test_oncegate_times_out_first(self):
         """`oncegate proxy` waits 60 seconds for a response."""

@@ -1,4 +1,4 @@
-// Serves payments and the probe endpoint, which deploy/docs/reference/receipts.md describes.
+// Serves payments and the probe endpoint, which tests/receipts/README.md describes.
 // Usage: node probe.js LIBRARY FRAMEWORK [init | prune]
 import { appendFileSync, existsSync } from 'node:fs';
 import { Readable } from 'node:stream';

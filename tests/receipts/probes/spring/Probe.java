@@ -24,7 +24,7 @@ import org.springframework.transaction.support.*;
 import org.springframework.web.bind.annotation.*;
 
 /**
- * Adds the probe endpoint to the Spring example. deploy/docs/reference/receipts.md describes it.
+ * Adds the probe endpoint to the Spring example. tests/receipts/README.md describes it.
  * On Spring Boot, set server.error.path to /probe-error.
  */
 @RestController
