@@ -40,8 +40,8 @@ std::string describe_queue(const RouteIdentity& route, const IdentityChange& cha
     if (is_delivering) {
         return fmt::format(
             "route '{}' still delivers its queued requests, which can repeat or overwrite a request that is now "
-            "forwarded without protection; check each of them as {} describes",
-            route.id, restore_procedure);
+            "forwarded without protection; keep those requests protected until its queue is empty",
+            route.id);
     }
     if (is_switched_off) {
         return fmt::format(

@@ -152,10 +152,13 @@ class Queues(QueueCase):
         self.assert_warning_and_remedy()
 
     def test_an_observed_route_that_takes_the_new_events(self):
-        self.start(route("inbox", EVENTS, "/inbox/**"))
+        inbox, trial = route("inbox", EVENTS, "/inbox/**"), route("trial", {**KEY, "mode": "observe"}, "/inbox")
+        self.start(inbox)
         self.queue("a")
-        self.assert_change_warns("route 'inbox' still delivers its queued requests.*overwrite",
-                                 route("trial", {**KEY, "mode": "observe"}, "/inbox"), route("inbox", EVENTS, "/inbox/**"))
+        self.assert_change_warns("route 'inbox' still delivers .*overwrite.*until its queue is empty", trial, inbox)
+        self.assert_change_is_silent(inbox)
+        self.deliver_queue()
+        self.assertNotIn("still delivers", self.check(trial, inbox))
 
 
 @pytest.mark.ci
