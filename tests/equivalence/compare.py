@@ -76,7 +76,7 @@ class Client:
         body = b"" if request.startswith(b"HEAD ") else read_body(self._reader, head)
         if b"\nConnection: close" in head:
             self.close()
-        return DATE.sub(b"", head).replace(b"Connection: close\r\n", b"") + b"\r\n" + body
+        return DATE.sub(b"", head.replace(b"Connection: close\r\n", b"") + b"\r\n" + body)
 
     def close(self):
         if self._socket:
