@@ -154,10 +154,11 @@ class Administration(FleetCase):
     @pytest.mark.full
     def test_connection_closes_when_it_is_idle_and_opens_again(self):
         proxy = self.follower()
-        for sessions in (1, 2):
+        for _ in range(2):
             self.wait_for_sessions(proxy, at_most=1)
+            earlier = len(proxy.link.sessions_with("list_newest"))  # The route check at startup also lists records.
             self.assertEqual(proxy.admin_request("GET", "/v1/records").status, 200)
-            self.assertEqual(len(proxy.link.sessions_with("list_newest")), sessions)
+            self.assertEqual(len(proxy.link.sessions_with("list_newest")), earlier + 1)
 
     def test_reload_leaves_no_connection(self):
         proxy = self.follower()
