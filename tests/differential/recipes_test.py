@@ -125,6 +125,7 @@ class Recipes(ProxyCommandCase):
             return [curl(url(proxy), "-H", f"{header}:{proof}") for proof in ("", "paid", "paid", "")]
 
         for header in ("X-Payment", "PAYMENT-SIGNATURE"):
+            self.use_new_store()
             upstream = self.upstream(lambda request, name=header: response_bytes(201 if request.get(name) else 402))
             self.assertEqual(attempts(self.with_defaults(upstream)), ["402", *["402 true"] * 3])
             self.assertEqual(attempts(self.with_recipe(upstream, "402 challenges")), ["402", "201", "201 true", "409"])
