@@ -196,6 +196,8 @@ class SavedPostgresCase(SavedStoreCase):
         return re.sub(r"(?m)^(--.*|\\(un)?restrict .*|)\n", "", text.decode()).strip()
 
     def run_dump(self, text):
+        # Some dumps from PostgreSQL 15.20 set an internal version on each column, which 15.18 rejects.
+        text = re.sub(r"(?m)^ALTER TABLE .* SET \(pg_attver=\d+\);\n", "", text)
         run(f"{bin_directory()}/psql", "-Xq1", "-v", "ON_ERROR_STOP=1", "-f", "-", self.url, stdin=text.encode())
 
 
