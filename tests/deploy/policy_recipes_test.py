@@ -17,7 +17,7 @@ from tests.harness.cases import SystemCase, merge_config
 from tests.harness.http import request_bytes, response_bytes
 from tests.harness.tokens import HmacSigner, bearer
 from tests.harness.upstream import CLOSE, Gate
-from tests.harness.waiting import let_time_pass, wait_until
+from tests.harness.waiting import wait_until
 
 EXECUTED, REPLAYED = (201, "executed"), (201, "replayed")
 KEY_MISSING, KEY_REUSED = (400, "key-missing"), (422, "key-reused")
@@ -291,7 +291,8 @@ class Form(RecipeCase):
         self.app.wait_for(1)
         first.close()  # A browser cancels the first request.
         second = self.submit(form_id)
-        let_time_pass(0.3, "the second request reaches the proxy")
+        wait_until(lambda: self.instance.metric("oncegate_requests_in_flight", route="create-payment") == 2,
+                   "the second request waits")
         commit.set()
         response = second.receive()
         self.assertEqual((response.status, response.get("Location"), self.app.hits()), (303, "/orders/1", 1))
