@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.full, pytest.mark.needs("nginx", "wrk")]
 
 @pytest.mark.every_build
 def test_throughput():
-    run_script("tests.bench.run", "--binary", binary(), "--seconds", "1", "--rounds", "1", "--connections", "8")
+    run_script("tests.bench.run", "--binary", binary(), "--smoke")
 
 
 @pytest.mark.every_build

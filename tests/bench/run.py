@@ -192,7 +192,11 @@ def parse_options():
     parser.add_argument("--size", action="store_true", help="run the database size benchmark instead")
     parser.add_argument("--records", type=int, default=10_000_000, help="with --size: records in the large database")
     parser.add_argument("--minutes", type=float, default=10, help="with --size: duration of the load on each database")
+    parser.add_argument("--smoke", action="store_true", help="run each case briefly, to test this script")
     options = parser.parse_args()
+    if options.smoke:
+        options.seconds, options.rounds, options.connections = 1, 1, 8
+        Load.repeats_empty_rounds = True
     missing = [program for program in ("nginx", "wrk", "pgbench") if not shutil.which(program, path=os.environ["PATH"] + ":/usr/sbin")]
     if missing or not options.binary:
         parser.error(f"missing {' and '.join(missing) or '--binary'}")

@@ -100,6 +100,7 @@ def main():
     options = parser.parse_args()
     if options.smoke:
         options.seconds, options.rounds, options.clients = 1, 1, 2
+        Load.repeats_empty_rounds = True
     try:
         namespace = NetworkNamespace()
     except unittest.SkipTest as reason:
