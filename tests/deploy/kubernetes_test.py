@@ -21,7 +21,6 @@ from tests.harness.certificates import CertificateAuthority
 from tests.harness.ports import free_port
 from tests.harness.postgres import NO_FSYNC, Postgres
 from tests.harness.tls_case import TlsCase
-from tests.harness.waiting import wait_until
 
 pytestmark = [pytest.mark.full,
               pytest.mark.needs("etcd", "helm", "kube-apiserver", "kube-controller-manager", "kubectl")]
@@ -452,7 +451,7 @@ class MountedCertificates(TlsCase):
     def test_database_with_another_ca_is_refused(self):
         self.install_example(self.authority)
         proxy, _ = self.start_pod("alive")
-        wait_until(lambda: "certificate verify failed" in proxy.stderr_text(), "the proxy logs the refusal")
+        proxy.assert_logged("certificate verify failed")
         self.assertEqual(proxy.admin("/readyz").status, 503)
 
 

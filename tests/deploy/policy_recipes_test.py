@@ -268,8 +268,7 @@ class HeaderThatChangesTheOperation(RecipeCase):
         self.start_with()
         self.expect(EXECUTED, "order-17", fields=self.PREVIEW)
         self.expect((409, "credentials-mismatch"), "order-17")
-        wait_until(lambda: re.search("credentials.ignore only if .* does not change the operation",
-                                     self.instance.stderr_text()), "the warning is logged")
+        self.instance.assert_log_matches("credentials.ignore only if .* does not change the operation")
 
 
 @pytest.mark.ci

@@ -13,12 +13,22 @@ from tests.harness.client import Connection, HttpEndpoint
 from tests.harness.http import protocol_errors, response_bytes
 from tests.harness.load import Load, ResourceMonitor
 from tests.harness.programs import NODE
+from tests.harness.proxy import preload
 from tests.harness.restarts import Application, pay
 from tests.harness.time_limits import assert_time_limit
 from tests.harness.waiting import wait_until
 
 REPLAYED = ("Idempotent-Replayed", "true")
 FIRST, REPLAY = response_bytes(201, b"a"), response_bytes(201, b"a", [REPLAYED])
+
+SLOW_LOG = """
+#include <sys/syscall.h>
+#include <unistd.h>
+ssize_t write(int descriptor, const void* data, size_t size) {
+    if (descriptor == STDERR_FILENO) usleep(50000);
+    return syscall(SYS_write, descriptor, data, size);
+}
+"""
 
 
 def problem(status, name, retry_after=1):
@@ -147,6 +157,16 @@ class ProxyControls(ControlCase):
             log.write("a.cpp:1:1: runtime error: signed integer overflow\n")
         self.assert_reports("runtime error", self.tearDown)
         self._proxies.clear()
+
+    def test_log_assertions_wait_for_a_slow_log(self):
+        slow_log = preload(self.directory, "slow_log", SLOW_LOG)
+        config = self.config(self.upstream())
+        proxy = self.proxy(config, environment=slow_log)
+        self.assertIn("listening on", proxy.assert_logged("listening on"))
+        for _ in range(2):
+            proxy.reload(config)
+        self.assertEqual(proxy.stderr_text().count("configuration reloaded"), 2)
+        self.assert_reports("2 times instead of 1", proxy.assert_logged, "configuration reloaded", 1)
 
     def test_misspelled_metric_is_not_zero(self):
         _, proxy = self.setup_pair()

@@ -130,13 +130,15 @@ class Oncegate(HttpEndpoint):
 
     def reload(self, config=None, expect="success"):
         """Writes `config`, if given, and sends SIGHUP. Waits until the reload counter for `expect` ('success' or
-        'failure') increases."""
+        'failure') increases, and the log has all messages of the reload."""
         if config is not None:
             self._config = config
             self._write_config()
-        before = self.reloads(expect)
+        last_message = "configuration reloaded" if expect == "success" else "configuration not reloaded"
+        before, log_size = self.reloads(expect), len(self.stderr_text())
         self.process.send_signal(signal.SIGHUP)
         wait_until(lambda: self.reloads(expect) > before, f"{self.name} reports the reload result {expect}")
+        wait_until(lambda: last_message in self.stderr_text()[log_size:], f"{self.name} logs {last_message}")
 
     def run_reload(self, config=None):
         """Writes `config`, if given, runs `oncegate reload`, and returns the CompletedProcess."""
@@ -247,9 +249,26 @@ class Oncegate(HttpEndpoint):
         return False
 
     def stderr_text(self):
+        """Returns the error log. A running proxy writes it in the background, so the newest lines can be missing.
+
+        Use assert_logged() or assert_log_matches() for a line that must be present."""
         wait_until(lambda: not (self.running() and self._is_writing_logs()), "queued log lines are written")
         with open(self.err_path, encoding="utf-8", errors="replace") as file:
             return file.read()
+
+    def assert_log_matches(self, pattern, count=None):
+        """Waits until the regular expression `pattern` matches the error log, and returns the log. With `count`, it
+        waits for that number of matches, and fails if there are more."""
+        minimum = 1 if count is None else count
+        wait_until(lambda: len(re.findall(pattern, self.stderr_text())) >= minimum, f"{self.name} logs {pattern}")
+        log = self.stderr_text()
+        if count is not None and (found := len(re.findall(pattern, log))) != count:
+            raise AssertionError(f"{self.name} has logged {pattern} {found} times instead of {count}")
+        return log
+
+    def assert_logged(self, text, count=None):
+        """Like assert_log_matches(), but for a literal text."""
+        return self.assert_log_matches(re.escape(text), count)
 
     def stdout_text(self):
         with open(self.out_path, encoding="utf-8", errors="replace") as file:

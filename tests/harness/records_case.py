@@ -7,9 +7,10 @@ from .cases import SystemCase
 AUDIT_FIELDS = {"reason": "ticket 4711", "actor": "alice"}
 
 
-def audit_events(proxy):
-    """Returns the audit events in the error log."""
-    lines = (json.loads(line) for line in proxy.stderr_text().splitlines() if line.startswith("{"))
+def audit_events(proxy, count):
+    """Waits until the error log has `count` audit events, and returns them. Fails if it has more."""
+    log = proxy.assert_logged('"message":"audit"', count)
+    lines = (json.loads(line) for line in log.splitlines() if line.startswith("{"))
     return [line["audit"] for line in lines if line["message"] == "audit"]
 
 

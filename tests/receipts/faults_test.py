@@ -102,7 +102,7 @@ class StackRuns(ShortRun):
         result = count_payments(deployment, keys)
         print(result)
         self.assertGreater(result.duplicates, 0)
-        self.assertIn("missing receipt", deployment.proxies[0].stderr_text())
+        deployment.proxies[0].assert_logged("missing receipt")
 
 
 @pytest.mark.full

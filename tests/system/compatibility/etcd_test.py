@@ -48,4 +48,4 @@ class Etcd(ProxyCommandCase):
     def test_log_suggests_h2c(self):
         proxy = self.start("--to", f"http://127.0.0.1:{self.port}")
         self.assertFalse(succeeds(etcdctl(proxy.port, "put", "a", "1")))
-        self.assertIn(f"h2c://127.0.0.1:{self.port}", proxy.stderr_text())
+        proxy.assert_logged(f"h2c://127.0.0.1:{self.port}")

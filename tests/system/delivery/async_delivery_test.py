@@ -120,7 +120,7 @@ class AsyncDelivery(SystemCase):
         self.assertEqual((result.returncode, result.stdout),
                          (0, "5 of 5 records queued for redelivery, 0 skipped, 0 failed\n"), result)
         wait_until(lambda: len(receiver.accepted) == 5, "all messages are delivered")
-        self.assertEqual(proxy.stderr_text().count('"action":"redeliver"'), 5)
+        proxy.assert_logged('"action":"redeliver"', count=5)
 
     def test_redelivering_unknown_outcome_requires_allow_duplicate(self):
         """With `unknown_outcome: hold`, `redeliver --all` skips messages that may have been executed."""

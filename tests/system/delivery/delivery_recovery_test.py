@@ -312,7 +312,7 @@ class QueueWithoutRoute(OnPostgres, DeliveryCase):
                     del config["routes"][0]
                 proxy = self.proxy(config)
                 self.assert_deliveries(proxy, "undelivered")
-                self.assertIn("is now a dead letter", proxy.stderr_text())
+                proxy.assert_logged("is now a dead letter")
                 [record] = proxy.admin_request("GET", "/v1/records?state=undelivered").json()["records"]
                 redelivery = "POST", f"/v1/records/{record['id']}/redeliver", {"reason": "test"}
                 self.assertEqual(proxy.admin_request(*redelivery).status, 409)

@@ -304,7 +304,7 @@ class QueueRecipes(RecipeCase):
         self.start("pubsub")
         self.send(self.push(1))
         self.assert_problem(self.send(self.push(2, data="Yg==")), "key-reused")
-        self.assertIn("fingerprint.ignore", self.gate.stderr_text())
+        self.gate.assert_logged("fingerprint.ignore")
         self.assert_metric(self.gate, 1, "oncegate_event_mismatches_total", route="pubsub")
         [rejection] = wait_until(lambda: self.gate.admin_request("GET", "/v1/overview").json()["rejections"], "the console lists it")
         self.assertIn("fingerprint.ignore", rejection["detail"])
@@ -362,7 +362,8 @@ class QueueRecipes(RecipeCase):
         routes = [{"name": name, "match": match, "upstream": "app", "idempotency": {"preset": "webhook", "scope": ["route"]},
                    **extra} for name, (match, extra, _) in cases.items()]
         self.use_new_store()
-        log = self.gate.stderr_text() + self.proxy({**self.config(self.app), "routes": routes}).stderr_text()
+        proxies = self.gate, self.proxy({**self.config(self.app), "routes": routes})
+        log = "".join(proxy.assert_logged("listening on") for proxy in proxies)
         self.assertEqual(dict(re.findall(r"route '(\w+)': an event .* only to the first; ([\w ]+)", log)),
                          {name: remedy for name, (_, _, remedy) in cases.items() if remedy})
 

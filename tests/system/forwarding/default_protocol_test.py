@@ -228,7 +228,9 @@ class StartupMessages(ProtocolCase):
             {"name": f"{name}-{number}", "match": {"methods": ["POST"], "path": f"/{name}/m{number}"}, "upstream": name,
              **({} if policy is None else {"idempotency": {"scope": ["route"], **policy}})}
             for name, (_, *policies) in upstreams.items() for number, policy in enumerate(policies)]
-        return self.proxy(config)
+        proxy = self.proxy(config)
+        self.assertIsNone(proxy.stop())  # The log is complete only after the exit.
+        return proxy
 
     def test_each_upstream_that_needs_a_handshake_for_each_key_is_named_once(self):
         loopback, receipts = {"servers": ["https://127.0.0.1:1"]}, {"receipts": True}

@@ -180,7 +180,7 @@ class SchemeAndHost(SystemCase):
         self.assert_unchanged(request, [
             ("X-Forwarded-Proto", "http"), ("X-Forwarded-Host", "api.example.com"), ("X-Forwarded-Ssl", None),
             ("X-Forwarded-Scheme", None), ("Forwarded", "for=192.0.2.1;host=api.example.com;proto=http")])
-        self.assertRegex(proxy.stderr_text(), r"X-Forwarded-Proto.*192\.0\.2\.1.*server\.trusted_proxies")
+        proxy.assert_log_matches(r"X-Forwarded-Proto.*192\.0\.2\.1.*server\.trusted_proxies")
         self.assertLess(proxy.stderr_text().count("trusted_proxies"), 20)
 
     def test_authorization_uses_the_host_of_trusted_proxies_only(self):
@@ -191,7 +191,7 @@ class SchemeAndHost(SystemCase):
             self.assertEqual(self.send_from(address, PUBLIC).get("X-Forwarded-Host"), host)
             self.assert_unchanged(service.requests[-1], [("X-Forwarded-Host", host), ("X-Forwarded-Proto", "https"),
                                                          ("X-Original-URL", f"https://{host}/")])
-        self.assertRegex(proxy.stderr_text(), r"127\.0\.0\.1.*server\.trusted_proxies")
+        proxy.assert_log_matches(r"127\.0\.0\.1.*server\.trusted_proxies")
 
     def test_response_is_not_replayed_for_another_forwarded_host(self):
         _, proxy = self.setup_pair()

@@ -221,7 +221,7 @@ class UnixListener(GatewayCase):
         proxy = Oncegate(self.directory, config, "failing").start("spawned")
         self.addCleanup(proxy.kill)
         self.assertEqual(proxy.wait(), EXIT_STARTUP_FAILED)
-        self.assertIn(f"cannot listen on unix:{self.path}", proxy.stderr_text())
+        proxy.assert_logged(f"cannot listen on unix:{self.path}")
 
     def test_requests_and_trusted_proxies(self):
         upstream = self.upstream()

@@ -257,7 +257,7 @@ class UpstreamProtocols(Http2Case, TlsCase):
     def test_log_explains_a_stop_without_goaway(self):
         proxy = self.tls_proxy_for(self.node_server(certificate=self.certificate, key=self.key))
         self.assert_problem(proxy.request("POST", "/pay/exit", keyed("k")), "upstream-failed")
-        wait_until(lambda: "send GOAWAY, or set protocol: http1" in proxy.stderr_text(), "the log has the remedy")
+        proxy.assert_logged("send GOAWAY, or set protocol: http1")
 
     @pytest.mark.needs("node")
     def test_idle_connections_count_towards_the_pool(self):

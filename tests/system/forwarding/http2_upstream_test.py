@@ -89,7 +89,7 @@ class ResponseFields(UpstreamCase):
                 with self.subTest(fields=fields, trailers=trailers):
                     proxy = self.start(fields, trailers)
                     self.send(proxy, "k")
-                    wait_until(lambda: field[0] in proxy.stderr_text(), f"the log names {field[0]}")
+                    proxy.assert_logged(field[0])
                     self.assert_problem(self.retry_while_in_flight(lambda: proxy.post("k")), "outcome-unknown")
                     self.assertNotIn("s3cret", proxy.stderr_text() + proxy.stdout_text())
 
@@ -277,7 +277,7 @@ class SilentConnections(GrpcCase):
         self.assert_paid(self.call(None, method="/test.Service/Get"))
         self.link.hold_existing()
         wait_until(lambda: self.call(None, method="/test.Service/Get", timeout=0.3).code == StatusCode.OK, "a success")
-        wait_until(lambda: PING_WARNING in self.oncegate.stderr_text(), "a warning")
+        self.oncegate.assert_logged(PING_WARNING)
 
     def test_keyed_call_avoids_a_silent_connection_whose_calls_continue(self):
         gate = Gate()

@@ -95,7 +95,7 @@ class KeyedStreams(StreamCase):
         self.assert_problem(refused, "overloaded")
         self.assertIn("pool", refused.json()["detail"])
         self.assert_metric(self.oncegate, 1, "oncegate_upstream_failures_total", upstream="app", kind="pool_full")
-        self.assertIn("upstreams.app.pool.max_connections", self.oncegate.stderr_text())
+        self.oncegate.assert_logged("upstreams.app.pool.max_connections")
         self.assertTrue(self.oncegate.admin_request("GET", "/v1/overview").json()["upstreams"][0]["pool_full"])
         gate.set()
         self.assertTrue(self.retry("slow").replayed)
@@ -149,4 +149,4 @@ class Log(SystemCase):
         self.assert_problem(proxy.post("k"), "body-too-large")
         proxy.request("GET", "/ws", [("Connection", "Upgrade"), ("Upgrade", "other")])
         for setting in ("server.limits.request_body", "upgrade: true"):
-            self.assertIn(setting, proxy.stderr_text())
+            proxy.assert_logged(setting)

@@ -81,7 +81,7 @@ class Addresses(SystemCase):
                 self.servers[0].stop()
                 self.assertEqual(self.distribution(proxy, 12), [0, 12, 0])
                 self.wait_for_health(proxy, {"127.0.0.2": 0, "127.0.0.3": 1})
-                self.assertEqual(proxy.stderr_text().count("(127.0.0.2) is temporarily ejected"), 1)
+                proxy.assert_logged("(127.0.0.2) is temporarily ejected", count=1)
 
     @pytest.mark.ci
     def test_active_checks_and_requests_follow_a_changed_name(self):

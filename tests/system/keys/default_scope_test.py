@@ -75,7 +75,7 @@ class SharedKeys(DefaultScopeCase):
         pay(orders, "k")
         orders.stop()
         billing = self.proxy(self.routes(route("billing")))
-        wait_until(lambda: "needs its own store.schema" in billing.stderr_text(), "the shared store is reported")
+        billing.assert_logged("needs its own store.schema")
 
 
 @on_both_stores
@@ -100,7 +100,7 @@ class MovedRequests(DefaultScopeCase):
         self.app.respond_with(CLOSE)
         self.assertEqual(pay(proxy, "k").status, 502)
         proxy.reload(self.routes({**api, "name": "writes"}), expect="failure")
-        self.assertIn("set id: api", proxy.stderr_text())
+        proxy.assert_logged("set id: api")
         proxy.reload(self.routes(route("payments", "/payments"), api))
         self.app.respond_with(COMMITTED)
         wait_until(lambda: proxy.admin_request("GET", "/v1/records?state=completed").json()["records"],

@@ -84,7 +84,7 @@ class OperationId(ProxyCommandCase):
 
         self.app.respond_once(response_bytes(201, b"{}"))
         proxy.post("without-middleware", b"{}", "/refunds")
-        wait_until(lambda: "missing receipt on route /refunds" in proxy.stderr_text(), "the log names the path")
+        proxy.assert_logged("missing receipt on route /refunds")
 
     def test_curl_receives_the_response_after_a_crash_of_the_proxy(self):
         proxy = self.start(*self.to, "--receipts", "/orders")

@@ -7,7 +7,6 @@ import concurrent.futures
 import contextlib
 import itertools
 import json
-import re
 import sqlite3
 import subprocess
 import uuid
@@ -219,8 +218,7 @@ class Redirects(RedirectCase):
 
                 reference = refused.json()["reference"]
                 self.assert_metric(proxy, 1, "oncegate_refused_retries_total", route="pay")
-                wait_until(lambda: re.search(f"refused retry on route.*{reference}", proxy.stderr_text()),
-                           "the log names the record")
+                proxy.assert_log_matches(f"refused retry on route.*{reference}")
                 record, = proxy.admin_request("GET", "/v1/records?state=unknown").json()["records"]
                 self.assertEqual((record["key_hash"], record["operation_id"]),
                                  (reference, upstream.requests[0].get("Idempotency-Operation")))

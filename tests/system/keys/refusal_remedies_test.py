@@ -10,7 +10,6 @@ from tests.harness.client import keyed
 from tests.harness.http import request_bytes
 from tests.harness.paths import ROOT
 from tests.harness.tokens import RsaSigner, bearer
-from tests.harness.waiting import wait_until
 
 SECRET = "secret-of-the-client"
 
@@ -35,7 +34,7 @@ class RefusalRemedies(SystemCase):
             response = post(proxy, f"{target}?token={token}", token)
             self.assert_problem(response, problem)
         seconds = time.monotonic() - start
-        wait_until(lambda: remedy in proxy.stderr_text(), "the log names the remedy")
+        proxy.assert_logged(remedy)
         self.assertLessEqual(proxy.stderr_text().count(remedy), 1 + seconds)
         for part in token.split("."):
             self.assertNotIn(part, proxy.stderr_text())

@@ -234,7 +234,8 @@ class Variants(RoutesCase):
         started = time.monotonic()
         for _ in range(20):
             send(proxy, "/other")
-        warnings = proxy.stderr_text().count("unprotected request on route rest")
+        warning = "unprotected request on route rest"
+        warnings = proxy.assert_logged(warning).count(warning)
         self.assertTrue(1 <= warnings <= 1 + time.monotonic() - started, warnings)
         self.assert_metric(proxy, 1, "oncegate_unprotected_requests_total", route="r0")
         self.assert_metric(proxy, 20, "oncegate_unprotected_requests_total", route="rest")

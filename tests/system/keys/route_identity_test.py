@@ -54,10 +54,10 @@ class IdentityCase(SystemCase):
 
     def assert_refused(self, proxy, reason, ready=False):
         self.assert_metric(proxy, 1, "oncegate_route_conflicts")
-        wait_until(lambda: "store.abandon_keys" in proxy.stderr_text(), f"{proxy.name} reports the refusal")
+        proxy.assert_logged("store.abandon_keys")
         wait_until(lambda: not readiness(proxy).startswith("store:"), f"{proxy.name} is connected")
         self.assertEqual(proxy.admin("/readyz").status, 200 if ready else 503)
-        self.assertIn(reason, proxy.stderr_text())
+        proxy.assert_logged(reason)
 
     def assert_refuses_only_keys(self, proxy, problem="route-changed"):
         """The route's key must be optional."""
@@ -80,7 +80,7 @@ class Changes(IdentityCase):
                                          [{"match": {"path": "/v2/pay"}}, {"name": "pay-v1"}],
                                          [{"idempotency": {"key": {"ignore_uuid_case": True}}}]), 1):
             proxy.reload(with_routes(config, *changes), expect="failure")
-            self.assertEqual(proxy.stderr_text().count("route 'pay' has unexpired keys"), count, changes)
+            proxy.assert_logged("route 'pay' has unexpired keys", count=count)
             self.assert_replay_of(first, proxy.post("k"))
             self.assertEqual(readiness(proxy), "")
 
@@ -162,7 +162,7 @@ class Changes(IdentityCase):
                        {"idempotency": {"key": {"from": "header:X-Key"}}}):
             before = proxy.stderr_text().count(WARNING)
             proxy.reload(with_routes(config, change))
-            self.assertEqual(proxy.stderr_text().count(WARNING), before + 1, change)
+            proxy.assert_logged(WARNING, count=before + 1)
             proxy.reload(config)
             self.assert_replay_of(first, proxy.post("k"))
 
@@ -174,9 +174,9 @@ class Changes(IdentityCase):
         for _ in range(2):
             proxy.reload(relaxed)
         proxy.reload(config)
-        self.assertEqual(proxy.stderr_text().count(warning), 1)
+        proxy.assert_logged(warning, count=1)
         proxy.stop()
-        self.assertIn(warning, self.proxy(relaxed).stderr_text())
+        self.proxy(relaxed).assert_logged(warning)
 
     def test_compatible_changes_keep_the_keys(self):
         proxy, config = self.start()
@@ -302,7 +302,7 @@ class Changes(IdentityCase):
         proxy = self.start_refused(with_routes(config, ALL), "set id: pay")
         self.assertEqual(proxy.post("k", target="/orders").status, 201)
         proxy.reload(with_routes(config, {}, {**ALL, **NEW_SCOPE}), expect="failure")
-        self.assertIn("route 'all' has unexpired keys", proxy.stderr_text())
+        proxy.assert_logged("route 'all' has unexpired keys")
 
     def test_only_records_with_the_same_scope_prevent_a_change(self):
         proxy, config = self.start()
@@ -335,7 +335,7 @@ class Changes(IdentityCase):
         proxy.stop()
         refused = self.start_refused(with_routes(config, {"name": "new"}), "set id: pay")
         self.assert_metric(refused, 1, "oncegate_deliveries_total", route="pay", result="rescheduled")
-        self.assertIn("cannot deliver a stored request", refused.stderr_text())
+        refused.assert_logged("cannot deliver a stored request")
         self.app.respond_with(response_bytes(200))
         refused.reload(with_routes(config, {"name": "new", "id": "pay"}))
         record = refused.admin_request("POST", "/v1/records/lookup", {"route": "new", "key": "k"}).json()
@@ -373,7 +373,7 @@ class SharedStore(OnPostgres, IdentityCase):
         old = self.start_refused(with_routes(config, ALL), "route 'pay'", ready=True)
         proxy.reload(with_routes(config, {}, ALL | NEW_SCOPE))
         proxy.post("k", target="/orders")
-        wait_until(lambda: "route 'all' has unexpired keys" in old.stderr_text(), "the second conflict is found")
+        old.assert_logged("route 'all' has unexpired keys")
         self.assertEqual(readiness(old), "")
 
     def test_refused_instance_and_other_service_do_not_block_a_restart(self):
@@ -483,7 +483,7 @@ class Rollouts(OnPostgres, IdentityCase):
                     lookup = {"route": "pay", "key": f"{proxy.name}-{self.rounds - 1}"}
                     found = proxy.admin_request("POST", "/v1/records/lookup", lookup).status == 200
                     self.assertEqual(found, protects_put)
-            self.assertIn(WARNING, self.in_service[0].stderr_text())
+            self.in_service[0].assert_logged(WARNING)
             for change in (WITH_PUT, {}):
                 for proxy in self.in_service:
                     proxy.reload(with_routes(self.original, change))

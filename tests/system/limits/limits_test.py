@@ -98,7 +98,8 @@ class Limits(SystemCase):
 class MemoryBudget(SystemCase):
     def test_budget_is_automatic_until_a_reload_sets_it(self):
         upstream, proxy = self.setup_pair()
-        number, unit = re.search(r"the memory budget is (\d+)([MGT])iB", proxy.stderr_text()).groups()
+        log = proxy.assert_logged("the memory budget is")
+        number, unit = re.search(r"the memory budget is (\d+)([MGT])iB", log).groups()
         automatic = int(number) << {"M": 20, "G": 30, "T": 40}[unit]
         self.assertLessEqual(automatic, os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") * 3 / 4)
         self.assert_metric(proxy, automatic * 3 / 4, "oncegate_budget_limit", resource="memory")

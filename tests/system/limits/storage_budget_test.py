@@ -47,7 +47,7 @@ class StorageBudget(SystemCase):
         self.assertGreater(len(keys) * len(PAGE), 0.7 * MAX_SIZE)
         self.assertTrue(proxy.post(keys[0]).replayed)
         self.assert_other_client_continues(upstream, proxy)
-        wait_until(lambda: "raise store.max_size" in proxy.stderr_text(), "the warning is logged")
+        proxy.assert_logged("raise store.max_size")
 
         self.assertIsNone(proxy.stop())
         if isinstance(self, OnPostgres):

@@ -40,7 +40,7 @@ class SystemLimits(SystemCase):
 
     def test_one_client_cannot_take_all_descriptors(self):
         proxy = self.limited_proxy("--nofile=400", self.config(self.upstream(), server={"threads": 1}))
-        self.assertRegex(proxy.stderr_text(), r"connections is reduced from 10000 to \d+ .* only 400 files")
+        proxy.assert_log_matches(r"connections is reduced from 10000 to \d+ .* only 400 files")
         with contextlib.ExitStack() as connections:
             for _ in range(500):
                 connections.enter_context(proxy.connect())

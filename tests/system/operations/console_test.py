@@ -501,7 +501,8 @@ class Console(SystemCase):
         self.assertEqual((retries["a"].body, retries["c"].body), (b'{"id":"pay_1"}', b"paid"))
         self.assertEqual(retries["a"].all("Location") + retries["a"].all("X-Tag"), ["https://shop.test/1", "a", "b"])
         self.assertEqual([self.app.hits(key) for key in "abcde"], [1, 2, 1, 1, 1])
-        audit = [json.loads(line)["audit"] for line in self.instance.stderr_text().splitlines() if '"audit"' in line]
+        log = self.instance.assert_logged('"actor":"console"', count=5)
+        audit = [json.loads(line)["audit"] for line in log.splitlines() if '"audit"' in line]
         self.assertCountEqual([(entry["outcome"], entry["reason"]) for entry in audit if entry["actor"] == "console"], [
             ("completed", "found in the ledger"),
             ("released", "not in the ledger"),

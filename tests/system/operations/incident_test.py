@@ -172,7 +172,7 @@ class Incidents(IncidentCase):
         for invalid in ("unknown", {"attempts": 1}, {"attempt": "1"}, {"state": "odd"}, {"created_at": "1h"}):
             self.assertEqual(self.change(proxy, record, "release", **{"if": invalid}).status, 400, invalid)
         self.assertEqual(self.single_record(proxy), record)
-        self.assertEqual([audit["outcome"] for audit in audit_events(proxy)], ["rejected: precondition failed"] * 9)
+        self.assertEqual([audit["outcome"] for audit in audit_events(proxy, 9)], ["rejected: precondition failed"] * 9)
         self.assertEqual(self.change(proxy, record, "resolve", status=200, **{"if": precondition(record)}).status, 200)
         unchanged = {"if": precondition(self.single_record(proxy))}
         self.assertEqual(self.change(proxy, record, "release", **unchanged).status, 409)
@@ -191,7 +191,7 @@ class Incidents(IncidentCase):
         command = self.dry_run(proxy, *release)
         for confirmation in ((), ("--confirm", "2")):
             self.assertEqual(proxy.keys(*release, *confirmation).returncode, 1)
-        self.assertEqual((len(self.records(proxy)), audit_events(proxy)), (4, []))
+        self.assertEqual((len(self.records(proxy)), audit_events(proxy, 0)), (4, []))
 
         self.send(proxy, "newer")
         result = run_command(*command)
@@ -199,7 +199,7 @@ class Incidents(IncidentCase):
         self.assertRegex(result.stderr, r"^\[1/2\] \w{32}: unknown -> released\n\[2/2\] ")
         self.assertEqual(orders(self.records(proxy)), ["done", "newer", "other"])
         self.assertCountEqual([(audit["record"], audit["outcome"], audit["reason"], audit["actor"])
-                               for audit in audit_events(proxy)],
+                               for audit in audit_events(proxy, len(previewed))],
                               [(record["id"], "released", "it's not in the ledger", "alice") for record in previewed])
         self.assertEqual(run_command(*self.dry_run(proxy, *release, "--state", "completed")).returncode, 0)
         self.assertEqual(orders(self.records(proxy)), ["newer", "other"])
@@ -229,7 +229,7 @@ class Incidents(IncidentCase):
             self.send(proxy, order)
         with self.prompt(proxy, "release", "--route", "pay", "--reason", "bulk") as answer:
             self.assertEqual(answer("y")[0], 1)
-        self.assertEqual(audit_events(proxy), [])
+        self.assertEqual(audit_events(proxy, 0), [])
         with self.prompt(proxy, "release", "--route", "pay", "--reason", "bulk") as answer:
             self.change(proxy, self.single_record(proxy, label="order=reused"), "release")
             for order in ("retried", "reused", "new"):
@@ -239,7 +239,7 @@ class Incidents(IncidentCase):
             code, summary, progress = answer("4")
         self.assertEqual((code, summary), (1, "1 of 4 records released, 3 skipped, 0 failed\n"), progress)
         self.assertEqual(orders(self.records(proxy)), ["completed", "new", "retried", "reused"])
-        self.assertCountEqual([audit["outcome"] for audit in audit_events(proxy) if audit["reason"] == "bulk"],
+        self.assertCountEqual([audit["outcome"] for audit in audit_events(proxy, 5) if audit["reason"] == "bulk"],
                               ["released", *["rejected: precondition failed"] * 3])
 
 

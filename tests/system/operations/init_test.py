@@ -10,7 +10,7 @@ import yaml
 from tests.harness.cases import SystemCase
 from tests.harness.certificates import CertificateAuthority
 from tests.harness.proxy import binary, run_command
-from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 REQUIRED_HEADER = {"parameters": [{"name": "Idempotency-Key", "in": "header", "required": True}]}
 OPTIONAL_HEADER = {"parameters": [{"name": "X-Idempotency-Key", "in": "header"}]}
@@ -143,7 +143,7 @@ class OutputFile(InitCase):
         self.assert_protected("/pay", [("Idempotency-Key", "k")])
         self.instance.stop()
         derived = self.proxy({**self.derive(document({"/pay": {}}), "--to", app), **shared}, "derived", "alive")
-        wait_until(lambda: "route 'api' has unexpired keys" in derived.stderr_text(), "the refusal is logged")
+        derived.assert_logged("route 'api' has unexpired keys")
         self.assert_problem(derived.post("k"), "route-changed")
 
     def test_write_routes_allow_idle_streams(self):

@@ -114,7 +114,7 @@ class AccessLog(SystemCase):
         self.assert_metric(proxy, 1, "oncegate_requests_total", route="pay", outcome="forwarded")
         proxy.stop()
         self.assertEqual(proxy.stdout_text(), "")
-        self.assertIn("drained", proxy.stderr_text())
+        proxy.assert_logged("drained")
 
 
 class BlockedLogOutput(SystemCase):
@@ -155,9 +155,9 @@ class RequestLogging(SystemCase):
         self.assertEqual(proxy.admin_request("GET", "/v1/log").json()["route"], "pay")
         proxy.request("GET", "/plain")
         proxy.post('"k"')
-        wait_until(lambda: "201 forwarded" in proxy.stderr_text(), "the first request is logged")
+        proxy.assert_logged("201 forwarded")
         proxy.post('"k"', b"other")
-        wait_until(lambda: "422 key_reused" in proxy.stderr_text(), "the second request is logged")
+        proxy.assert_logged("422 key_reused")
         lines = [json.loads(line)["message"] for line in proxy.stderr_text().splitlines() if "route pay" in line]
         self.assertEqual([" started" in line for line in lines], [True, False, True, False])
         self.assertIn("whose body differs", lines[3])
@@ -165,7 +165,7 @@ class RequestLogging(SystemCase):
         self.assertEqual(put({}).json(), {"level": "info", "route": None, "duration": None})
         proxy.post('"after"')
         proxy.access_log(5)
-        self.assertEqual(proxy.stderr_text().count("route pay"), 4)
+        proxy.assert_logged("route pay", count=4)
 
 
 @on_both_stores

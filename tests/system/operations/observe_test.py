@@ -76,7 +76,7 @@ class Transparency(ReportCase):
         self.assertIn("only observes", self.oncegate.keys("list").stderr)
         config["routes"][0] |= {"upgrade": False, "limits": {}, "idempotency": {"scope": ["route"]}}
         self.oncegate.reload(config, expect="failure")
-        self.assertIn("store.url: cannot be none", self.oncegate.stderr_text())
+        self.oncegate.assert_logged("store.url: cannot be none")
 
     def test_options_that_need_a_store_are_rejected(self):
         for option in ("--store", "sqlite:a.db"), ("--label", "a=json:/a"):

@@ -16,7 +16,7 @@ from tests.harness.ports import free_port
 from tests.harness.programs import NodeServer, node, run
 from tests.harness.proxy import Oncegate, binary, run_command
 from tests.harness.proxy_command import ProxyCommand, ProxyCommandCase, private_home
-from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
+from tests.harness.waiting import DEFAULT_TIMEOUT
 
 pytestmark = pytest.mark.early
 
@@ -49,7 +49,7 @@ class Express(ProxyCase):
         arguments = ("--to", f"http://127.0.0.1:{shop.port}", "--store", self.store_url())
         self._proxies.append(refused := ProxyCommand(self.directory, arguments, {}))
         (entry,) = refused.start("alive").requested_acknowledgment()
-        self.assertIn(f"--set 'store.abandon_keys=[{entry}]'", refused.stderr_text())
+        refused.assert_logged(f"--set 'store.abandon_keys=[{entry}]'")
         self.assert_problem(refused.post("k"), "route-changed")
         self.assertEqual(refused.order("other").status, 201)
         refused.stop()
@@ -187,14 +187,14 @@ class Forwarding(ProxyCase):
             proxy = self.start("--to", f"http://127.0.0.1:{server.port}", "--name", name,
                                "--set", "upstreams.app.timeouts.connect=500ms")
             self.assertEqual(proxy.request("POST", "/", fields, b"{}").status, 502)
-            self.assertIn("h2c://", proxy.stderr_text())
+            proxy.assert_logged("h2c://")
 
     def test_log_suggests_h2c_for_a_grpc_call(self):
         port = self.upstream().port
         proxy = self.start("--to", f"http://127.0.0.1:{port}")
         run("curl", "-s", "--http2-prior-knowledge", "-H", "Content-Type: application/grpc", "-d", "",
             f"http://127.0.0.1:{proxy.port}/a.B/C")
-        self.assertIn(f"h2c://127.0.0.1:{port}", proxy.stderr_text())
+        proxy.assert_logged(f"h2c://127.0.0.1:{port}")
 
 
 VENDOR_HEADERS = ("X-Idempotency-Key", "chargebee-idempotency-key", "Cko-Idempotency-Key", "PayPal-Request-Id",
@@ -254,11 +254,11 @@ class KeyHeaders(ProxyCase):
         empty = ("X-Idempotency-Key", "")
         self.assertEqual([self.replayed(empty, ("Idempotence-Key", "k")) for _ in range(2)], [False, True])
         self.assertEqual([self.replayed(empty) for _ in range(2)], [False, False])
-        self.assertIn("the header X-Idempotency-Key", self.instance.stderr_text())
+        self.instance.assert_logged("the header X-Idempotency-Key")
 
     def test_unknown_key_header_is_reported(self):
         self.assertFalse(self.replayed(("Acme-Idempotency-Token", "k")))
-        self.assertIn("see key.from and the header Acme-Idempotency-Token", self.instance.stderr_text())
+        self.instance.assert_logged("see key.from and the header Acme-Idempotency-Token")
 
 
 class Startup(ProxyCase):
@@ -267,9 +267,9 @@ class Startup(ProxyCase):
             live, dead = (f"127.0.0.1:{port}" for port in (listener.getsockname()[1], free_port()))
             proxy = self.start("--to", f"http://{live}", "--set", f"upstreams.app.servers[1]=http://{dead}",
                                "--set", "upstreams.app.ejection.failures=1")
-            wait_until(lambda: f"upstream app: {dead} refuses connections" in proxy.stderr_text(), "the proxy warns")
+            proxy.assert_logged(f"upstream app: {dead} refuses connections")
             proxy.stop()
-        self.assertEqual(proxy.stderr_text().count("upstream app"), 1, "no other warning and no ejection")
+        proxy.assert_logged("upstream app", count=1)
 
     def test_unwritable_directory_names_the_user_id(self):
         os.mkdir(state := f"{self.directory}/state", 0o500)
@@ -313,7 +313,7 @@ class Startup(ProxyCase):
         for text in (f"listening on 127.0.0.1:{proxy.port}", "protecting POST, PUT, PATCH, DELETE /** on 127.0.0.1:9 ",
                      f"storing records in {self.directory}/.local/state/oncegate/localhost-9-",
                      f"console at http://127.0.0.1:{proxy.admin_port}/console"):
-            self.assertIn(text, proxy.stderr_text())
+            proxy.assert_logged(text)
 
     def test_serve_logs_the_same_without_the_store_password(self):
         host = f"127.0.0.1:{free_port()}"
@@ -323,7 +323,7 @@ class Startup(ProxyCase):
             proxy = self.proxy(self.config(self.upstream(), store={"url": url}), until="alive")
             for text in ("protecting POST, PATCH /pay/**", "/console",
                          f'storing records in PostgreSQL{shown}, schema oncegate"'):
-                self.assertIn(text, proxy.stderr_text())
+                proxy.assert_logged(text)
             self.assertNotIn("s3cret", proxy.stderr_text())
 
     def test_policy_equals_that_of_the_sidecar_configuration(self):

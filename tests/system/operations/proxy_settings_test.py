@@ -154,7 +154,7 @@ class Set(SettingsCase):
 
     def test_unsafe_setting_is_reported_as_by_check(self):
         proxy = self.start(*TO, "--set", "routes[0].idempotency.scope=[route, header:Authorization]")
-        self.assertRegex(proxy.stderr_text(), "warning.*route 'api': the scope includes header:Authorization")
+        proxy.assert_log_matches("warning.*route 'api': the scope includes header:Authorization")
 
     def test_http2_upstream_causes_no_warning_about_upgrades(self):
         self.printed(*TO, "--set", "upstreams.app.protocol=http2")

@@ -61,7 +61,7 @@ class OperatorActions(RecordsCase):
         self.assertEqual(upstream.hits(), 1)
         self.assertIn("resolved by an operator: found in the bank's log", proxy.keys("show", record_id).stdout)
 
-        audit, = audit_events(proxy)
+        audit, = audit_events(proxy, 1)
         expected = {"action": "resolve", "record": record_id, "route": "pay", "outcome": "completed",
                     "reason": "found in the bank's log", "actor": "alice", "from": "127.0.0.1"}
         self.assertEqual({name: audit[name] for name in expected}, expected)
@@ -81,7 +81,7 @@ class OperatorActions(RecordsCase):
         self.assertIn('specify the state "completed"', late.stderr)
         self.assertEqual(proxy.keys(*resolve).returncode, 1)
         self.assertEqual((proxy.post('"k"', BODY).body, upstream.hits()), (b"found", 1))
-        self.assertEqual([audit["outcome"] for audit in audit_events(proxy)],
+        self.assertEqual([audit["outcome"] for audit in audit_events(proxy, 3)],
                          ["completed", "rejected: state is completed", "rejected: state is completed"])
 
     def test_retry_is_executed_after_release(self):
@@ -156,7 +156,8 @@ class OperatorActions(RecordsCase):
             gate.set()
             response = client.receive()
         self.assert_replay_of(response, proxy.post('"k"', BODY))
-        self.assertEqual([audit["outcome"] for audit in audit_events(proxy)][:3], ["rejected: state is in_flight"] * 3)
+        self.assertEqual([audit["outcome"] for audit in audit_events(proxy, 4)][:3],
+                         ["rejected: state is in_flight"] * 3)
 
     def test_request_awaiting_redelivery_is_not_erased(self):
         """The sender has received 202 and will not retry, so erasing the request would lose it."""
@@ -207,7 +208,7 @@ class OperatorActions(RecordsCase):
         result = proxy.keys("erase", "--route", "pay", "--all", "--reason", "shown to another client")
         self.assertEqual((result.returncode, result.stdout), (0, "5 records erased\n"), result)
         self.assertEqual(self.records(proxy), [])
-        self.assertEqual([(audit["route"], audit["record"][-1]) for audit in audit_events(proxy)], [("pay", "*")] * 2)
+        self.assertEqual([(audit["route"], audit["record"][-1]) for audit in audit_events(proxy, 2)], [("pay", "*")] * 2)
 
     def test_change_fails_if_record_state_has_changed(self):
         """An operator who saw an unknown record must not delete a response that was recorded since then."""

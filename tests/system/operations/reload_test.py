@@ -80,8 +80,8 @@ class Reload(SystemCase):
         proxy = self.proxy(config)
         broken = {**config, "routes": [{**config["routes"][0], "upstream": "missing"}], "log": {"level": "loud"}}
         proxy.reload(broken, expect="failure")
-        self.assertRegex(proxy.stderr_text(), r"proxy1\.yaml:\d+:\d+: ")
-        self.assertIn("unknown upstream", proxy.stderr_text())
+        proxy.assert_log_matches(r"proxy1\.yaml:\d+:\d+: ")
+        proxy.assert_logged("unknown upstream")
         upstream.respond_once(response_bytes(201, b"done"))
         self.assertEqual(proxy.post('"k"').status, 201)
         self.assertEqual(proxy.request("GET", "/elsewhere").status, 201)
@@ -91,7 +91,7 @@ class Reload(SystemCase):
         proxy = self.proxy(config)
         unreadable = "/proc/self/mem"  # Root can open this file, but a read at address 0 fails with EIO.
         proxy.reload({**config, "admin": {"token_file": unreadable}}, expect="failure")
-        self.assertIn(f"cannot read file '{unreadable}'", proxy.stderr_text())
+        proxy.assert_logged(f"cannot read file '{unreadable}'")
         self.assertEqual(proxy.post('"k"').status, 201)
 
     @unittest.skipIf(is_sanitized_build(), "a sanitizer cannot run with a limited address space")
@@ -100,7 +100,7 @@ class Reload(SystemCase):
         proxy = self.proxy(config)
         proxy.limit_address_space(64 * 2**20)  # An unoptimized build needs many seconds to fill a larger limit.
         proxy.reload({**config, "admin": {"token_file": "/dev/zero"}}, expect="failure")
-        self.assertIn("bad_alloc", proxy.stderr_text())
+        proxy.assert_logged("bad_alloc")
         proxy.reload(config)
         self.assertEqual(proxy.post('"k"').status, 201)
 
@@ -108,7 +108,7 @@ class Reload(SystemCase):
         config = self.config(self.upstream())
         proxy = self.proxy(config)
         proxy.reload({**config, "server": {**config["server"], "threads": 7}}, expect="failure")
-        self.assertIn("changes to server.threads require a restart", proxy.stderr_text())
+        proxy.assert_logged("changes to server.threads require a restart")
 
     def test_in_flight_request_keeps_old_configuration(self):
         gate = Gate()
@@ -199,7 +199,7 @@ class Certificates(SystemCase):
         with open(self.files[1], "w", encoding="ascii") as key:
             key.write("no key\n")
         self.oncegate.reload(expect="failure")
-        self.assertIn(self.files[1], self.oncegate.stderr_text())
+        self.oncegate.assert_logged(self.files[1])
         self.assertEqual(served_certificate(self.port), before)
         self.replace()
         self.oncegate.reload()

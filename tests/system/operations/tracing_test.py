@@ -1,7 +1,6 @@
 """Tests OTLP span export: parent spans, replay links, sampling and collector failures."""
 
 import os
-import re
 import threading
 import types
 from unittest import mock
@@ -177,11 +176,11 @@ class CollectorFailures(TracingCase):
         _, proxy = self.setup_traced(types.SimpleNamespace(port=port))
         for number in range(50):
             self.assertEqual(proxy.post(f'"k{number}"').status, 201)
-        wait_until(lambda: "tracing: " in proxy.stderr_text(), "the failure is logged")
+        proxy.assert_logged("tracing: ")
         collector = self.collector(port=port)
         collector.requests(50)
-        wait_until(lambda: "span export recovered" in proxy.stderr_text(), "the recovery is logged")
-        self.assertEqual(proxy.stderr_text().count("tracing: "), 2, proxy.stderr_text())
+        proxy.assert_logged("span export recovered")
+        proxy.assert_logged("tracing: ", count=2)
         self.assertEqual(self.span_counter("dropped")(), 0)
 
     def test_export_is_retried_after_503_and_dropped_after_400(self):
@@ -219,6 +218,5 @@ class CollectorFailures(TracingCase):
         collector.requests(1)
         _, proxy_without_ca = self.setup_pair(tracing=tracing)
         proxy_without_ca.request("GET", "/plain")
-        wait_until(lambda: re.search("tracing: .*certificate", proxy_without_ca.stderr_text()),
-                   "the certificate error is logged")
+        proxy_without_ca.assert_log_matches("tracing: .*certificate")
         self.assertEqual(len(collector.requests(1)), 1)

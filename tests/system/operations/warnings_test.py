@@ -61,7 +61,7 @@ class WarningCase(SystemCase):
         result = self.run_with_config("check", config)
         self.assertEqual(result.returncode, 0, result)
         proxy = self.proxy(config)
-        for output in (result.stderr, proxy.stderr_text()):
+        for output in (result.stderr, proxy.assert_log_matches(f"warn.*{pattern}")):
             self.assertEqual(len(re.findall(f"warn.*{pattern}", output)), 1, output)
         return proxy
 
@@ -84,7 +84,8 @@ class Policies(WarningCase):
         proxy = self.proxy(config)
         self.assertEqual({send(proxy, "/hook").status for _ in range(30)}, {201})
         self.assertEqual(self.app.hits(), 30)
-        self.assertIn(proxy.stderr_text().count("without an event ID"), range(1, 15))
+        warning = "without an event ID"
+        self.assertIn(proxy.assert_logged(warning).count(warning), range(1, 15))
 
     def test_recorded_error_loses_an_event(self):
         policy = EVENTS | BODY_ID | {"record": {"free_statuses": [307, 308], "upstream_decides": True}}
@@ -195,11 +196,11 @@ class Remedies(WarningCase):
     def test_trusting_a_unix_socket_abandons_keys(self):
         server = {"listeners": [{"bind": f"unix:{self.directory}/socket"}]}
         proxy = self.proxy(self.config(self.app, {"scope": ["client_ip"]}, server=server))
-        self.assertRegex(proxy.stderr_text(), "add unix.*requires store.abandon_keys")
+        proxy.assert_log_matches("add unix.*requires store.abandon_keys")
         proxy.post("k")
         server["trusted_proxies"] = ["unix"]
         proxy.reload_abandoning_keys(self.config(self.app, {"scope": ["client_ip"]}, server=server))
-        self.assertEqual(proxy.stderr_text().count("add unix"), 1)
+        proxy.assert_logged("add unix", count=1)
 
     def test_remedy_for_a_signed_route_keeps_the_keys_unless_it_says_otherwise(self):
         optional = EVENTS | {"key": {"from": "header:webhook-id", "required": False}}

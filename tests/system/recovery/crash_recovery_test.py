@@ -105,7 +105,7 @@ class OwnersOnSqlite(OwnerCase):
         self.assertNotIn("without an owner", proxy.stderr_text())
         proxy.kill()
         proxy.restart()
-        self.assertIn("found 1 record without an owner", proxy.stderr_text())
+        proxy.assert_logged("found 1 record without an owner")
         self.begin_request(app, proxy, "running")
 
         def find(query):
@@ -130,4 +130,4 @@ class OwnersOnPostgres(OnPostgres, OwnerCase):
         self.assertNotIn("without an owner", other.stderr_text())
         proxy.kill()
         self.sql_in_partitions("UPDATE records SET lease_until_ms = created_ms")
-        wait_until(lambda: "found 1 record without an owner" in other.stderr_text(), "the warning")
+        other.assert_logged("found 1 record without an owner")

@@ -49,7 +49,7 @@ class Application(EvidenceCase):
                         for _ in range(2)]
             self.assertEqual(statuses, [(status, None), (409, "outcome-unknown")])
         self.assertEqual(proxy.request("GET", "/charges").json(), 2)
-        wait_until(lambda: "add Retry-After to it" in proxy.stderr_text(), "a warning names the remedy")
+        proxy.assert_logged("add Retry-After to it")
 
     @pytest.mark.needs("node")
     def test_express_does_not_look_prompt_when_it_discards_a_large_body_after_its_timeout(self):
@@ -98,7 +98,7 @@ class Application(EvidenceCase):
         upstream, proxy = self.setup_pair(gate, response_bytes(503), upstreams={"app": {"timeouts": {"response": "50ms"}}})
         self.assert_problem(proxy.post("k"), "upstream-timeout")
         gate.set()
-        wait_until(lambda: "the key was not released" in proxy.stderr_text(), "the late response is read")
+        proxy.assert_logged("the key was not released")
         self.assert_problem(proxy.post("k"), "outcome-unknown")
 
     def test_an_operator_can_make_any_status_conditional(self):

@@ -12,7 +12,6 @@ from tests.harness.client import keyed
 from tests.harness.http import request_bytes, response_bytes
 from tests.harness.ports import free_port
 from tests.harness.upstream import CLOSE, RESET, Gate
-from tests.harness.waiting import wait_until
 
 BODY = b'{"amount":100}'
 PREFIX = "/payments/by-key/"
@@ -220,8 +219,7 @@ class ProbeRequests(ProbeCase):
                 upstream.respond_with(FOUND)
                 self.assert_problem(proxy.post(key, BODY), "outcome-unknown")
                 self.assertEqual(len(self.probes(upstream)), 0)
-                wait_until(lambda: "the idempotency key is unsafe in a URL path" in proxy.stderr_text(),
-                           "the warning is logged")
+                proxy.assert_logged("the idempotency key is unsafe in a URL path")
         upstream, proxy = self.setup_unknown_outcome('"x/../y"',
                                                      policy={"ask": {**POLICY["ask"], "get": "/status?of={key}"}})
         upstream.respond_with(FOUND)

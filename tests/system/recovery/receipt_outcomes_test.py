@@ -62,7 +62,7 @@ class ReceiptOutcomes(SystemCase):
         self.assertEqual((post("first", b"[]"), refused()), (422, 2))
         app.respond_once(response_bytes(404, b"from outside the middleware"))
         self.assertEqual((post("first"), refused()), (404, 3))
-        wait_until(lambda: "refused retry on route" in proxy.stderr_text(), "the log names the record")
+        proxy.assert_logged("refused retry on route")
         app.respond_once(response_bytes(201, b"{}", [("Idempotency-Receipt", "committed")]))
         self.assertEqual(([post("first"), post("refreshed")], refused()), ([201, 409], 3))
 
@@ -98,7 +98,7 @@ class ReceiptOutcomes(SystemCase):
         app, proxy = self.setup_pair(response_bytes(201, b"{}"), policy=RECEIPTS)
         app.respond_once(response_bytes(302, b"", [("Location", "/login")]))
         self.assertEqual((proxy.post("anonymous").status, counts()), (302, [0, 1]))
-        wait_until(lambda: "redirect without a receipt on route" in proxy.stderr_text(), "the log has a warning")
+        proxy.assert_logged("redirect without a receipt on route")
         self.assertEqual((proxy.post("payment").status, counts()), (201, [1, 1]))
 
     def test_an_operator_can_change_a_record(self):

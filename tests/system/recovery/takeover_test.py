@@ -78,7 +78,8 @@ class SuspendedOwner(OnPostgres, SystemCase):
         self.assertEqual(upstream.hits(), 2)
         self.assertEqual(owner.metric("oncegate_stale_completions_total", route="pay"), 1)
         self.assertEqual(other.metric("oncegate_takeovers_total", route="pay"), 1)
-        record, = re.findall(r"may have been executed twice; record (\w+)", owner.stderr_text())
+        pattern = r"may have been executed twice; record (\w+)"
+        record, = re.findall(pattern, owner.assert_log_matches(pattern))
         self.assertIn("second", other.keys("show", record).stdout)
 
     def test_superseded_owner_never_completes_a_different_response(self):

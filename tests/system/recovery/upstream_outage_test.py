@@ -32,7 +32,7 @@ class GatewayErrors(SystemCase):
                 _, proxy = self.setup_pair(response_bytes(status, body))
                 self.assertEqual(proxy.post("k").summary(), (status, None))
                 self.assert_outcome(proxy, status, "outcome_unknown")
-                warning, = (line for line in proxy.stderr_text().splitlines() if GATEWAY_FILE in line)
+                warning, = (line for line in proxy.assert_logged(GATEWAY_FILE).splitlines() if GATEWAY_FILE in line)
                 self.assertIn("warn", warning.lower())
                 self.assertIn(proxy.access_log(1)[0]["key_hash"], warning)
                 self.assert_problem(proxy.post("k"), "outcome-unknown")
@@ -84,7 +84,7 @@ class FailedChecks(HealthCase):
         self.wait_for_checks(*servers)
         self.assert_refused(proxy, "k")
         self.assertEqual(sum(server.hits("k") for server in servers), 0)
-        self.assertIn("refusing new keys", proxy.stderr_text())
+        proxy.assert_logged("refusing new keys")
 
     def test_key_stays_unused_without_a_refusal_if_nothing_listens(self):
         server = self.upstream()

@@ -69,8 +69,7 @@ class Lifetime(SystemCase):
         self.assertEqual(upstream.hits(), 2)
         self.assertEqual(proxy.metric("oncegate_expired_key_retries_total", route="pay"), 1)
         key_hash = proxy.access_log(1)[0]["key_hash"]
-        self.assertIn(f"key reused after its ttl; executing the request as a new request; key_hash {key_hash}",
-                      proxy.stderr_text())
+        proxy.assert_logged(f"key reused after its ttl; executing the request as a new request; key_hash {key_hash}")
 
     def test_lease_of_a_running_request_is_renewed(self):
         """The record stays in flight for several lease periods and is then completed."""

@@ -7,7 +7,6 @@ from tests.harness.client import keyed
 from tests.harness.http import ProtocolError, request_bytes, response_bytes
 from tests.harness.ports import free_port
 from tests.harness.upstream import CLOSE, RESET, Gate
-from tests.harness.waiting import wait_until
 
 RECORDED = [200, 201, 202, 204, 206, 301, 302, 303, 400, 402, 404, 405, 406, 410, 411, 412, 413, 415, 422, 424, 428,
             431, 451, 500, 501, 505, 507, 511, 599, 600, 999]
@@ -111,7 +110,7 @@ class StatusLists(SystemCase):
     def test_changes_cannot_be_mixed_with_plain_statuses(self):
         upstream, proxy = self.setup_pair()
         proxy.reload(self.config(upstream, {"record": {"free_statuses": ["add 402", 429]}}), expect="failure")
-        wait_until(lambda: "all entries or none" in proxy.stderr_text(), "the error names the rule")
+        proxy.assert_logged("all entries or none")
 
 
 @on_both_stores

@@ -140,7 +140,7 @@ class JwtAuthentication(AccessCase):
         with open(self.signer.public_key, "w", encoding="ascii") as file:
             file.write("no key\n")
         proxy.reload(expect="failure")
-        self.assertIn(f"route pay: jwt: {self.signer.public_key}: file is neither PEM nor JSON", proxy.stderr_text())
+        proxy.assert_logged(f"route pay: jwt: {self.signer.public_key}: file is neither PEM nor JSON")
         self.assertTrue(proxy.post('"k"', BODY, fields=bearer(self.token())).replayed)
 
 

@@ -12,7 +12,6 @@ from tests.harness.programs import node
 from tests.harness.proxy import run_command
 from tests.harness.tokens import HmacSigner, bearer
 from tests.harness.upstream import CLOSE, Gate
-from tests.harness.waiting import wait_until
 
 ALICE, BOB = [("Cookie", "session=alice")], [("Cookie", "session=bob")]
 PRIVATE = response_bytes(201, b"private", [("Location", "/pay/7")])
@@ -169,7 +168,7 @@ class KeyClasses(SystemCase):
         rejected = proxy.post("k", fields=[("Cookie", "theme=second-value")])
         self.assertNotIn(b"theme", rejected.body)
         self.assertEqual([entry.get("credential") for entry in proxy.access_log(2)], [None, "cookie:theme"])
-        wait_until(lambda: "cookie:theme" in proxy.stderr_text(), "the warning")
+        proxy.assert_logged("cookie:theme")
         events = proxy.admin_request("GET", f"/v1/records/{rejected.json()['reference']}/events").json()["events"]
         self.assertEqual([event.get("credential") for event in events], [None, "cookie:theme"])
         self.assertNotIn("-value", proxy.stdout_text() + proxy.stderr_text())

@@ -67,7 +67,7 @@ class EncryptionCase(SystemCase):
         for key in keys:
             self.assert_problem(proxy.post(key, BODY), "store-unavailable")
         self.assertEqual(proxy.metric("oncegate_store_errors_total", kind="unreadable"), errors_before + len(keys))
-        self.assertRegex(proxy.stderr_text(), "record [0-9a-f]{64} cannot be read: " + reason)
+        proxy.assert_log_matches("record [0-9a-f]{64} cannot be read: " + reason)
         self.assertNotIn(SECRET.decode(), proxy.stderr_text())
 
     def restart(self, proxy, *lines, **store):
@@ -206,7 +206,7 @@ class KeyFiles(EncryptionCase):
         proxy = self.proxy(config, until="spawned")
         self.assertEqual(proxy.wait(), 1)
         message = f"store.encryption_key_file: {self.directory}/keys:3: key k2 must have 32 bytes, not 15"
-        self.assertIn(message, proxy.stderr_text())
+        proxy.assert_logged(message)
         result = run_command("check", "-c", proxy.config_path)
         self.assertEqual(result.returncode, 1)
         self.assertIn(message, result.stderr)
@@ -219,10 +219,10 @@ class KeyFiles(EncryptionCase):
         self.write_key_file("k1")
         proxy.reload(expect="failure")
         self.assert_replays(first, proxy)
-        self.assertIn("keys:2: must be KEYID:BASE64", proxy.stderr_text())
+        proxy.assert_logged("keys:2: must be KEYID:BASE64")
         config = self.proxy_config
         proxy.reload({**config, "store": {**config["store"], "encryption_key_file": None}}, expect="failure")
-        self.assertIn("changes to store require a restart", proxy.stderr_text())
+        proxy.assert_logged("changes to store require a restart")
         self.assert_replays(first, proxy)
 
     def test_replaced_key_file_is_reloaded_automatically(self):

@@ -164,7 +164,7 @@ class RemoteKeys(SystemCase):
                 server.respond_with(response_bytes(200, json.dumps(document).encode()))
                 proxy = self.start("failure", issuer=url)
                 self.assert_unavailable(pay(proxy, signer.token(iss=url, sub="alice", aud="payments")))
-                self.assertIn(message, proxy.stderr_text())
+                proxy.assert_logged(message)
 
     def test_stalled_provider_delays_neither_other_routes_nor_shutdown(self):
         server, url = self.scripted_provider(Gate())

@@ -43,11 +43,11 @@ class BrokenListener(SystemCase):
             pathlib.Path(trigger).touch()
             with contextlib.suppress(ConnectionError):
                 socket.create_connection(("127.0.0.1", getattr(proxy, port_name))).close()
-            wait_until(lambda: "draining" in proxy.stderr_text(), "the proxy drains")
+            proxy.assert_logged("draining")
             gate.set()
             self.assertEqual(connection.receive().status, 201)
         self.assertEqual(proxy.wait(), 2)
-        self.assertIn(f"{task} aborted by an exception", proxy.stderr_text())
+        proxy.assert_logged(f"{task} aborted by an exception")
 
     def test_proxy_listener_failure_drains_and_exits_with_code_2(self):
         self.check_drains_and_fails("port", "listener")

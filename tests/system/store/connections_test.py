@@ -205,7 +205,7 @@ class OneSlotForTwoThreads(FleetCase):
         proxy = self.start()
         self.assert_pays(proxy, 40)
         self.wait(lambda: "the database refused a connection" in proxy.stderr_text(), "the warning")
-        self.assertRegex(proxy.stderr_text(), REMEDIES)
+        proxy.assert_log_matches(REMEDIES)
         self.assertEqual(proxy.admin("/readyz").status, 200)
 
     @pytest.mark.full

@@ -65,7 +65,7 @@ class Failover(AsynchronousFailoverCase):
 
         for proxy, count in ((payments, 40), (events, 20)):
             self.assertEqual(self.wait_for_report(proxy), (str(count), earliest[proxy]))
-            self.assertIn("troubleshooting.md#lost-records", proxy.stderr_text())
+            proxy.assert_logged("troubleshooting.md#lost-records")
             self.assert_metric(proxy, count, "oncegate_lost_records_total")
             self.assertEqual(store_overview(proxy)["lost_records"],
                              {"count": count, "earliest_created_at": earliest[proxy], "lower_bound": False})
@@ -196,7 +196,7 @@ class ReplacedSchema(OnPostgres, SystemCase):
     def test_routes_are_stored_again_after_the_instance_has_noticed_the_loss(self):
         proxy = self.proxy(self.config(self.app))
         drop_store(self.store_url(), self.schema)
-        wait_until(lambda: "the store has no schema" in proxy.stderr_text(), "the log reports the loss")
+        proxy.assert_logged("the store has no schema")
         self.migrate()
         self.assert_scope_change_is_refused(proxy)
 
@@ -206,7 +206,7 @@ class ReplacedSchema(OnPostgres, SystemCase):
         created = store_overview(proxy)["created_at"]
         self.replace_between_two_probes(proxy, lambda: (drop_store(self.store_url(), self.schema), self.migrate()))
         self.assert_scope_change_is_refused(proxy)
-        wait_until(lambda: "the store has been replaced" in proxy.stderr_text(), "the log reports the replacement")
+        proxy.assert_logged("the store has been replaced")
         self.assertGreater(store_overview(proxy)["created_at"], created)
 
     def test_routes_are_stored_again_after_the_restore_of_an_earlier_backup(self):

@@ -98,7 +98,7 @@ class Migration:
 
         self.assertIn("records: 3 of 3", self.copy())
         changed = self.on_target({"scope": ["route", "header:Tenant"]}, until="spawned", **store)
-        wait_until(lambda: "has unexpired keys" in changed.stderr_text(), "a change of the scope is refused")
+        changed.assert_logged("has unexpired keys")
         new = self.on_target(**store)
         self.assert_replay_of(small, new.post('"small"', BODY))
         self.assert_replay_of(large, new.post('"large"', BODY))

@@ -39,6 +39,7 @@ class AuthCase(SystemCase):
         self.assertEqual(upstream.hits(), 0)
         response = proxy.admin("/readyz")
         self.assertEqual(response.status, 503)
+        self.assertIsNone(proxy.stop())  # The log is complete only after the exit.
         return response.body.decode() + proxy.stderr_text()
 
     def serve(self, url):
@@ -111,7 +112,7 @@ class Password(AuthCase):
                              (valid + "sslmode=require", "SSL"), (valid + "sslmode=typo", "sslmode")):
             proxy = self.proxy(self.config(self.upstream(), store={"url": wrong, "required": True}), until="spawned")
             self.assertEqual(proxy.wait(), EXIT_STARTUP_FAILED)
-            self.assertIn(error, proxy.stderr_text())
+            proxy.assert_logged(error)
             self.assertNotIn("waiting", proxy.stderr_text())
 
     def test_new_password_in_url_file_needs_no_reload(self):
@@ -137,7 +138,7 @@ class Password(AuthCase):
         # A reload cannot switch databases. It fails, and the proxy keeps using the current store.
         with open(path, "w", encoding="ascii") as file:
             file.write(url.rpartition("/")[0] + "/another\n")
-        wait_until(lambda: "other than the password" in proxy.stderr_text(), "the changed file is refused")
+        proxy.assert_logged("other than the password")
         proxy.reload(expect="failure")
         self.assertTrue(proxy.post('"k"', BODY).replayed)
         self.assertNotIn(OLD_PASSWORD, proxy.stderr_text())

@@ -90,7 +90,7 @@ class LateDatabase(OwnServerCase):
         proxy = ProxyCommand(self.directory, arguments, {}, f"command{len(self._proxies)}")
         self._proxies.append(proxy.start("spawned"))
         wait_until(lambda: not proxy.running() or "waiting" in proxy.stderr_text(), "the command tries to connect")
-        self.assertRegex(proxy.stderr_text(), "waiting up to 30s for the database: .*refused")
+        proxy.assert_log_matches("waiting up to 30s for the database: .*refused")
         return proxy
 
     def test_proxy_command_waits_for_the_database_or_a_stop_signal(self):
@@ -102,7 +102,7 @@ class LateDatabase(OwnServerCase):
             self.assertEqual(stopped.wait(), 0)
         proxy = self.start_waiting()
         self.postgres.start()
-        wait_until(lambda: "listening on" in proxy.stderr_text(), "the same process has started")
+        proxy.assert_logged("listening on")
         self.assertEqual(proxy.wait_for_start("ready").order("k").status, 201)
 
 

@@ -24,6 +24,7 @@ class RestoreAdvice(OnPostgres, SystemCase):
         self.sql(statement)
         wait_until(lambda: proxy.admin("/readyz").status == 503, "the instance is not ready")
         self.assert_problem(proxy.post("k"), "store-unavailable")
+        self.assertIsNone(proxy.stop())  # The log is complete only after the exit.
         return proxy.stderr_text()
 
     def test_log_advises_a_restore_if_a_table_is_missing(self):

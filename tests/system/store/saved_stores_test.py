@@ -163,7 +163,7 @@ class SavedStores(Saving):
     def check_routes(self):
         """The stored settings protect the records from a change during the upgrade."""
         proxy = self.start(self.app, pay={"scope": ["route"]}, until="alive")
-        wait_until(lambda: "route 'pay' has unexpired keys" in proxy.stderr_text(), "the new scope is refused")
+        proxy.assert_logged("route 'pay' has unexpired keys")
         self.assert_problem(send(proxy, PAY, "binary"), "route-changed")
         self.assertIsNone(proxy.stop())
 
@@ -275,7 +275,7 @@ class UnsupportedStore:
         self.assertIn("commit c5143654", result.stderr)
         app = self.upstream()
         proxy = self.start(app, until="alive", pay={"store_down": "pass"})
-        wait_until(lambda: "commit c5143654" in proxy.stderr_text(), "the log names the commit")
+        proxy.assert_logged("commit c5143654")
         self.assertEqual(proxy.admin("/readyz").status, 503)
         self.assert_problem(send(proxy, PAY, "binary"), "store-unavailable")
         self.assertIsNone(proxy.stop())

@@ -224,8 +224,8 @@ class Migration(SavedPostgresCase):
         config["store"]["url"] = self.url.replace("//postgres@", "//app@")
         proxy = self.proxy(config, until="alive", environment=self.clock.environment)
         self.assert_problem(send(proxy, "/pay", "new"), "store-unavailable")
-        self.assertIn("role app needs USAGE and CREATE on schema", proxy.stderr_text())
-        self.assertIn("oncegate migrate", proxy.stderr_text())
+        proxy.assert_logged("role app needs USAGE and CREATE on schema")
+        proxy.assert_logged("oncegate migrate")
 
         self.migrate()
         proxy.wait_for_start("ready")

@@ -40,9 +40,10 @@ class NewDatabase(SqliteCase):
     def test_database_creation_is_logged_with_absolute_path(self):
         """With a relative path, starting in the wrong directory creates an empty database."""
         proxy = self.proxy(self.config(self.upstream(), store={"url": "sqlite:here.db"}))
+        created = "created new database"
 
         def creation_messages():
-            return [line for line in proxy.stderr_text().splitlines() if "created new database" in line]
+            return [line for line in proxy.assert_logged(created).splitlines() if created in line]
 
         self.assertEqual(len(creation_messages()), 1)
         self.assertIn(f"{os.path.realpath(self.directory)}/here.db", creation_messages()[0])
@@ -57,7 +58,7 @@ class SecondProcess(SqliteCase):
         upstream, first = self.setup_pair()
         second = self.proxy(self.config(upstream, store={**SHORT_TIMEOUT, "required": True}), until="spawned")
         self.assertEqual(second.wait(), EXIT_STARTUP_ERROR)
-        self.assertIn(f"records{self._stores}.db is in use by process {first.process.pid} on ", second.stderr_text())
+        second.assert_logged(f"records{self._stores}.db is in use by process {first.process.pid} on ")
         self.assertEqual(first.post('"k"', BODY).status, 201)
         self.assertEqual(upstream.hits(), 1)
 
@@ -156,7 +157,7 @@ class FullDisk(SqliteCase):
         self.assertEqual(proxy.metric("oncegate_store_disk_bytes"), 2 << 20)
         with open(os.path.join(self.disk, "other"), "wb") as file:
             file.write(bytes(int(proxy.metric("oncegate_store_free_bytes")) - 150_000))
-        wait_until(lambda: "the disk is nearly full" in proxy.stderr_text(), "the warning is logged")
+        proxy.assert_logged("the disk is nearly full")
         self.assertEqual(proxy.post('"early"', BODY).status, 201)
         self.assert_problem(self.post_until_write_fails(proxy), "store-unavailable")
         self.fill()
@@ -164,7 +165,7 @@ class FullDisk(SqliteCase):
         first = waiting.receive()
         self.assertIsNone(first.get("Idempotency-Recorded"))
         self.assert_replay_of(first, proxy.post('"late"', BODY))
-        wait_until(lambda: "the disk is full" in proxy.stderr_text(), "the error is logged")
+        proxy.assert_logged("the disk is full")
         self.assertEqual(proxy.metric("oncegate_store_free_bytes"), 0)
 
     def test_expiry_recovers_a_full_disk_also_after_a_restart(self):
@@ -238,7 +239,7 @@ class CrashRecovery(SqliteCase):
         proxy._config["store"]["required"] = True
         proxy.start("spawned")
         self.assertEqual(proxy.wait(), EXIT_STARTUP_ERROR)
-        self.assertIn(f"{self.file()}: file is not a database", proxy.stderr_text())
+        proxy.assert_logged(f"{self.file()}: file is not a database")
 
     def test_online_backup_can_be_restored(self):
         """The restored file must be accessible only to its owner."""

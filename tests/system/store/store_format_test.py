@@ -60,7 +60,7 @@ class Formats:
             self.assert_problem(proxy.post(key, BODY), "store-unavailable")
         if is_whole_store:
             wait_until(lambda: self.has_advice(proxy, advice), "/readyz says what to do")
-        self.assertRegex(proxy.stderr_text(), advice)
+        proxy.assert_log_matches(advice)
         self.assertEqual(proxy.request("GET", "/other").status, 201)
         self.assertEqual(self.app.hits('"a"') + self.app.hits('"b"'), 0)
 
@@ -90,7 +90,7 @@ class Formats:
         self.create(OLDER)
         proxy = self.proxy(self.config(self.app, store={"required": True}), until="spawned")
         self.assertEqual(proxy.wait(), EXIT_STARTUP_FAILED)
-        self.assertRegex(proxy.stderr_text(), CONVERT)
+        proxy.assert_log_matches(CONVERT)
 
     def test_the_proxy_command_exits(self):
         for sql, advice in ((OLDER, CONVERT), (OTHER_TABLES, r"set --store \(ONCEGATE_STORE\) to a new")):
@@ -271,8 +271,8 @@ class Postgres(Formats, OnPostgres, SystemCase):
         drop_store(self.store_url(), self.schema)
         self.assert_refuses(running, "no schema")
         restarted = self.proxy(self.config(self.app, PASS))
-        wait_until(lambda: created in restarted.stderr_text(), "the new instance logs the creation")
-        wait_until(lambda: replaced in running.stderr_text(), "the other instance logs the replacement")
+        restarted.assert_logged(created)
+        running.assert_logged(replaced)
         self.assertNotIn(created, running.stderr_text())
 
     def test_a_restore_under_a_running_instance_is_not_an_outage_for_store_down_pass(self):
