@@ -153,7 +153,7 @@ say "Oncegate is running. Press Ctrl-C to stop it, or try these commands in anot
 cat <<TEXT
     curl -i -X POST http://$listener/v1/payments -H 'Idempotency-Key: "my-first-key"' -d 'amount=500&currency=eur'
     curl -s http://$upstream/count
-    curl -s http://$listener/.well-known/idempotency -H 'Accept: application/json'
+    curl -s http://$admin/v1/policies
     curl -s http://$admin/metrics
 
     The access log follows.

@@ -50,7 +50,7 @@ constexpr std::array endpoints{
     Endpoint{"GET", "/healthz", Access::anyone, show_health},
     Endpoint{"GET", "/readyz", Access::anyone, show_readiness},
     Endpoint{"GET", "/metrics", Access::observers, show_metrics},
-    Endpoint{"GET", "/v1/policies", Access::observers, show_policies},
+    Endpoint{"GET", "/v1/policies", Access::operators, show_policies},
     Endpoint{"GET", "/v1/reload", Access::message_readers, show_reload},
     Endpoint{"GET", "/v1/log", Access::operators, show_log},
     Endpoint{"PUT", "/v1/log", Access::operators, change_log},

@@ -13,10 +13,10 @@
 
 #include "admin/api/json_body.hpp"
 #include "admin/endpoints.hpp"
+#include "admin/policies.hpp"
 #include "admin/records/json.hpp"
 #include "base/clock.hpp"
 #include "config/units.hpp"
-#include "idempotency/discovery/page.hpp"
 
 namespace oncegate::admin {
 
@@ -84,8 +84,7 @@ Task<Response> show_metrics(const Request& request) {
 }
 
 Task<Response> show_policies(const Request& request) {
-    co_return json_text_response(
-        idempotency::policy_page_json(*request.services.status.config(), "/.well-known/idempotency"));
+    co_return json_text_response(policies_json(*request.services.status.config()));
 }
 
 Task<Response> show_reload(const Request& request) {

@@ -34,6 +34,10 @@ std::size_t port_colon(std::string_view authority) {
 
 }  // namespace
 
+bool is_unsupported_method(std::string_view method) {
+    return base::iequals(method, "CONNECT") || base::iequals(method, "TRACE");
+}
+
 std::string_view find_miscased_method(std::string_view method, std::span<const std::string> known) {
     std::string_view found;
     for (const auto& name : known) {

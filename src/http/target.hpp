@@ -21,6 +21,10 @@ constexpr bool is_safe_method(std::string_view method) {
     return method == "GET" || method == "HEAD" || method == "OPTIONS" || method == "TRACE";
 }
 
+/// Returns true for CONNECT and TRACE, in upper or lower case. The proxy forwards neither. The response to TRACE would
+/// repeat the request (RFC 9110, section 9.3.8), including any secret header that a proxy has added.
+bool is_unsupported_method(std::string_view method);
+
 /// Returns the method in `known` that differs from `method` only in case, such as PATCH for `patch`. Returns an empty
 /// view if there is no such method or if `method` itself is in `known`.
 ///

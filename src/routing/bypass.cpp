@@ -29,14 +29,14 @@ class BypassCheck {
 
     /// Returns the reason to reject the request if the upstream executes it as `method`. If `only_access` is true,
     /// routes that do not authenticate or authorize the client are ignored.
-    std::optional<std::string> find(std::string_view method, bool only_access = false) {
+    std::optional<Bypass> find(std::string_view method, bool only_access = false) {
         for (const auto index : candidates()) {
             const auto& route = config_.routes[index];
             if (&route == &selected_ && method == head_.method) continue;
             const bool has_policy = route.deduplicates(method) && (route.jwt || !only_access);
             if (!route.authorize && !route.signature && !has_policy) continue;
             if (!route.match.matches_method(method) || !route.match.resembles_headers(head_.fields)) continue;
-            if (auto reason = compare(route, method)) return reason;
+            if (auto reason = compare(route, method)) return Bypass{std::move(*reason), &route};
         }
         // Frameworks serve HEAD with the GET handler, so `HEAD /pay` can skip the `authorize` of `GET /pay`.
         return method == "HEAD" ? find("GET", only_access) : std::nullopt;
@@ -238,19 +238,28 @@ class BypassCheck {
         if (head_.method == "HEAD" && method == "GET") return "HEAD is not allowed here. Send the request as GET.";
         if (method != head_.method)
             return fmt::format("A method override is not allowed here. Send the request as {}.", method);
-        if (host != host_) {
-            return host.empty() ? "This request must be sent to another host."
-                                : fmt::format("This request must be sent to the host {}.", host);
-        }
+        if (host != host_) return "This request must be sent to another host.";
         if (!route.match.matches_headers(head_.fields)) {
             const auto name = [](const http::FieldView& field) { return std::string(field.name); };
             return fmt::format("Send {} exactly once and in the documented form, and do not list it in Connection.",
                                config::comma_separated(route.match.headers, name));
         }
+        const auto& pattern = intended_pattern(route);
+        if (route.rewrite.changes_paths() || selected_.rewrite.changes_paths() || !has_sent_literals(pattern))
+            return "The path is a variant of a protected path. Send it exactly as the API's documentation specifies.";
         return fmt::format(
             "The path is a variant of {}. Send it in exactly that form, with the same case and slashes and without a "
             "suffix.",
-            intended_pattern(route).text());
+            pattern.text());
+    }
+
+    /// Returns true if the request's path contains each literal segment of `pattern`, apart from case and escapes.
+    /// `/hooks/bot` is a variant of `/hooks/bot;TOKEN`, but its sender must not learn that path.
+    bool has_sent_literals(const http::PathPattern& pattern) const {
+        const auto sent = base::fold(path(false));
+        return std::ranges::all_of(pattern.segments(), [&](const std::string& segment) {
+            return segment == "{}" || base::contains(sent, base::fold(segment));
+        });
     }
 
     /// Returns the pattern that the client should follow. `POST //v1/pay` selects `/v1/pay` and is rejected because one
@@ -308,18 +317,22 @@ class BypassCheck {
 
 }  // namespace
 
-std::optional<std::string> find_bypass(const Router& router, std::size_t selected, const http::RequestHead& head,
-                                       RequestDetails details, bool* needs_form) {
+std::string Bypass::operator_message() const {
+    return route == nullptr ? reason : fmt::format("{} The request would bypass the route '{}'.", reason, route->name);
+}
+
+std::optional<Bypass> find_bypass(const Router& router, std::size_t selected, const http::RequestHead& head,
+                                  RequestDetails details, bool* needs_form) {
     // With `rewrite: { prefix: /api, to: /public }`, `GET /api/../api/a` would leave `/public`.
     if (router.config().routes[selected].rewrite.changes_paths() &&
         !http::PrefixRewrite::is_safe_path(http::split_target(head.target).path))
-        return "The path must not contain a '.' or '..' segment, or a segment that starts with a backslash.";
+        return Bypass{"The path must not contain a '.' or '..' segment, or a segment that starts with a backslash."};
     BypassCheck check(router, selected, head, details);
     // The upstream may execute `POST /pay` with `X-HTTP-Method-Override: DELETE` as either method.
     for (const auto& method : http::method_overrides(head, router.table().methods())) {
-        if (auto reason = check.find(method)) return reason;
+        if (auto bypass = check.find(method)) return bypass;
     }
-    if (auto reason = check.find(head.method)) return reason;
+    if (auto bypass = check.find(head.method)) return bypass;
     if (needs_form != nullptr) *needs_form = check.needs_form();
     return std::nullopt;
 }

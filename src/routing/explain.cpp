@@ -296,6 +296,8 @@ std::string explain(const Config& config, const http::RequestHead& head) {
     std::string out =
         fmt::format("listeners: {}\nrequest: {} {}\n", config::comma_separated(config.server.listeners, listener_text),
                     head.method, head.target);
+    if (http::is_unsupported_method(head.method))
+        return fmt::format("{}rejected (501 bad-request): {} is not supported\n", out, head.method);
     const Router router(config);
     if (const auto intended = http::find_miscased_method(head.method, router.table().methods()); !intended.empty()) {
         return fmt::format("{}rejected (400 bad-request): methods are case-sensitive; use {}\n", out, intended);
@@ -311,7 +313,7 @@ std::string explain(const Config& config, const http::RequestHead& head) {
                "route: rejected (400 bad-request): the path contains an encoded separator that makes the route "
                "ambiguous\n";
     }
-    if (bypass) return fmt::format("{}route: rejected (400 bad-request): {}\n", out, *bypass);
+    if (bypass) return fmt::format("{}route: rejected (400 bad-request): {}\n", out, bypass->operator_message());
     const Route& route = config.routes[*found];
     out += route_text(config, *found) + forwarding_text(config, route, head) +
            upstream_text(config.upstreams[route.upstream]);

@@ -13,7 +13,7 @@ namespace oncegate::routing {
 
 struct Selection {
     Result<std::size_t, http::RouteTable::Miss> route;
-    std::optional<std::string> bypass = std::nullopt;  ///< The result of find_bypass(), if there is a route.
+    std::optional<Bypass> bypass = std::nullopt;  ///< The result of find_bypass(), if there is a route.
 };
 
 /// Finds the route of a request and calls find_bypass(). A request that would be rejected uses the route with a policy

@@ -10,15 +10,14 @@
 #include "http/routing/location.hpp"
 #include "http/routing/rewrite.hpp"
 #include "http/target.hpp"
-#include "idempotency/discovery/page.hpp"
 #include "idempotency/handler.hpp"
 #include "proxy/filters/cors.hpp"
 #include "proxy/filters/forward_auth.hpp"
-#include "proxy/filters/max_forwards.hpp"
 #include "proxy/filters/signature_auth.hpp"
 #include "proxy/passthrough.hpp"
 #include "proxy/request_log.hpp"
 #include "proxy/routing.hpp"
+#include "server/policy_page.hpp"
 
 namespace oncegate::server {
 
@@ -44,6 +43,12 @@ bool has_too_many_list_members(const http::Fields& fields) {
         if (members > max_list_members) return true;
     }
     return false;
+}
+
+/// Returns true for an OPTIONS request that must not be forwarded (RFC 9110, section 7.6.2).
+bool is_final_recipient(const http::RequestHead& head) {
+    return head.method == "OPTIONS" &&
+           base::parse_integer<unsigned>(head.fields.find("Max-Forwards").value_or("")) == 0U;
 }
 
 using async::Resource;
@@ -94,9 +99,8 @@ class ActiveRequest {
         if (auto admitted = admit(); !admitted) return reject(std::move(admitted).error());
         info_.outcome = telemetry::Outcome::passthrough;
         if (listener_.https_redirect != 0 && client_.scheme() != "https") return redirect_to_https();
-        if (proxy::max_forwards_exhausted(head_)) return proxy::respond_as_final_recipient(client_);
-        if (idempotency::is_policy_page_request(head_) && !config_.store.is_none())
-            return idempotency::send_policy_page(client_, config_);
+        if (is_final_recipient(head_)) return client_.send(http::response_head(200), {});
+        if (is_policy_page_request(head_) && !config_.store.is_none()) return send_policy_page(client_, config_);
 
         const auto preflight = routing::preflight_route(router(), head_);
         bool has_form_method = false;
@@ -181,13 +185,13 @@ class ActiveRequest {
             return rejection(ProblemKind::bad_request, "The only supported value of the Expect header is 100-continue.",
                              417);
         }
+        if (http::is_unsupported_method(head_.method))
+            return close_after(rejection(ProblemKind::bad_request, head_.method + " is not supported.", 501));
         // Close the connection: a client that sent "head" instead of "HEAD" may not expect the error response's body.
         if (const auto method = http::find_miscased_method(head_.method, router().table().methods()); !method.empty()) {
             return close_after(
                 rejection(ProblemKind::bad_request, fmt::format("Methods are case-sensitive: send {}.", method)));
         }
-        if (head_.method == "CONNECT")
-            return close_after(rejection(ProblemKind::bad_request, "CONNECT is not supported.", 501));
         if (http::has_via_loop(head_.fields, process_.pseudonym)) {
             return rejection(
                 ProblemKind::bad_request,
@@ -225,15 +229,16 @@ class ActiveRequest {
                 !length || *length > proxy::UpstreamRequest::max_inline_bytes};
     }
 
-    proxy::Rejection variant_rejection(std::string reason) const {
+    proxy::Rejection variant_rejection(const routing::Bypass& bypass) const {
+        const auto message = bypass.operator_message();
         if (base::contains(http::split_target(head_.target).path, "//")) {
             process_.log.warn_throttled("rejected a request with a double slash in its path",
-                                        reason + " If the client's base URL ends with a slash, remove that slash.");
+                                        message + " If the client's base URL ends with a slash, remove that slash.");
         } else {
             process_.log.warn_throttled("rejected a request variant (see match.exact, match.headers and rewrite)",
-                                        reason);
+                                        message);
         }
-        return rejection(ProblemKind::bad_request, std::move(reason));
+        return rejection(ProblemKind::bad_request, bypass.reason);
     }
 
     /// Sets `has_form_method` if a `_method` field in the body could select a route with more protection.
@@ -242,7 +247,7 @@ class ActiveRequest {
             announced_route_ = routing::announced_route(router(), head_, proxy::inherits_cors);
         auto* needs_form = client_.stream().declared_length() == 0U ? nullptr : &has_form_method;
         auto [index, bypass] = proxy::find_forwarding_route(router(), head_, announced_route_, details(), needs_form);
-        if (bypass) return variant_rejection(std::move(*bypass));
+        if (bypass) return variant_rejection(*bypass);
         if (index) return *index;
         if (index.error() == http::RouteTable::Miss::none) return rejection(ProblemKind::no_route);
         // The message omits the path, which can contain a credential.
@@ -271,13 +276,15 @@ class ActiveRequest {
         auto searched = co_await buffered_body().read();
         if (searched) searched = co_await body_->inspect(search);
         if (!searched || methods == "") co_return searched;
-        if (!methods)
-            co_return variant_rejection(
-                "The form may contain a method override that cannot be read. Send it uncompressed and in UTF-8.");
+        if (!methods) {
+            const routing::Bypass unreadable{
+                "The form may contain a method override that cannot be read. Send it uncompressed and in UTF-8."};
+            co_return variant_rejection(unreadable);
+        }
         auto overridden = head_;
         overridden.fields.add("X-HTTP-Method-Override", *methods);
-        auto bypass = routing::find_bypass(router(), context_->route_index, overridden, details());
-        if (bypass) co_return variant_rejection(std::move(*bypass));
+        const auto bypass = routing::find_bypass(router(), context_->route_index, overridden, details());
+        if (bypass) co_return variant_rejection(*bypass);
         co_return searched;
     }
 

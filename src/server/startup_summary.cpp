@@ -92,7 +92,7 @@ std::vector<std::string> startup_summary(const config::Config& config, std::uint
     }
     if (routes == 0) lines.emplace_back("no route has an idempotency policy, so no request is protected");
     if (routes > max_summary_routes)
-        lines.push_back(fmt::format("/.well-known/idempotency lists all {} routes that have a policy", routes));
+        lines.push_back(fmt::format("the console's Policies page lists all {} routes that have a policy", routes));
     describe_tls_upstreams(config, lines);
     if (config.store.is_none()) {
         lines.emplace_back("observing without a database; `oncegate report` and the console show repeated writes");

@@ -8,8 +8,10 @@ import unittest
 import urllib.parse
 
 import pytest
+import yaml
 
 from tests.deploy.documents import load_document, repo_path, read_text
+from tests.deploy.snippets import read_blocks
 from tests.harness.cases import OnPostgres, SystemCase
 from tests.harness.client import Connection, keyed
 from tests.harness.ports import free_port
@@ -96,6 +98,11 @@ def alerts():
     return [rule for group in load_document("deploy/monitoring/alerts.yaml")["groups"] for rule in group["rules"]]
 
 
+def kubernetes_job():
+    [text] = (text for _, text in read_blocks("deploy/docs/how-to/kubernetes.md") if "scrape_configs" in text)
+    return yaml.safe_load(text)["scrape_configs"][0]
+
+
 def dashboard_queries():
     dashboard = json.loads(read_text("deploy/monitoring/grafana/oncegate.json"))
     return {f"{panel['title']}: {target['expr']}": target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", ())}
@@ -106,6 +113,11 @@ class Rules(unittest.TestCase):
     def test_promtool_accepts_the_rules_and_configuration(self):
         run("promtool", "check", "rules", repo_path("deploy/monitoring/alerts.yaml"))
         run("promtool", "check", "config", "--syntax-only", repo_path("deploy/monitoring/prometheus.yaml"))
+
+    def test_kubernetes_job_names_its_namespaces(self):
+        """Otherwise Prometheus sends the admin token to a pod with the same label in any namespace."""
+        for discovery in kubernetes_job()["kubernetes_sd_configs"]:
+            self.assertTrue(discovery["namespaces"]["names"])
 
     @pytest.mark.needs("promtool")
     def test_each_alert_fires_only_for_unhealthy_series(self):

@@ -106,8 +106,9 @@ TEST_CASE("variants are rejected among many routes") {
     CHECK_FALSE(routing::select_route(router, keyed_post("/old/7/refund")).bypass);
     for (const auto* path : {"/v1/R17/7/pay", "/v1/r17/7/pay.json", "/old/7/pay"}) {
         CAPTURE(path);
-        const auto reason = routing::select_route(router, keyed_post(path)).bypass.value_or("");
-        CHECK(reason.find("/v1/r17/{id}/pay") != std::string::npos);
+        const auto bypass = routing::select_route(router, keyed_post(path)).bypass;
+        REQUIRE(bypass);
+        CHECK(bypass->route == &settings.routes[17]);
     }
 }
 

@@ -36,7 +36,7 @@ paths:
   /v1/policies:
     get:
       operationId: getPolicies
-      summary: Get the policy page as JSON
+      summary: List the policies of the routes
       responses:
         "200":
           description: The effective policies.

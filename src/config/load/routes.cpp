@@ -394,7 +394,7 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
         route.enforced_methods = enforced_methods(route.match);
         if (route.enforced_methods.empty()) {
             errors.add(node,
-                       "has no effect because GET, HEAD, OPTIONS and TRACE are always passed through; add another "
+                       "has no effect because GET, HEAD, OPTIONS and TRACE are never deduplicated; add another "
                        "method to match.methods or remove the idempotency block");
         }
     }
@@ -448,7 +448,7 @@ void check_forwarding(const Section& section, const Route& route, Diagnostics& e
     const auto& methods = route.match.methods;
     if (route.retries > 0 && !methods.empty() && std::ranges::none_of(methods, http::is_safe_method)) {
         errors.add(*section.find("retries"),
-                   "has no effect because only GET, HEAD, OPTIONS and TRACE are retried, and match.methods includes "
+                   "has no effect because only GET, HEAD and OPTIONS are retried, and match.methods includes "
                    "none of them");
     }
     for (const auto& [name, value] : route.response_headers.set) {

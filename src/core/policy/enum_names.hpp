@@ -1,5 +1,5 @@
 #pragma once
-// The names of policy enumerators in the configuration file and on the policy page. Records store those of
+// The names of policy enumerators in the configuration file and in the admin API. Records store those of
 // FingerprintPart::Kind and BodyComparison, which therefore must not change.
 
 #include <array>

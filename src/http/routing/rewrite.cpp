@@ -178,7 +178,7 @@ class UpstreamFields {
         if (id == FieldId::expect) return;  // The proxy handles 100-continue itself.
         if (!rule_.forwarding_headers && id != FieldId::max_forwards) return out_.add(field.name, field.value);
         if (id == FieldId::x_forwarded_for || id == FieldId::forwarded) return;  // add_proxy_fields() merges them.
-        if (id == FieldId::max_forwards && (received_.method == "OPTIONS" || received_.method == "TRACE")) {
+        if (id == FieldId::max_forwards && received_.method == "OPTIONS") {
             return out_.add(field.name, decrement_max_forwards(field.value));
         }
         if (id == FieldId::x_forwarded_proto) {

@@ -38,7 +38,7 @@ struct ForwardingRule {
 ///   Otherwise they are set to client_scheme() and client_host(). If the peer has no trust, equivalents of
 ///   X-Forwarded-Proto that name another scheme are removed.
 /// - Expect is removed, because the proxy handles it.
-/// - Max-Forwards is decremented for OPTIONS and TRACE (RFC 9110, section 7.6.2).
+/// - Max-Forwards is decremented for OPTIONS (RFC 9110, section 7.6.2).
 /// - An absolute-form target becomes origin-form, and its authority replaces Host (RFC 9112, section 3.2.2).
 ///
 /// The caller must read the idempotency key and the scope headers from `received`, not from the result. A client can

@@ -227,17 +227,17 @@ TEST_CASE("forwarding headers omit the host if the request has no Host header") 
     CHECK(fields.find("Forwarded") == "for=192.0.2.7;proto=http");
 }
 
-TEST_CASE("Max-Forwards is decremented only for OPTIONS and TRACE") {
+TEST_CASE("Max-Forwards is decremented only for OPTIONS") {
     const auto hops = [](std::string_view method, std::string_view value) {
         return std::string(
             *for_upstream(request(Fields{{"Host", "a"}, {"Max-Forwards", value}}, "/", method), peer, pseudonym)
                  .fields.find("Max-Forwards"));
     };
     CHECK(hops("OPTIONS", "3") == "2");
-    CHECK(hops("TRACE", "1") == "0");
-    CHECK(hops("TRACE", "x") == "x");
-    CHECK(hops("TRACE", "0") == "0");
-    CHECK(hops("TRACE", "99999999999999") == "999999999");  // the maximum supported value
+    CHECK(hops("OPTIONS", "1") == "0");
+    CHECK(hops("OPTIONS", "x") == "x");
+    CHECK(hops("OPTIONS", "0") == "0");
+    CHECK(hops("OPTIONS", "99999999999999") == "999999999");  // the maximum supported value
     CHECK(hops("POST", "3") == "3");
 }
 

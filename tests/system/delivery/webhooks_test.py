@@ -173,7 +173,7 @@ class SenderSpecific(WebhookCase):
         for _ in range(2):
             self.assertEqual(self.deliver(proxy, without_id).status, 200)
         self.assertEqual(upstream.hits(), 3)
-        page = proxy.request("GET", "/.well-known/idempotency", [("Accept", "application/json")]).json()
+        page = proxy.admin_request("GET", "/v1/policies").json()
         route = next(route for route in page["routes"] if route["route"] == "standard-webhooks")
         self.assertGreaterEqual(route["ttl_ms"], 4 * 24 * 3600 * 1000)
 
@@ -442,7 +442,7 @@ class WhatsAppRecipe(RecipeCase):
 
     def test_keys_outlast_seven_days_of_retries(self):
         self.start("whatsapp")
-        page = self.gate.request("GET", "/.well-known/idempotency", [("Accept", "application/json")]).json()
+        page = self.gate.admin_request("GET", "/v1/policies").json()
         [route] = [route for route in page["routes"] if route["route"] == "whatsapp"]
         self.assertGreater(route["ttl_ms"], 7 * 24 * 3600 * 1000)
 

@@ -118,8 +118,6 @@ class TrustedProxies(SystemCase):
         fields = [("X-Forwarded-Proto", "https")]
         rejected = proxy.request("POST", "/pay", fields, b"{}")
         self.assertTrue(rejected.json()["type"].startswith("https://api.example.com/.well-known/idempotency#"))
-        page = proxy.request("GET", "/.well-known/idempotency", [*fields, ("Accept", "application/json")])
-        self.assertIn("https://api.example.com/", json.dumps(page.json()))
 
 
 PUBLIC = [("X-Forwarded-Proto", "https"), ("X-Forwarded-Host", "shop.example:8443"), ("X-Forwarded-Port", "8443"),

@@ -6,8 +6,8 @@ from tests.harness.http import request_bytes, response_bytes
 from tests.harness.upstream import Gate
 
 BODY = b'{"amount":100}'
-ALL_METHODS = ["GET", "HEAD", "OPTIONS", "TRACE", "POST", "PUT", "PATCH", "DELETE", "PURGE"]
-SAFE = ("GET", "HEAD", "OPTIONS", "TRACE")
+ALL_METHODS = ["GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE", "PURGE"]
+SAFE = ("GET", "HEAD", "OPTIONS")
 
 
 class Methods(SystemCase):
@@ -27,6 +27,12 @@ class Methods(SystemCase):
                              for _ in range(2)]
                 self.assertEqual([response.replayed for response in responses], [False, method not in SAFE])
                 self.assertEqual(upstream.hits() - before, 2 if method in SAFE else 1)
+
+    def test_route_that_lists_trace_loads_but_does_not_forward_it(self):
+        upstream = self.upstream()
+        proxy = self.proxy({**self.config(upstream), "routes": self.routes(["TRACE", "POST"])})
+        self.assert_problem(proxy.request("TRACE", "/pay"), "bad-request", 501)
+        self.assertEqual(upstream.hits(), 0)
 
     def test_same_key_with_different_method_is_rejected(self):
         """Reusing a key with another method returns `key-reused` and leaves the original record intact."""
@@ -51,13 +57,13 @@ class Methods(SystemCase):
         self.assertEqual(proxy.request("brew", "/pay", (), BODY).status, 201)
 
     def test_mode_off_forwards_every_request(self):
-        """Keys are not validated, nothing is recorded, and the policy page omits the route."""
+        """Keys are not validated, nothing is recorded, and the list of policies omits the route."""
         upstream, proxy = self.setup_pair(policy={"mode": "off"})
         for key in ('"k"', '"k"', "a, b", ""):
             response = proxy.post(key, BODY)
             self.assertEqual((response.status, response.replayed), (201, False))
         self.assertEqual(upstream.hits(), 4)
-        page = proxy.request("GET", "/.well-known/idempotency", [("Accept", "application/json")]).json()
+        page = proxy.admin_request("GET", "/v1/policies").json()
         self.assertEqual(page["routes"], [])
 
 

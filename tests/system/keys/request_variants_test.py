@@ -113,7 +113,7 @@ class Variants(RoutesCase):
                       {"match": {"host": HOST}, "authorize": self.authorization(403)},
                       protected(host=HOST, path="/pay")):
             proxy = self.start(route)
-            self.assert_rejected(send(proxy, "/pay", key=None, host="other"), HOST)
+            self.assert_rejected(send(proxy, "/pay", key=None, host="other"), "another host")
             self.assertEqual(self.app.hits(), 0)
             if "authorize" in route:
                 result = run_command("check", "-c", proxy.config_path)
@@ -122,7 +122,7 @@ class Variants(RoutesCase):
     def test_forwarded_host_counts_if_the_upstream_receives_it(self):
         proxy = self.start(protected(host=HOST, path="/pay", exact="host"))
         fields = [("X-Forwarded-Host", f"{HOST}:443")]
-        self.assert_rejected(send(proxy, "/pay", host="other", fields=fields), HOST)
+        self.assert_rejected(send(proxy, "/pay", host="other", fields=fields), "another host")
         port = free_port()
         self.settings["server"]["listeners"] = [{"bind": f"127.0.0.1:{port}", "proxy_protocol": True}]
         proxy.stop()
@@ -179,7 +179,7 @@ class Variants(RoutesCase):
     def test_other_host_is_rejected_in_any_route_order(self):
         proxy = self.start({"match": {"host": "internal"}}, protected(host=HOST, path="/pay"), protected(path="/pay"))
         for host in ("internal", "other"):
-            self.assert_rejected(send(proxy, "/pay", host=host), HOST)
+            self.assert_rejected(send(proxy, "/pay", host=host), "another host")
 
     def test_keys_outside_headers_are_protected(self):
         proxy = self.start(protected(path="/query", key={"from": "query:id", "required": False}),

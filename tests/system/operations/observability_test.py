@@ -245,23 +245,6 @@ class AdminAndPolicyPage(SystemCase):
         proxy.request("GET", "/metrics")
         self.assertEqual(upstream.wait_for(1).target, "/metrics")
 
-    def test_policy_page_is_served_as_html_or_json(self):
-        """The page describes the routes and problem types without revealing upstream addresses."""
-        upstream, proxy = self.setup_pair(policy={"ttl": "90m"})
-        html = proxy.request("GET", "/.well-known/idempotency", [("Accept", "text/html,*/*;q=0.8")])
-        self.assertEqual(html.status, 200)
-        self.assertTrue(html.get("Content-Type").startswith("text/html"))
-        for fragment in ("key-missing", "key-invalid", "key-reused", "in-flight", "outcome-unknown",
-                         "store-unavailable"):
-            self.assertIn(f'id="{fragment}"'.encode(), html.body)
-        page = proxy.request("GET", "/.well-known/idempotency", [("Accept", "application/json")])
-        self.assertEqual((page.status, page.get("Content-Type").partition(";")[0]), (200, "application/json"))
-        text = json.dumps(page.json())
-        for word in ("pay", "any", "key-reused"):
-            self.assertIn(word, text)
-        self.assertNotIn(f"127.0.0.1:{upstream.port}", text + html.body.decode())
-        self.assertEqual(upstream.hits(), 0)
-
     def test_problem_type_links_to_policy_page(self):
         """The type is an absolute URL whose fragment exists on the page."""
         _, proxy = self.setup_pair()

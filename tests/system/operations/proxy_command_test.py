@@ -334,7 +334,7 @@ class Startup(ProxyCase):
 
         self._proxies.append(Sidecar(self.directory, None, environment={"ONCEGATE_DB": "sidecar.db"}))
         proxies = self._proxies[-1].start(), self.start(*TO)
-        [expected], [actual] = (proxy.admin("/v1/policies").json()["routes"] for proxy in proxies)
+        [expected], [actual] = (proxy.admin_request("GET", "/v1/policies").json()["routes"] for proxy in proxies)
         self.assertEqual(actual, expected)
 
     def test_policy_equals_the_lenient_preset(self):
@@ -344,10 +344,10 @@ class Startup(ProxyCase):
         upstream = self.upstream()
         command = self.start("--to", f"http://127.0.0.1:{upstream.port}", "--store", self.store_url())
         first = command.post("k")
-        [expected] = command.admin("/v1/policies").json()["routes"]
+        [expected] = command.admin_request("GET", "/v1/policies").json()["routes"]
         command.stop()
         served = self.proxy({**self.config(upstream), "routes": [route]})
-        [actual] = served.admin("/v1/policies").json()["routes"]
+        [actual] = served.admin_request("GET", "/v1/policies").json()["routes"]
         self.assertEqual({**actual, "request_body_limit": 1 << 30}, expected)
         self.assert_replay_of(first, served.post("k"))
 

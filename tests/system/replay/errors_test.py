@@ -149,8 +149,8 @@ class ProblemDocuments(SystemCase):
         rejected = proxy.request("POST", "/pay", (), b"{}")
         self.assertEqual(rejected.json()["type"], page + "#key-missing")
         self.assertEqual(rejected.get("Link"), f'<{page}>; rel="describedby"; type="text/html"')
-        policy_page = proxy.request("GET", "/.well-known/idempotency", [("Accept", "application/json")]).json()
-        self.assertEqual(policy_page["routes"][0]["documentation"], page)
+        policies = proxy.admin_request("GET", "/v1/policies").json()
+        self.assertEqual(policies["routes"][0]["documentation"], page)
 
     def test_errors_do_not_leak_internal_details(self):
         """Errors contain no upstream addresses, store messages or recorded data."""

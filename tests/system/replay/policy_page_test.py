@@ -1,8 +1,9 @@
-"""Tests for the HTML and JSON versions of the policy page."""
+"""Tests for the policy page, and for the list of policies in the admin API."""
 
 import html.parser
+import re
 
-from tests.harness.cases import SystemCase
+from tests.harness.cases import PROBLEM_STATUS, SystemCase
 
 PAGE = "/.well-known/idempotency"
 VOID_ELEMENTS = {"meta", "br", "link"}
@@ -47,10 +48,10 @@ class PolicyPage(SystemCase):
         upstream = self.upstream()
         return upstream, self.proxy(self.config(upstream, policy or self.POLICY, **sections))
 
-    def test_json_describes_policy_and_problem_types(self):
-        """The JSON policy page lists the request body limit, the route's policy and the problem types."""
+    def test_admin_api_describes_policy_and_problem_types(self):
+        """The admin API lists the request body limit, the route's policy and the problem types."""
         upstream, proxy = self.start(server={"limits": {"request_body": "2MiB"}})
-        response = proxy.request("GET", PAGE, [("Accept", "application/json")])
+        response = proxy.admin_request("GET", "/v1/policies")
         self.assertEqual((response.status, response.get("Content-Type")), (200, "application/json"))
         page = response.json()
         self.assertEqual(page["limits"]["request_body"], 2 << 20)
@@ -64,9 +65,9 @@ class PolicyPage(SystemCase):
         self.assertEqual(route["fingerprint"]["mismatch_status"], 409)
         self.assertEqual(route["in_flight"], {"action": "wait", "wait_ms": 5000, "retry_after_ms": 1000})
         self.assertEqual((route["ttl_ms"], route["after_ttl"], route["tombstone_ms"]), (5400_000, "reject", 86400_000))
-        self.assertEqual(route["documentation"], f"http://api.example.com{PAGE}")
+        self.assertEqual(route["documentation"], PAGE)
         self.assertEqual({problem["type"] for problem in page["problems"]},
-                         {f"http://api.example.com{PAGE}#{problem['code']}" for problem in page["problems"]})
+                         {f"{PAGE}#{problem['code']}" for problem in page["problems"]})
         self.assertEqual(upstream.hits(), 0)
 
     def test_html_is_well_formed_and_self_contained(self):
@@ -79,43 +80,44 @@ class PolicyPage(SystemCase):
         self.assertEqual(len(page.ids), len(set(page.ids)))
         self.assertEqual([link for link in page.links if not link.startswith("#") or link[1:] not in page.ids], [])
         self.assertTrue(page.tags.isdisjoint({"script", "img", "iframe", "link", "form"}))
-        cells = set(zip(page.text, page.text[1:]))
-        for row in (("ttl", "90m"), ("key.max_length", "64"), ("scope", "route, header:Authorization"),
-                    ("in_flight.wait", "5s"), ("fingerprint.mismatch_status", "409"), ("after_ttl", "reject"),
-                    ("key.from", "header:Idempotency-Key")):
-            self.assertIn(row, cells)
         self.assertNotIn(str(upstream.port), response.body.decode())
 
-    def test_problem_type_fragment_exists_on_page(self):
-        """The fragment in a problem type URL matches the ID of an element on the HTML policy page."""
+    def test_each_problem_type_has_an_anchor(self):
         _, proxy = self.start()
-        rejected = proxy.request("POST", "/pay", [("Authorization", "a")], b"{}")
-        fragment = rejected.json()["type"].partition("#")[2]
-        self.assertIn(fragment, PageParser(proxy.request("GET", PAGE).body.decode()).ids)
+        self.assertLessEqual(set(PROBLEM_STATUS), set(PageParser(proxy.request("GET", PAGE).body.decode()).ids))
 
     def test_head_matches_get(self):
-        """HEAD and GET return the same Content-Type and Content-Length for both formats of the policy page."""
-        _, proxy = self.start()
-        for accept in ("text/html", "application/json"):
-            with proxy.connect() as connection:
-                head = connection.request("HEAD", PAGE, [("Accept", accept)])
-                full = connection.request("GET", PAGE, [("Accept", accept)])
-            self.assertEqual([head.get(name) for name in ("Content-Type", "Content-Length")],
-                             [full.get(name) for name in ("Content-Type", "Content-Length")])
+        """HEAD and GET return the same Content-Type and Content-Length, and neither reaches the upstream."""
+        upstream, proxy = self.start()
+        with proxy.connect() as connection:
+            head, full = connection.request("HEAD", PAGE), connection.request("GET", PAGE)
+        self.assertEqual((head.status, full.status, upstream.hits()), (200, 200, 0))
+        self.assertEqual([head.get(name) for name in ("Content-Type", "Content-Length")],
+                         [full.get(name) for name in ("Content-Type", "Content-Length")])
+
+    def test_page_states_the_shortest_ttl_of_the_enforced_policies(self):
+        upstream = self.upstream()
+        events = {"preset": "webhook", "scope": ["route"], "key": {"from": "header:webhook-id"}}
+        cases = (([{}], ["24 hours"]), ([{"ttl": "72h"}, {"ttl": "90m"}], ["90 minutes"]),
+                 ([{"ttl": "72h"}, {"ttl": "1h", "mode": "observe"}, {"ttl": "1h", "mode": "off"}], ["3 days"]),
+                 ([{}, {**events, "ttl": "1h"}], ["1 hour"]), ([{"ttl": "150s"}], ["150 seconds"]),
+                 ([{"mode": "observe"}, {"mode": "off"}], []))
+        for policies, expected in cases:
+            self.use_new_store()
+            routes = [{"name": f"r{index}", "match": {"path": f"/{index}"}, "upstream": "app", "idempotency": policy}
+                      for index, policy in enumerate(policies)]
+            proxy = self.proxy({**self.config(upstream), "routes": routes})
+            page = proxy.request("GET", PAGE).body.decode()
+            self.assertEqual(re.findall("remember a key for at least (.*) after its first use", page), expected)
 
     def test_page_reflects_reloaded_policy(self):
-        """The policy page shows the new TTL after a configuration reload."""
         upstream, proxy = self.start()
         proxy.reload(self.config(upstream, {**self.POLICY, "ttl": "2h"}))
-        page = proxy.request("GET", PAGE, [("Accept", "application/json")]).json()
-        self.assertEqual(page["routes"][0]["ttl_ms"], 7200_000)
+        self.assertIn(b"at least 2 hours", proxy.request("GET", PAGE).body)
 
-    def test_values_of_matched_headers_are_not_published(self):
+    def test_admin_api_omits_the_values_of_matched_headers(self):
         config = self.config(self.upstream())
         config["routes"][0]["match"]["headers"] = {"X-Origin-Verify": "s3cret", "X-Internal-Token": "s3cret"}
-        proxy = self.proxy(config)
-        for accept in ("text/html", "application/json"):
-            response = proxy.request("GET", PAGE, [("Accept", accept)])
-            self.assertNotIn(b"s3cret", response.body)
-            self.assertIn(b"X-Origin-Verify", response.body)
+        response = self.proxy(config).admin_request("GET", "/v1/policies")
+        self.assertNotIn(b"s3cret", response.body)
         self.assertCountEqual(response.json()["routes"][0]["headers"], ["X-Origin-Verify", "X-Internal-Token"])

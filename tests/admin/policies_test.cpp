@@ -1,15 +1,13 @@
-// The policy page publishes each route's idempotency policy as HTML and as JSON.
+// GET /v1/policies describes each route's idempotency policy.
 
-#include "idempotency/discovery/page.hpp"
+#include "admin/policies.hpp"
 
 #include <boost/json/parse.hpp>
 
 #include "core/policy/problem.hpp"
 #include "support/catch.hpp"
-#include "support/net/scripted_peer.hpp"
-#include "support/proxy/proxy_under_test.hpp"
 
-namespace discovery_page_test {
+namespace policies_test {
 
 using namespace oncegate;
 namespace json = boost::json;
@@ -18,7 +16,7 @@ using core::KeyRule;
 
 namespace {
 
-constexpr std::string_view page_url = "http://a/.well-known/idempotency";
+constexpr std::string_view page_url = "/.well-known/idempotency";
 
 config::Config make_config(const std::function<void(config::Route&)>& adjust = {}) {
     config::Config config;
@@ -40,26 +38,18 @@ config::Config make_config(const std::function<void(config::Route&)>& adjust = {
 }
 
 json::object only_route(const config::Config& config) {
-    const auto page = json::parse(idempotency::policy_page_json(config, page_url)).as_object();
+    const auto page = json::parse(admin::policies_json(config)).as_object();
     REQUIRE(page.at("routes").as_array().size() == 1);
     return page.at("routes").as_array()[0].as_object();
 }
 
-bool html_contains(const config::Config& config, std::string_view text) {
-    return idempotency::policy_page_html(config).find(text) != std::string::npos;
-}
-
-bool has_row(const config::Config& config, const std::string& name, const std::string& value) {
-    return html_contains(config, ">" + name + "</th><td>" + value + "</td>");
-}
-
 }  // namespace
 
-TEST_CASE("the JSON policy discovery page lists the policy of keyed routes and omits pass-through routes") {
+TEST_CASE("the list of policies has keyed routes and omits pass-through routes") {
     const auto route = only_route(make_config());
     const auto expected = json::parse(R"({
         "route": "pay <all>", "mode": "enforce", "host": null, "path": "/**", "headers": [], "methods": ["POST"],
-        "documentation": "http://a/.well-known/idempotency",
+        "documentation": "/.well-known/idempotency",
         "key": {"from": [["header:Idempotency-Key"]], "required": true, "syntax": "any",
                 "min_length": 1, "max_length": 255, "pattern": null, "reject_personal_data": false,
                 "ignore_uuid_case": false},
@@ -80,10 +70,10 @@ TEST_CASE("the JSON policy discovery page lists the policy of keyed routes and o
     CHECK(json::value(route) == expected);
 }
 
-TEST_CASE("the JSON policy discovery page lists the limits and every problem type") {
+TEST_CASE("the list of policies has the limits and every problem type") {
     auto config = make_config();
     config.server.limits.request_body = 1234;
-    const auto page = json::parse(idempotency::policy_page_json(config, page_url)).as_object();
+    const auto page = json::parse(admin::policies_json(config)).as_object();
     CHECK(page.at("limits").at("request_body").as_int64() == 1234);
     const auto& problems = page.at("problems").as_array();
     REQUIRE(problems.size() == core::all_problem_kinds().size());
@@ -96,7 +86,7 @@ TEST_CASE("the JSON policy discovery page lists the limits and every problem typ
     }
 }
 
-TEST_CASE("the policy discovery page lists all key sources") {
+TEST_CASE("the list of policies has all key sources") {
     const auto config = make_config([](config::Route& route) {
         auto& key = route.policy->key;
         key.from = {{{KeyLocation::Kind::header, "ce-source"}, {KeyLocation::Kind::header, "ce-id"}},
@@ -114,12 +104,9 @@ TEST_CASE("the policy discovery page lists all key sources") {
     CHECK(key.at("required").as_bool() == false);
     CHECK(key.at("pattern").as_string() == "[a-z<]+");
     CHECK(key.at("reject_personal_data").as_bool());
-    CHECK(has_row(config, "key.from", "header:ce-source, header:ce-id or json:/id or query:ClientToken or form:token"));
-    CHECK(has_row(config, "key.required", "no"));
-    CHECK(has_row(config, "key.pattern", "[a-z&lt;]+"));
 }
 
-TEST_CASE("the policy discovery page describes the fingerprint") {
+TEST_CASE("the list of policies describes the fingerprint") {
     const auto json_body = make_config([](config::Route& route) {
         auto& rule = route.policy->fingerprint;
         rule.include = {{core::FingerprintPart::Kind::json, "/amount", false},
@@ -131,37 +118,33 @@ TEST_CASE("the policy discovery page describes the fingerprint") {
     CHECK(only_route(json_body).at("fingerprint") ==
           json::parse(R"({"include": ["json:/amount", "body"], "body": "json", "ignore": ["/metadata/sent_at"],
                           "mismatch_status": 409})"));
-    CHECK(has_row(json_body, "fingerprint.ignore", "/metadata/sent_at"));
-    CHECK(has_row(json_body, "fingerprint.mismatch_status", "409"));
     const auto off = make_config([](config::Route& route) { route.policy->fingerprint.off = true; });
     CHECK(only_route(off).at("fingerprint").is_null());
-    CHECK_FALSE(html_contains(off, ">fingerprint"));
 }
 
-TEST_CASE("the policy discovery page describes asynchronous delivery and background retries") {
+TEST_CASE("the list of policies describes asynchronous delivery and background retries") {
     const auto config = make_config([](config::Route& route) {
         route.policy->delivery = core::Delivery::async;
         route.policy->completer.emplace();
     });
     CHECK(only_route(config).at("delivery").as_string() == "async");
-    CHECK(has_row(config, "accepted_status", "202"));
-    CHECK(has_row(config, "request_body_limit", "8MiB"));
+    CHECK(only_route(config).at("accepted_status").as_int64() == 202);
+    CHECK(only_route(config).at("request_body_limit").as_int64() == 8 << 20);
     const auto completer = make_config([](config::Route& route) {
         route.policy->unknown_outcome = core::UnknownOutcomeRule::retry;
         route.policy->completer.emplace();
     });
-    CHECK(has_row(completer, "background_retry", "yes"));
+    CHECK(only_route(completer).at("background_retry").as_bool());
 }
 
-TEST_CASE("the policy discovery page marks observed routes and omits disabled routes") {
+TEST_CASE("the list of policies marks observed routes and omits disabled routes") {
     const auto observed = make_config([](config::Route& route) { route.policy->mode = core::Mode::observe; });
     CHECK(only_route(observed).at("mode").as_string() == "observe");
     const auto off = make_config([](config::Route& route) { route.policy->mode = core::Mode::off; });
-    CHECK(json::parse(idempotency::policy_page_json(off, page_url)).at("routes").as_array().empty());
-    CHECK(html_contains(off, "No route has an idempotency policy."));
+    CHECK(json::parse(admin::policies_json(off)).at("routes").as_array().empty());
 }
 
-TEST_CASE("the policy discovery page describes expiry, waiting, store outages and error formats") {
+TEST_CASE("the list of policies describes expiry, waiting, store outages and error formats") {
     const auto config = make_config([](config::Route& route) {
         auto& policy = *route.policy;
         policy.after_ttl = core::AfterTtl::reject;
@@ -183,25 +166,9 @@ TEST_CASE("the policy discovery page describes expiry, waiting, store outages an
     CHECK(route.at("replay").at("mode").as_string() == "refresh");
     CHECK(route.at("errors") == json::parse(R"({"key-missing": "application/vnd.api+json"})"));
     CHECK(route.at("documentation").as_string() == "https://docs.example/idem?a&b");
-    CHECK(has_row(config, "in_flight.wait", "200ms"));
-    CHECK(has_row(config, "documentation", "https://docs.example/idem?a&amp;b"));
-    CHECK(has_row(config, "errors.key-missing", "application/vnd.api+json"));
 }
 
-TEST_CASE("the HTML policy discovery page has an anchor and an explanation for every problem type") {
-    const auto html = idempotency::policy_page_html(make_config());
-    for (const auto kind : core::all_problem_kinds()) {
-        const auto anchor = "id=\"" + std::string(core::fragment(kind)) + "\"";
-        INFO(anchor);
-        CHECK(html.find(anchor) != std::string::npos);
-        CHECK(html.find(core::explanation(kind).substr(0, 30)) != std::string::npos);
-    }
-    CHECK(html.find("pay &lt;all&gt;") != std::string::npos);
-    CHECK(html.find("pay <all>") == std::string::npos);
-    CHECK(html.find("<script") == std::string::npos);
-}
-
-TEST_CASE("the policy discovery page does not reveal upstream or store details") {
+TEST_CASE("the list of policies does not reveal upstream or store details") {
     auto config = make_config([](config::Route& route) {
         route.host.kind = config::HostRule::Kind::name;
         route.host.name = "secret-host.internal";
@@ -214,53 +181,7 @@ TEST_CASE("the policy discovery page does not reveal upstream or store details")
     upstream.servers.push_back(server);
     config.upstreams.push_back(upstream);
     config.store.url = "postgresql://secret-user@secret-db/x";
-    CHECK(idempotency::policy_page_html(config).find("secret") == std::string::npos);
-    CHECK(idempotency::policy_page_json(config, page_url).find("secret") == std::string::npos);
+    CHECK(admin::policies_json(config).find("secret") == std::string::npos);
 }
 
-TEST_CASE("JSON is selected if Accept prefers it to HTML") {
-    const auto accept = GENERATE(
-        "application/json", "application/json, text/plain, */*", "Application/JSON;q=0.9, text/*;q=0.1",
-        "text/html;q=0.5, application/json", "application/*", "application/problem+json", "text/html;q=0, */*",
-        "application/json;q=0.3,text/html;q=0.2,*/*;q=0.1", "application/json;charset=utf-8;q=1.0, text/html;q=0.999");
-    INFO(accept);
-    CHECK(idempotency::prefers_json(accept));
-}
-
-TEST_CASE("HTML is selected for any other Accept value") {
-    const auto accept = GENERATE(
-        "", "*/*", "text/html", "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8",
-        "text/html, application/json", "application/json;q=0.9, text/html", "application/json;q=0",
-        "text/*, application/json;q=0.5", "image/png", "application/jsonp", ",,", "*/*, application/json;q=0.1");
-    INFO(accept);
-    CHECK(!idempotency::prefers_json(accept));
-}
-
-TEST_CASE("the proxy listener serves the policy discovery page as HTML or JSON") {
-    test::RefusingPort closed_port;
-    const test::ProxyUnderTest proxy(closed_port.port());
-    const auto html = proxy.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\nAccept: text/html\r\n\r\n");
-    CHECK(test::status_code(html.head) == 200);
-    CHECK(test::has_line(html.head, "Content-Type: text/html; charset=utf-8"));
-    CHECK(test::has_line(html.head, "Vary: Accept"));
-    CHECK(html.head.find("Content-Security-Policy: default-src 'none';") != std::string::npos);
-    const auto as_json =
-        proxy.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\nAccept: application/json\r\n\r\n");
-    CHECK(test::has_line(as_json.head, "Content-Type: application/json"));
-    CHECK_NOTHROW(json::parse(as_json.body));
-}
-
-TEST_CASE("a HEAD request for the policy discovery page returns its length and no body") {
-    test::RefusingPort closed_port;
-    const test::ProxyUnderTest proxy(closed_port.port());
-    auto client = proxy.connect();
-    client.send("HEAD /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
-    const auto head = client.read_head();
-    CHECK(test::status_code(head) == 200);
-    const auto page = proxy.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
-    CHECK(test::has_line(head, "Content-Length: " + std::to_string(page.body.size())));
-    client.send("GET /.well-known/idempotency HTTP/1.1\r\nHost: a\r\n\r\n");
-    CHECK(test::status_code(client.read_head()) == 200);
-}
-
-}  // namespace discovery_page_test
+}  // namespace policies_test

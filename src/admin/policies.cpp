@@ -1,4 +1,4 @@
-// The JSON form of the policy page. Clients depend on this format, so members may be added but never renamed.
+#include "admin/policies.hpp"
 
 #include <fmt/format.h>
 
@@ -8,14 +8,15 @@
 #include "config/format.hpp"
 #include "core/policy/enum_names.hpp"
 #include "core/policy/problem.hpp"
-#include "idempotency/discovery/page.hpp"
 #include "idempotency/identity.hpp"
 
-namespace oncegate::idempotency {
+namespace oncegate::admin {
 
 namespace {
 
 namespace json = boost::json;
+
+constexpr std::string_view page_url = "/.well-known/idempotency";
 
 template <class Items, class Convert>
 json::array to_json_array(const Items& items, Convert convert) {
@@ -29,7 +30,7 @@ json::array part_names(const std::vector<Part>& parts) {
     return to_json_array(parts, [](const Part& part) { return config::part_name(part); });
 }
 
-json::value or_null(const std::string& text) { return text.empty() ? json::value() : json::value(text); }
+json::value text_or_null(const std::string& text) { return text.empty() ? json::value() : json::value(text); }
 
 json::object key_json(const core::KeyRule& rule) {
     json::object out{{"from", to_json_array(rule.from, part_names<core::KeyLocation>)},
@@ -37,7 +38,7 @@ json::object key_json(const core::KeyRule& rule) {
                      {"syntax", to_string(rule.syntax)},
                      {"min_length", 1},
                      {"max_length", rule.max_length},
-                     {"pattern", or_null(rule.pattern_text)},
+                     {"pattern", text_or_null(rule.pattern_text)},
                      {"reject_personal_data", rule.reject_personal_data},
                      {"ignore_uuid_case", rule.ignore_uuid_case}};
     return out;
@@ -57,13 +58,13 @@ json::object errors_json(const core::ErrorTemplates& templates) {
     return out;
 }
 
-json::object route_json(const config::Route& route, std::string_view page_url, std::uint64_t body_limit) {
+json::object route_policy_json(const config::Route& route, std::uint64_t body_limit) {
     const core::Policy& policy = *route.policy;
     const bool is_async = policy.delivery == core::Delivery::async;
     const auto& custom_page = policy.documentation;
     return {{"route", route.name},
             {"mode", to_string(policy.mode)},
-            {"host", or_null(route.match.host)},
+            {"host", text_or_null(route.match.host)},
             {"path", route.match.path ? route.match.path->text() : "/**"},
             // The values can be secrets, such as one that a CDN adds to each request.
             {"headers", to_json_array(route.match.headers, [](http::FieldView header) { return header.name; })},
@@ -81,7 +82,7 @@ json::object route_json(const config::Route& route, std::string_view page_url, s
             {"delivery", to_string(policy.delivery)},
             {"accepted_status", is_async ? json::value(policy.accepted.status) : json::value()},
             {"background_retry", policy.unknown_outcome == core::UnknownOutcomeRule::retry && policy.stores_requests()},
-            {"request_body_limit", is_async ? std::min(body_limit, max_stored_request_bytes) : body_limit},
+            {"request_body_limit", is_async ? std::min(body_limit, idempotency::max_stored_request_bytes) : body_limit},
             {"record",
              {{"free_statuses", policy.record.free_statuses.describe()},
               {"unknown_statuses", policy.record.unknown_statuses.describe()},
@@ -100,7 +101,7 @@ json::object route_json(const config::Route& route, std::string_view page_url, s
             {"errors", errors_json(policy.errors)}};
 }
 
-json::object problem_json(core::ProblemKind kind, std::string_view page_url) {
+json::object problem_type_json(core::ProblemKind kind) {
     return {{"type", fmt::format("{}#{}", page_url, core::fragment(kind))},
             {"code", core::fragment(kind)},
             {"status", core::default_status(kind)},
@@ -110,12 +111,12 @@ json::object problem_json(core::ProblemKind kind, std::string_view page_url) {
 
 }  // namespace
 
-std::string policy_page_json(const config::Config& config, std::string_view page_url) {
+std::string policies_json(const config::Config& config) {
     json::array routes;
     for (const auto& route : config.routes) {
         if (!route.policy || route.policy->mode == core::Mode::off) continue;
         routes.push_back(
-            route_json(route, page_url, route.request_body_limit.value_or(config.server.limits.request_body)));
+            route_policy_json(route, route.request_body_limit.value_or(config.server.limits.request_body)));
     }
     const auto& limits = config.server.limits;
     return json::serialize(json::object{
@@ -127,8 +128,7 @@ std::string policy_page_json(const config::Config& config, std::string_view page
         {"draft", "draft-ietf-httpapi-idempotency-key-header-09"},
         {"limits", {{"request_head", limits.request_head}, {"request_body", limits.request_body}}},
         {"routes", std::move(routes)},
-        {"problems",
-         to_json_array(core::all_problem_kinds(), [&](auto kind) { return problem_json(kind, page_url); })}});
+        {"problems", to_json_array(core::all_problem_kinds(), problem_type_json)}});
 }
 
-}  // namespace oncegate::idempotency
+}  // namespace oncegate::admin
