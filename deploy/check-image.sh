@@ -77,7 +77,7 @@ wait_for() {
 }
 
 pay() {
-    curl -sS -i --max-time 30 http://127.0.0.1:8080/v1/payments -H 'Idempotency-Key: "image"' -H 'Content-Type: application/json' \
+    curl --disable --noproxy '*' -sS -i --max-time 30 http://127.0.0.1:8080/v1/payments -H 'Idempotency-Key: "image"' -H 'Content-Type: application/json' \
         -d '{"amount": 1200, "currency": "eur"}' | tr -d '\r'
 }
 
@@ -106,7 +106,7 @@ smoke_test() {
     printf '%s\n\n%s\n' "$first" "$second"
     grep -qi '^idempotent-replayed: true$' <<<"$second" || fail "the second response is not a replay"
     [ "$(tail -n 1 <<<"$first")" = "$(tail -n 1 <<<"$second")" ] || fail "the two response bodies differ"
-    grep -qE '"executions": ?1[,}]' < <(curl -sS http://127.0.0.1:9000/count) || fail "the payment was not executed exactly once"
+    grep -qE '"executions": ?1[,}]' < <(curl --disable --noproxy '*' -sS http://127.0.0.1:9000/count) || fail "the payment was not executed exactly once"
     grep -q completed < <("${run[@]}" oncegate keys list) || fail "oncegate keys does not list the record"
     [ -f "$root/var/lib/oncegate/oncegate.db" ] || fail "the store is not in the volume"
     if touch "$root/written" 2>/dev/null; then fail "the root file system is not read-only"; fi

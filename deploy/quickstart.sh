@@ -53,7 +53,7 @@ check_dependencies() {
             ${boost:+"libboost-url$boost-dev" "libboost-json$boost-dev"})
         [ -n "$boost" ] || missing+=("Boost (1.81 or later, with URL and JSON)")
     else
-        for program in cmake ninja curl; do command -v "$program" >/dev/null || missing+=("$program"); done
+        for program in cmake ninja curl; do type -P "$program" >/dev/null || missing+=("$program"); done
     fi
     [ ${#missing[@]} -eq 0 ] || fail "missing dependencies: ${missing[*]}. Install them, or omit --no-install."
 }
@@ -67,6 +67,9 @@ build() {
     say "Building Oncegate (the first build can take more than ten minutes)"
     cmake --build build/release --target oncegate -j "$(build_jobs)"
 }
+
+# The servers are local, so the user's proxy and ~/.curlrc must not apply.
+curl() { command curl --disable --noproxy '*' "$@"; }
 
 port_in_use() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
@@ -112,6 +115,8 @@ build
 upstream=127.0.0.1:$(free_port 9000)
 listener=127.0.0.1:$(free_port 8080)
 admin=127.0.0.1:$(free_port 9901)
+shown_curl=curl  # The commands that the script prints must also work in the user's shell.
+if [ -n "${http_proxy-}${all_proxy-}${ALL_PROXY-}" ]; then shown_curl="curl --noproxy '*'"; fi
 # config/quickstart.yaml reads these variables.
 export ONCEGATE_LISTEN=$listener ONCEGATE_ADMIN=$admin ONCEGATE_DEMO=$upstream ONCEGATE_DB=$work/oncegate.db
 
@@ -127,7 +132,7 @@ wait_until_ready oncegate "http://$admin/readyz"
 key="\"quickstart-$(date +%s)-$$\""
 say "Sending a payment through Oncegate"
 cat <<TEXT
-    curl -i -X POST http://$listener/v1/payments -H 'Idempotency-Key: $key' \\
+    $shown_curl -i -X POST http://$listener/v1/payments -H 'Idempotency-Key: $key' \\
          -H 'Content-Type: application/json' -d '{"amount": 1200, "currency": "eur"}'
 
 TEXT
@@ -151,10 +156,10 @@ fi
 trap 'exit 0' INT TERM
 say "Oncegate is running. Press Ctrl-C to stop it, or try these commands in another terminal:"
 cat <<TEXT
-    curl -i -X POST http://$listener/v1/payments -H 'Idempotency-Key: "my-first-key"' -d 'amount=500&currency=eur'
-    curl -s http://$upstream/count
-    curl -s http://$admin/v1/policies
-    curl -s http://$admin/metrics
+    $shown_curl -i -X POST http://$listener/v1/payments -H 'Idempotency-Key: "my-first-key"' -d 'amount=500&currency=eur'
+    $shown_curl -s http://$upstream/count
+    $shown_curl -s http://$admin/v1/policies
+    $shown_curl -s http://$admin/metrics
 
     The access log follows.
 TEXT

@@ -35,9 +35,13 @@ endforeach()
 target_link_libraries(proxy_support PUBLIC net_support store_support oncegate_server)
 target_link_libraries(net_support PUBLIC oncegate_upstream)
 
+# The linker would omit this file from a static library, because nothing calls it.
+add_library(test_environment OBJECT support/environment.cpp)
+target_link_libraries(test_environment PRIVATE oncegate_options)
+
 function(oncegate_test folder)
   set(name ${folder}_tests)
-  add_executable(${name})
+  add_executable(${name} $<TARGET_OBJECTS:test_environment>)
   oncegate_test_sources(${name} ${folder} ${ARGN} Catch2::Catch2WithMain)
   # Catch2 2 reports success if a test name matches nothing. Catch2 3 reports a failure.
   if(Catch2_VERSION_MAJOR EQUAL 2)

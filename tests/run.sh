@@ -137,7 +137,7 @@ install_dependencies() {
         python3-django-cors-headers python3-psycopg2
     install_wrk
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm \
-        haproxy:haproxy varnishd:varnish go:golang-go
+        haproxy:haproxy varnishd:varnish go:golang-go git:git
     if [ "$tier" = full ]; then
         install_deploy_tools
         install_database_server postgresql 18
@@ -145,7 +145,7 @@ install_dependencies() {
         install_missing systemd man-db adduser file valgrind strace gnuplot-nox
         install_missing libhttp-parser-dev default-jdk-headless libjetty9-java
         install_missing redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
-        install_missing patroni python3-etcd caddy git apache2-bin litmus docker-registry skopeo
+        install_missing patroni python3-etcd caddy apache2-bin litmus docker-registry skopeo
         install_missing python3-fastapi python3-sqlalchemy python3-asyncpg python3-aiosqlite python3-djangorestframework
         install_missing mariadb-{server,client}-core nats-server golang-github-{lib-pq,mattn-go-sqlite3}-dev
         install_missing golang-github-gin-gonic-gin-dev python3-alembic pgpool2
@@ -268,7 +268,7 @@ run_step() {
         ci) ci_tests ;;
         fresh-seeds | citus-verified) cpp_tests "$1" release -C "$1" -L "$1" ;;
         asan | tsan | fuzz) cpp_tests "$1" "$1" ;;
-        ruff) ruff check ;;
+        ruff) ruff check deploy tests ;;
         long)
             cpp_tests long-c++ release -C full -L full
             python_tests long-python release "full and not (receipts or serial or packaging)"

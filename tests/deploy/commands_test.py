@@ -4,7 +4,6 @@ For commands that need a container engine, a cluster or a package installation, 
 files, options and secrets exist.
 """
 
-import glob
 import os
 import re
 import shlex
@@ -17,14 +16,14 @@ from tests.deploy.documents import load_document, parse_documents, repo_path, pr
 from tests.deploy.snippets import read_commands
 from tests.harness.cases import OnPostgres, SystemCase
 from tests.harness.http import response_bytes
-from tests.harness.paths import ROOT
+from tests.harness.paths import matching_files
 from tests.harness.proxy import binary, run_command
 from tests.harness.upstream import CLOSE
 from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = pytest.mark.ci
 
-PAGES = ["README.md", *sorted(glob.glob("deploy/docs/**/*.md", root_dir=ROOT, recursive=True))]
+PAGES = matching_files("README.md", "deploy/docs/**/*.md")
 TUTORIAL = "deploy/docs/tutorial.md"  # pages_test.py runs its commands.
 RUNNABLE_PREFIXES = ("oncegate", "curl", "journalctl", "echo", "awk", "PASSWORD=")
 # manual_test.py runs the backup commands.
@@ -131,7 +130,7 @@ class RunnableCommands(OnPostgres, SystemCase):
         environment = {"ADMIN": f"http://127.0.0.1:{instance.admin_port}", "BINARY": binary(),
                        "OUT": instance.out_path, "ERR": instance.err_path, "PID": str(instance.process.pid),
                        "CONFIG": instance.config_path,
-                       "PATH": f"{self.directory}/bin:{os.environ['PATH']}", "no_proxy": "127.0.0.1"}
+                       "PATH": f"{self.directory}/bin:{os.environ['PATH']}"}
         result = subprocess.run(["bash", "-euo", "pipefail", "-c", command], cwd=self.directory,
                                 env={**os.environ, **environment}, text=True, capture_output=True,
                                 stdin=subprocess.DEVNULL, timeout=DEFAULT_TIMEOUT, check=False)

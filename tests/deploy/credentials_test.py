@@ -1,13 +1,12 @@
 """A shipped policy must not replay one caller's response to another caller, or execute a refreshed JWT again."""
 
-import glob
 
 import pytest
 
 from tests.deploy.documents import read_text, yaml
 from tests.harness.cases import SystemCase
 from tests.harness.http import response_bytes
-from tests.harness.paths import ROOT
+from tests.harness.paths import matching_files
 from tests.harness.proxy import run_command
 from tests.harness.tokens import HmacSigner, bearer
 
@@ -19,7 +18,7 @@ CREDENTIAL_HEADERS = ("Cookie", "X-Api-Key", "Api-Key", "ApiKey", "X-Auth-Token"
 def shipped_policies():
     """Yields (path, policy, named policies) for each shipped keyed route, except for webhook routes."""
     for pattern in ("config/*.yaml", "deploy/**/oncegate.yaml", "deploy/helm/*/values.yaml"):
-        for path in glob.glob(pattern, root_dir=ROOT, recursive=True):
+        for path in matching_files(pattern):
             config = yaml.safe_load(read_text(path))
             if path.endswith("values.yaml"):
                 config = yaml.safe_load(config["config"])

@@ -1,9 +1,8 @@
 """Reads the drain timeouts of the shipped configurations."""
 
-import glob
 
 from tests.deploy.documents import load_document, seconds
-from tests.harness.paths import ROOT
+from tests.harness.paths import matching_files
 
 MARGIN_SECONDS = 5
 
@@ -23,4 +22,4 @@ def drain_seconds(config):
 def drain_timeouts():
     """Returns the drain timeout in seconds of each shipped host or container configuration."""
     return {path: drain_seconds(load_document(path))
-            for path in [*glob.glob("config/*.yaml", root_dir=ROOT), "deploy/compose/oncegate.yaml"]}
+            for path in matching_files("config/*.yaml", "deploy/compose/oncegate.yaml")}

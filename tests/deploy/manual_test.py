@@ -14,7 +14,7 @@ from tests.deploy.manual_examples import example_configurations
 from tests.harness.cases import OnPostgres, SystemCase
 from tests.harness.certificates import CertificateAuthority
 from tests.harness.http import response_bytes
-from tests.harness.paths import ROOT
+from tests.harness.paths import matching_files
 
 
 def section_commands(title, path="deploy/docs/how-to/store.md"):
@@ -29,7 +29,7 @@ class Configurations(unittest.TestCase):
         count = 0
         with tempfile.TemporaryDirectory() as directory:
             certificate, key = CertificateAuthority(directory).issue("example")
-            for path in ["README.md", *glob.glob("deploy/docs/**/*.md", root_dir=ROOT, recursive=True)]:
+            for path in matching_files("README.md", "deploy/docs/**/*.md"):
                 for text in example_configurations(path):
                     text = re.sub(r"/[\w/]+\.crt", certificate, text)
                     text = re.sub(r"/(etc/oncegate|run/secrets/tls)/\w+\.key", key, text)

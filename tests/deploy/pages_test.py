@@ -4,6 +4,7 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -82,13 +83,14 @@ class WalkthroughCase(SystemCase):
         with open(f"{path}/oncegate", "w", encoding="utf-8") as file:
             os.fchmod(file.fileno(), 0o755)
             file.write(f'#!/bin/sh\ncase "$1 $*" in *--admin*|*" -c "*) ;; health*|keys*) set -- "$@" --admin '
-                       f'http://{self.addresses["127.0.0.1:9901"]} ;; esac\nexec {binary()} "$@"\n')
-        for name, arguments in (("python3", ""), ("gunicorn", "/usr/bin/gunicorn")):
+                       f'http://{self.addresses["127.0.0.1:9901"]} ;; esac\nexec {shlex.quote(binary())} "$@"\n')
+        # No variable disables ~/.sqliterc.
+        for name, command in (("python3", "python3 -S"), ("gunicorn", "python3 -S /usr/bin/gunicorn"),
+                              ("sqlite3", "sqlite3 -init /dev/null")):
             script = pathlib.Path(path, name)
-            script.write_text(f'#!/bin/sh\nexec /usr/bin/python3 -S {arguments} "$@"\n')
+            script.write_text(f'#!/bin/sh\nexec /usr/bin/{command} "$@"\n')
             script.chmod(0o755)
-        return {**os.environ, **private_home(self.directory), "PATH": f"{path}:/usr/bin:{os.environ['PATH']}",
-                "no_proxy": "127.0.0.1"}
+        return {**os.environ, **private_home(self.directory), "PATH": f"{path}:/usr/bin:{os.environ['PATH']}"}
 
     def start(self, command):
         """Starts a server in the background, after stopping any earlier run of the same subcommand."""
@@ -147,7 +149,7 @@ class Tutorial(WalkthroughCase):
         replacements = {"sudo -u postgres psql": f"psql -h 127.0.0.1 -p {postgres.port} -U postgres",
                         "@127.0.0.1/": f"@127.0.0.1:{postgres.port}/",
                         "sudo apt-get install": "dpkg --status",
-                        "cp -R deploy/": f"cp -RT {repo_path('deploy')}/",
+                        "cp -R deploy/": f"cp -RT {shlex.quote(repo_path('deploy'))}/",
                         "~/oncegate-tutorial": "."}
         for language, text in read_blocks(self.PAGE):
             for documented, replacement in replacements.items():

@@ -1,6 +1,5 @@
 """Tests the output of `oncegate schema` with Ajv, and checks that the configuration reference is up to date."""
 
-import glob
 import json
 import re
 import subprocess
@@ -12,7 +11,7 @@ import pytest
 from tests.deploy.documents import check_configuration, load_document, read_text, repo_path, yaml
 from tests.deploy.manual_examples import DEFAULT_ROUTE, DEFAULT_SECTIONS, example_configurations
 from tests.deploy.reference import PAGES, load_schema, missing_headings, update_page, walk_settings
-from tests.harness.paths import ROOT
+from tests.harness.paths import matching_files
 
 SCHEMA = load_schema()
 SETTINGS = dict(walk_settings(SCHEMA))
@@ -30,10 +29,6 @@ Yaml12Loader.add_constructor("tag:yaml.org,2002:bool",
 
 def parse(text):
     return yaml.load(text, Yaml12Loader)
-
-
-def files(*patterns):
-    return sorted(path for pattern in patterns for path in glob.glob(pattern, root_dir=ROOT, recursive=True))
 
 
 def schema_errors(documents):
@@ -57,7 +52,7 @@ def with_setting(path, value):
 
 def loader_tests():
     """Yields (path, document, expected errors) for the loader's test files, except those that are not standard YAML."""
-    for path in files("tests/data/config/*.test"):
+    for path in matching_files("tests/data/config/*.test"):
         text, errors = read_text(path).split("\n" + "-" * 40 + "\n")
         try:
             document = parse(text)
@@ -74,12 +69,12 @@ class ValidConfigurations(unittest.TestCase):
                 self.assertEqual(errors, [])
 
     def test_shipped_files_and_examples(self):
-        paths = files("config/*.yaml", "deploy/**/oncegate.yaml")
+        paths = matching_files("config/*.yaml", "deploy/**/oncegate.yaml")
         self.assertGreaterEqual(len(paths), 7)
         cases = [(path, parse(read_text(path))) for path in paths]
         cases.append(("Helm chart", parse(load_document("deploy/helm/oncegate/values.yaml")["config"])))
         cases += [(f"{path}: {text}", parse(text))
-                  for path in files("README.md", "deploy/docs/**/*.md") for text in example_configurations(path)]
+                  for path in matching_files("README.md", "deploy/docs/**/*.md") for text in example_configurations(path)]
         cases += [(path, document) for path, document, errors in loader_tests() if not errors]
         self.assertGreater(len(cases), 50)
         self.assert_accepted(cases)

@@ -1,20 +1,15 @@
 """Every shipped configuration and documented example must be readable by an independent YAML parser."""
 
-import glob
 import re
 import unittest
 
 from tests.deploy.documents import load_document, parse_documents, read_text
-from tests.harness.paths import ROOT
-
-
-def files(*patterns):
-    return [path for pattern in patterns for path in glob.glob(pattern, root_dir=ROOT, recursive=True)]
+from tests.harness.paths import matching_files
 
 
 class StandardYaml(unittest.TestCase):
     def test_configuration_files(self):
-        paths = files("config/*.yaml", "deploy/**/oncegate.yaml")
+        paths = matching_files("config/*.yaml", "deploy/**/oncegate.yaml")
         self.assertIn("config/oncegate.yaml", paths)
         for path in paths:
             with self.subTest(path):
@@ -24,7 +19,7 @@ class StandardYaml(unittest.TestCase):
         self.assertIn("routes", parse_documents(load_document("deploy/helm/oncegate/values.yaml")["config"])[0])
 
     def test_examples_in_the_manuals(self):
-        examples = [(path, example) for path in files("README.md", "deploy/**/*.md")
+        examples = [(path, example) for path in matching_files("README.md", "deploy/**/*.md")
                     for example in re.findall(r"```yaml\n(.*?)```", read_text(path), re.DOTALL)]
         self.assertTrue(examples)
         for path, example in examples:

@@ -12,7 +12,7 @@ from tests.deploy.snippets import read_blocks
 from tests.harness.cases import SystemCase
 from tests.harness.certificates import CertificateAuthority
 from tests.harness.http import response_bytes
-from tests.harness.paths import ROOT
+from tests.harness.paths import ROOT, matching_files
 from tests.harness.pgbouncer import PGBOUNCER
 from tests.harness.ports import free_port
 from tests.harness.postgres import NO_FSYNC, Postgres, as_server_user
@@ -44,8 +44,7 @@ class StoreSetup(SystemCase):
         self.server.start()
         for statement in block("CREATE ROLE").splitlines():
             self.server.sql("postgres", statement)
-        # Without sslrootcert, libpq would use a file in the home directory of the user who runs the test.
-        self.environment = {"PGPASSWORD": "PASSWORD", "HOME": self.directory}
+        self.environment = {"PGPASSWORD": "PASSWORD"}
 
     def copy_to_server(self, source, name):
         return self.server.write(name, pathlib.Path(source).read_text())
@@ -59,8 +58,8 @@ class StoreSetup(SystemCase):
         return run_command("migrate", "--store", url, "--name", "example", env=self.environment)
 
     def test_every_documented_tls_url_connects_and_verifies_the_server(self):
-        urls = [url for page in (ROOT / "README.md", *ROOT.glob("deploy/docs/**/*.md"), *ROOT.glob("config/*.yaml"))
-                for url in re.findall(r"postgresql://\S+[?&]ssl[^\s`\"'}]+", page.read_text())]
+        urls = [url for page in matching_files("README.md", "deploy/docs/**/*.md", "config/*.yaml")
+                for url in re.findall(r"postgresql://\S+[?&]ssl[^\s`\"'}]+", (ROOT / page).read_text())]
         self.assertGreaterEqual(len(urls), 3)
         other, port = CertificateAuthority(self.directory, "other"), self.server.port
         for url in urls:

@@ -1,13 +1,12 @@
 """Checks the GitHub Actions workflows with actionlint, which must be on PATH (see tools.sh)."""
 
-import glob
 import subprocess
 import unittest
 
 import pytest
 
 from tests.deploy.documents import read_text
-from tests.harness.paths import ROOT
+from tests.harness.paths import ROOT, matching_files
 
 pytestmark = [pytest.mark.full, pytest.mark.needs("actionlint")]
 
@@ -19,7 +18,7 @@ def actionlint(*files, stdin=""):
 
 class Workflows(unittest.TestCase):
     def test_workflows_are_valid(self):
-        workflows = glob.glob(".github/workflows/*.y*ml", root_dir=ROOT)
+        workflows = matching_files(".github/workflows/*.y*ml")
         self.assertTrue(workflows)
         result = actionlint(*workflows)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)

@@ -6,7 +6,7 @@ import json
 import yaml
 
 from tests.harness.client import HttpEndpoint
-from tests.harness.paths import ROOT
+from tests.harness.paths import ROOT, matching_files
 from tests.harness.programs import Nginx
 from tests.harness.proxy import Oncegate
 from tests.harness.proxy_command import ProxyCommand
@@ -93,5 +93,5 @@ class ShippedFile(Oncegate):
 def oncegates(new_directory, upstream):
     """Returns an instance of each configuration, which the caller must start."""
     files = [("shortest.yaml", SHORTEST),
-             *((path.name, path.read_text()) for path in sorted(ROOT.glob("config/*.yaml")))]
+             *((path.name, path.read_text()) for path in map(ROOT.joinpath, matching_files("config/*.yaml")))]
     return [Command(new_directory(), upstream), *(ShippedFile(new_directory(), upstream, *file) for file in files)]

@@ -51,7 +51,7 @@ def run(*command, env=None, stdin=None):
     require_program(command[0])
     input_options = {"stdin": subprocess.DEVNULL} if stdin is None else {"input": stdin}
     result = subprocess.run(command, capture_output=True, timeout=3 * DEFAULT_TIMEOUT, check=False,
-                          env={**os.environ, "no_proxy": "127.0.0.1", **(env or {})}, **input_options)
+                          env={**os.environ, **(env or {})}, **input_options)
     if result.returncode != 0:
         raise AssertionError(f"{command}: {result.returncode}\n{result.stderr.decode(errors='replace')}")
     return result.stdout

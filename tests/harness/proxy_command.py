@@ -11,7 +11,7 @@ from .waiting import DEFAULT_TIMEOUT
 
 
 def private_home(directory):
-    return {"HOME": directory, "XDG_STATE_HOME": "", "ONCEGATE_DB": ""}
+    return {"HOME": directory, "XDG_STATE_HOME": ""}
 
 
 class ProxyCommand(Oncegate):

@@ -7,7 +7,7 @@ source deploy/debian.sh
 
 commands=$(sed -n '/^## Build without apt or root$/,/^```$/p' deploy/docs/how-to/install.md | sed '1,/^```sh$/d; $d')
 [ -n "$commands" ] || fail "the commands were not found in deploy/docs/how-to/install.md"
-bash -euxc "$commands"
+env -u CMAKE_PREFIX_PATH bash -euxc "$commands"  # debian.sh has added the system's libraries to that variable.
 
 export ONCEGATE_BIN=$PWD/build/conda/src/oncegate
 ONCEGATE_OTHER_BIN=${ONCEGATE_OTHER_BIN:-$ONCEGATE_BIN} python3 -B -m tests.platforms.shared_records -k OnSqlite

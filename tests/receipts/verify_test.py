@@ -57,7 +57,7 @@ class FaultyHandler(BehindGateway, unittest.TestCase):
     def verify_handler(self, *actions, rows, count=False):
         """Runs the command on a handler with these actions. `rows` has the expected number of rows for the operation
         at the public URL and for the one at the service. `count` adds the count command."""
-        command = ["sqlite3", "-cmd", ".timeout 10000", self.database.url().removeprefix("sqlite:"),
+        command = ["sqlite3", "-init", "/dev/null", "-cmd", ".timeout 10000", self.database.url().removeprefix("sqlite:"),
                    "SELECT count(*) FROM payments"]
         options = ["--count-command", shlex.join(command)] if count else []
         result = self.verify_actions([transaction(*actions)], *options)

@@ -1,13 +1,10 @@
 """File access and the Finding type for the lint checks."""
 
-import os
-import pathlib
 from typing import Iterator, NamedTuple
 
-from tests.harness.paths import ROOT
+from tests.harness.paths import ROOT, project_files
 
 CPP = (".cpp", ".hpp")
-SKIPPED_FOLDERS = {".git", "build", "node_modules", "__pycache__"}
 
 
 class Finding(NamedTuple):
@@ -20,13 +17,9 @@ class Finding(NamedTuple):
 
 
 def files(*folders: str, suffixes: tuple[str, ...] = ()) -> Iterator[str]:
-    """Yields the files under `folders` (default: the whole repository) in a stable order, relative to the root."""
-    for folder in folders or (".",):
-        for directory, subfolders, names in os.walk(ROOT / folder):
-            subfolders[:] = sorted(name for name in subfolders if name not in SKIPPED_FOLDERS and not name.startswith("build-"))
-            for name in sorted(names):
-                if not suffixes or name.endswith(suffixes):
-                    yield (pathlib.Path(directory) / name).relative_to(ROOT).as_posix()
+    """Yields the project's files under `folders` (default: all of them) in a stable order, relative to the root."""
+    prefixes = tuple(folder + "/" for folder in folders) or ""
+    return (path for path in project_files() if path.startswith(prefixes) and path.endswith(suffixes or ""))
 
 
 def read_text(path: str) -> str:

@@ -8,19 +8,10 @@ import unittest
 
 import pytest
 
-from tests.harness.paths import ROOT
+from tests.harness.paths import ROOT, TOP_LEVEL
 from tests.tidy.source_tree import files, read_text
 
-TOP_LEVEL = {
-    "CMakeLists.txt", "CMakePresets.json", "CHANGELOG.md", "Dockerfile", "LICENSE", "README.md",
-    "config", "deploy", "src", "tests",
-}
 VAGUE = re.compile(r"(^|[/_])(utils?|common|helpers?|misc)([/_.]|$)")
-
-
-def is_ignored(name: str) -> bool:
-    """Returns whether the name is a hidden file or a build directory (see .gitignore)."""
-    return name.startswith(".") or name == "build" or name.startswith("build-")
 
 
 def shell_scripts() -> list[str]:
@@ -30,7 +21,7 @@ def shell_scripts() -> list[str]:
 
 class Tree(unittest.TestCase):
     def test_root_contains_only_the_expected_entries(self):
-        self.assertEqual({name for name in os.listdir(ROOT) if not is_ignored(name)}, TOP_LEVEL)
+        self.assertEqual({path.split("/")[0] for path in files() if not path.startswith(".")}, TOP_LEVEL)
 
     def test_commands_are_executable(self):
         commands = [path for path in shell_scripts() if read_text(path).startswith("#!")]

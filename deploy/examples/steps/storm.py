@@ -382,6 +382,8 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000), help="selects the order of the faults")
     parser.add_argument("--keep", action="store_true", help="keep the directory with the logs and databases")
     options = parser.parse_args()
+    for name in [name for name in os.environ if name.startswith("PG")]:  # These describe the user's own database.
+        del os.environ[name]
 
     with contextlib.ExitStack() as cleanups:
         directory = pathlib.Path(tempfile.mkdtemp(prefix="oncegate-storm-"))

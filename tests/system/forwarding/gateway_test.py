@@ -143,7 +143,7 @@ class HeaderMatching(GatewayCase):
 
 def curl(*arguments):
     """Runs curl and returns the status code as text, or "000" if there is no response."""
-    command = ["curl", "--silent", "--noproxy", "*", "--output", os.devnull, "--write-out", "%{http_code}", *arguments]
+    command = ["curl", "--silent", "--output", os.devnull, "--write-out", "%{http_code}", *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=DEFAULT_TIMEOUT, check=False).stdout
 
 

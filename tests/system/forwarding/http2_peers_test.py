@@ -55,7 +55,7 @@ class Listeners(TlsCase):
 
     def version(self, url, option):
         """Returns the status and HTTP version that curl reports."""
-        command = ["curl", "-s", "--noproxy", "*", "--max-time", "20", "--cacert", self.authority.certificate,
+        command = ["curl", "-s", "--max-time", "20", "--cacert", self.authority.certificate,
                    "-o", os.devnull, "-w", "%{http_code} %{http_version}", option, url]
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 

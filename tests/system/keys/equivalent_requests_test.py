@@ -43,7 +43,7 @@ class EquivalenceCase(SystemCase):
 
 class Multipart(EquivalenceCase):
     def curl(self, key, *arguments):
-        return int(run("curl", "-s", "--noproxy", "*", "-o", os.devnull, "-w", "%{http_code}",
+        return int(run("curl", "-s", "-o", os.devnull, "-w", "%{http_code}",
                        "-H", f"Idempotency-Key: {key}", *arguments, self.url))
 
     def test_curl(self):

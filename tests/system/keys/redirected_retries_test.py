@@ -38,7 +38,7 @@ def redirect(location, status=307):
 def curl(proxy, target, key):
     """Sends a POST request with `curl -L`, and returns the last status, its replay marker and the body."""
     output = subprocess.run(
-        ["curl", "-sL", "--noproxy", "*", "--path-as-is", "--connect-to", f"::127.0.0.1:{proxy.port}", "-d", "a=1",
+        ["curl", "-sL", "--path-as-is", "--connect-to", f"::127.0.0.1:{proxy.port}", "-d", "a=1",
          "-H", f"Idempotency-Key: {key}", "-H", "Authorization: Bearer a",
          "-w", "\n%{http_code}\n%header{idempotent-replayed}", f"http://api.example.com{target}"],
         capture_output=True, text=True, timeout=DEFAULT_TIMEOUT, check=True).stdout

@@ -66,7 +66,7 @@ class Booking(SystemCase):
         directory = cls.enterClassContext(tempfile.TemporaryDirectory())
         cls.url = shared_postgres().new_database()
         cls.db = cls.enterClassContext(psycopg.connect(cls.url, autocommit=True))
-        cls.environment = {**os.environ, "API_TOKEN": "secret", "DATABASE_URL": cls.url, "no_proxy": "127.0.0.1",
+        cls.environment = {**os.environ, "API_TOKEN": "secret", "DATABASE_URL": cls.url,
                            "PROVIDER_DATABASE": f"{directory}/provider.db"}
         cls.provider = cls.start("provider")
         cls.environment["PROVIDER_URL"] = f"http://127.0.0.1:{cls.provider.port}"
