@@ -39,10 +39,9 @@ protected endpoints, and says where they differ from the following defaults.</p>
 <li>Create one random UUID for each operation. Send it, with its hyphens, in double quotes in the
 <code>Idempotency-Key</code> header.</li>
 <li>Send the same key, request and credentials in each retry.</li>
-<li>A request with a key is forwarded at most once before the key expires, unless the service refuses it without
-starting the work. Each retry receives the recorded response.</li>
-<li>If a forwarded request is interrupted, its outcome is unknown, and the client receives an error that reports
-this.</li>
+<li>A protected endpoint executes a request at most once before its key expires. Each retry receives the recorded
+response. If the endpoint refuses a request without starting the work, a retry is a new attempt.</li>
+<li>If a request is interrupted, its retry receives an error that says that the outcome is unknown.</li>
 </ul>
 )";
 
@@ -67,8 +66,8 @@ std::string expiry_html(const config::Config& config) {
     }
     if (!shortest) return {};
     return fmt::format(
-        "<p>Protected endpoints remember a key for at least {} after its first use. A later retry can execute "
-        "again.</p>\n",
+        "<p>Protected endpoints remember a key for at least {} after its first use. After that period, a retry can "
+        "execute again.</p>\n",
         period_in_words(*shortest));
 }
 
