@@ -18,8 +18,8 @@ admin:
   bind: 127.0.0.1:9901
 
 store:
-  # With several hosts, target_session_attrs=read-write selects the primary. Use url_file if the URL has a password.
-  url: ${ONCEGATE_STORE_URL:-postgresql://oncegate@127.0.0.1:5432/oncegate?target_session_attrs=read-write}
+  # With several hosts, Oncegate selects the primary. Use url_file if the URL has a password.
+  url: ${ONCEGATE_STORE_URL:-postgresql://oncegate@127.0.0.1:5432/oncegate}
   # All instances of this gateway must use the same schema. Do not use it for another deployment, because deployments
   # that share a schema can replay each other's responses.
   schema: oncegate

@@ -43,7 +43,7 @@ admin:
 
 store:
   # `url: none` runs without a database if no route enforces an idempotency policy.
-  url: sqlite:oncegate.db                      # or postgresql://user@h1,h2/db?target_session_attrs=read-write
+  url: sqlite:oncegate.db                      # or postgresql://user@h1,h2/db
   # url_file: /run/secrets/oncegate-store-url  # use instead of url if the URL contains a password
   schema: oncegate                             # PostgreSQL schema
   # The number of database connections. With 0, Oncegate chooses the number.

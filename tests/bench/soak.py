@@ -45,7 +45,7 @@ class Soak:
         self.primary = self.start_database()
         self.start_standby()
         self.store_url = (f"postgresql://postgres@127.0.0.1:{self.primary.port},127.0.0.1:{self.standby.port}"
-                          "/postgres?target_session_attrs=read-write")
+                          "/postgres")
         self.authority = CertificateAuthority(directory)
         self.issue_certificate()
         self.tls_port = free_port()

@@ -125,7 +125,7 @@ class Cluster:
     def database_url(self, links=None):
         """Returns the URL of the primary, which leads through `links` if they are given."""
         hosts = ",".join(f"127.0.0.1:{server.port}" for server in links or self._databases)
-        return f"postgresql://postgres@{hosts}/{self._database_name}?target_session_attrs=read-write"
+        return f"postgresql://postgres@{hosts}/{self._database_name}"
 
     def _config(self, mode, upstream, stores, threads):
         # The small pool makes claimed requests wait for a connection, so a paused proxy has unsent requests when it

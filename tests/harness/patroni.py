@@ -114,7 +114,7 @@ class Patroni:
     def url(self):
         """Returns a URL that names all members and selects the writable one."""
         hosts = ",".join(f"127.0.0.1:{member.port}" for member in self.members)
-        return f"postgresql://postgres@{hosts}/postgres?target_session_attrs=read-write"
+        return f"postgresql://postgres@{hosts}/postgres"
 
     def wait_for(self, role):
         """Waits until a member has `role`, and returns that member."""

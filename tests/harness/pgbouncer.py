@@ -2,6 +2,8 @@
 
 import functools
 import os
+import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -16,7 +18,7 @@ PGBOUNCER = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sb
 
 CONFIG = """\
 [databases]
-* = host=127.0.0.1 port={server}
+* = {server}
 [pgbouncer]
 listen_addr = 127.0.0.1
 listen_port = {port}
@@ -56,7 +58,8 @@ class PgBouncer:
         self.port = free_port()
         self._config = os.path.join(self._directory, "pgbouncer.ini")
         with open(self._config, "w", encoding="ascii") as file:
-            file.write(CONFIG.format(server=postgres.port, port=self.port, directory=self._directory, pool=pool))
+            file.write(CONFIG.format(server=f"host=127.0.0.1 port={postgres.port}", port=self.port,
+                                     directory=self._directory, pool=pool))
             file.writelines(f"{name} = {value}\n" for name, value in settings.items())
         with open(os.path.join(self._directory, "users"), "w", encoding="ascii") as file:
             file.write('"postgres" ""\n')
@@ -84,6 +87,12 @@ class PgBouncer:
     def command(self, text):
         """Runs a command of the admin console, and returns the unaligned output."""
         return psql(f"postgresql://postgres@127.0.0.1:{self.port}/pgbouncer", text)
+
+    def point_to(self, host, port):
+        """Changes the server's address in the configuration file, and reloads it."""
+        path = pathlib.Path(self._config)
+        path.write_text(re.sub(r"host=\S+ port=\d+", f"host={host} port={port}", path.read_text()))
+        self.command("RELOAD")
 
     def stop(self):
         """Requests an immediate shutdown. Since PgBouncer 1.23, SIGTERM waits for the clients to disconnect."""

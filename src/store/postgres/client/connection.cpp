@@ -381,9 +381,10 @@ Task<StoreResult<PgConnection>> PgConnection::connect(net::Resolver& resolver, c
     co_return errors;
 }
 
-Task<StoreResult<PgConnection>> PgConnection::connect_one(const PgKeywords& keywords, const std::string& schema,
+Task<StoreResult<PgConnection>> PgConnection::connect_one(PgKeywords keywords, const std::string& schema,
                                                           PgDeadline deadline) {
     const Executor executor = co_await asio::this_coro::executor;
+    const auto requirement = take_requirement(keywords);
     PgConnection connection(keywords, executor);
     auto* handle = connection.handle_.get();
     if (handle == nullptr) co_return not_applied(StoreError::Kind::unreachable, "out of memory");
@@ -403,18 +404,37 @@ Task<StoreResult<PgConnection>> PgConnection::connect_one(const PgKeywords& keyw
     }
     if (state != PGRES_POLLING_OK) co_return connect_error(handle);
     PQsetErrorVerbosity(handle, verbosity);
-    if (schema.empty()) co_return std::move(connection);
     const bool usable = connection.socket_.watch(PQsocket(handle)) && PQsetnonblocking(handle, 1) == 0 &&
                         PQenterPipelineMode(handle) == 1;
     if (!usable)
         co_return not_applied(StoreError::Kind::unreachable, "cannot enable pipeline mode on the database connection");
-    auto result = co_await connection.initialize(schema, deadline);
+    auto result = co_await connection.check_server(requirement, deadline);
+    if (result && !schema.empty()) result = co_await connection.initialize(schema, deadline);
     if (!result) co_return not_applied(result.error().kind, result.error().detail);
+    if (schema.empty() && (PQexitPipelineMode(handle) != 1 || PQsetnonblocking(handle, 0) != 0))
+        co_return not_applied(StoreError::Kind::unreachable, "cannot end pipeline mode on the database connection");
     co_return std::move(connection);
+}
+
+Task<StoreResult<void>> PgConnection::check_server(PgRequirement requirement, PgDeadline deadline) {
+    if (requirement == PgRequirement::none) co_return StoreResult<void>();
+    std::vector<PgTransaction> transactions;
+    transactions.push_back(make_transaction(make_query(Sql::read_server_state)));
+    PgReplies replies;
+    co_await run_pipeline(transactions, deadline, replies);
+    if (auto error = first_error(replies)) co_return std::move(*error);
+    const auto& state = replies.received.front().rows.front();
+    const bool is_read_only = read_pg_integer(pg_bytes(state, 0, 0)) != 0;
+    const bool is_standby = read_pg_integer(pg_bytes(state, 0, 1)) != 0;
+    if (!(requirement == PgRequirement::writable ? is_read_only : is_standby)) co_return StoreResult<void>();
+    co_return not_applied(StoreError::Kind::unreachable,
+                          fmt::format("the server at \"{}\", port {} is {}", PQhost(handle_.get()),
+                                      PQport(handle_.get()), is_standby ? "a standby" : "read-only"));
 }
 
 Task<StoreResult<void>> PgConnection::initialize(const std::string& schema, PgDeadline deadline) {
     schema_ = pg_identifier(schema);
+    has_full_protocol_ = true;  // The next statement is prepared, to find out whether a pooler manages it.
     const PgText name(statement_name(name_counter_ + 1));
     std::vector<PgTransaction> transactions;
     transactions.push_back(make_transaction(make_query(Sql::identify_server, process_id(), name)));

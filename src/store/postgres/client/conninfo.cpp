@@ -86,6 +86,14 @@ PgKeywords pg_keywords(const std::string& url) {
     return keywords;
 }
 
+PgRequirement take_requirement(PgKeywords& keywords) {
+    for (auto& [name, value] : keywords) {
+        if (name != "target_session_attrs" || (value != "read-write" && value != "primary")) continue;
+        return std::exchange(value, "any") == "primary" ? PgRequirement::primary : PgRequirement::writable;
+    }
+    return PgRequirement::none;
+}
+
 bool equal_ignoring_password(const std::string& left, const std::string& right) {
     const auto without_password = [](const std::string& url) {
         auto keywords = pg_keywords(url);

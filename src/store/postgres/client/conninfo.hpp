@@ -2,6 +2,7 @@
 // Splits a connection URL into individual servers. This lets the caller apply a timeout to each server and resolve host
 // names asynchronously, because name resolution in libpq blocks.
 
+#include <cstdint>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -35,6 +36,16 @@ bool equal_ignoring_password(const std::string& left, const std::string& right);
 
 /// Returns the parameters in `url`, with the full host list, and the defaults for those that it omits.
 PgKeywords pg_keywords(const std::string& url);
+
+/// The values of `target_session_attrs` that Oncegate checks instead of libpq.
+enum class PgRequirement : std::uint8_t {
+    none,
+    writable,  ///< `read-write`
+    primary,   ///< `primary`
+};
+
+/// Returns the requirement in `keywords`, and replaces it with `any`. Other values remain for libpq to check.
+PgRequirement take_requirement(PgKeywords& keywords);
 
 /// The current connection parameters, which a reload can replace. Thread-safe.
 class ConnectionInfo {

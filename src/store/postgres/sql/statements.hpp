@@ -12,6 +12,7 @@ namespace oncegate::store {
 /// Names a statement. Each value is the name of a file, whose comment describes the parameters.
 enum class Sql : std::uint8_t {
     // session/
+    read_server_state,
     identify_server,
     apply_settings,
     set_isolation,
