@@ -74,7 +74,12 @@ routes:
   #   match: { host: hooks.example.com, path: /in/billing }
   #   upstream: hooks
   #   signature: { scheme: standard-webhooks, secret_file: /run/secrets/billing-webhook }
-  #   idempotency: { preset: webhook, scope: [route], delivery: async, accepted: { status: 200 } }
+  #   idempotency:
+  #     preset: webhook
+  #     scope: [route]
+  #     delivery: async
+  #     accepted: { status: 200 }
+  #     record: { labels: { event: key } }  # Identifies a queued event.
 
   # On this route, the receiver verifies signatures. If it rejects a forged event, the event's ID is released.
   - name: webhooks-in

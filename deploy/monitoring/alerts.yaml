@@ -3,8 +3,10 @@ groups:
   - name: oncegate
     rules:
       - alert: OncegateDown
+        # In a rollout of the sidecar overlay, each old pod outlives its proxy by about a minute. This delay covers that
+        # time only with a scrape_interval of 15s. With the default of 60s, the alert can fire for a replaced pod.
         expr: up{job="oncegate"} == 0
-        for: 1m
+        for: 2m
         labels: { severity: critical }
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}"
@@ -153,7 +155,7 @@ groups:
         expr: sum by (route) (increase(oncegate_event_mismatches_total[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Route {{ $labels.route }} rejects events whose content has changed; check fingerprint.ignore"
+          summary: "Route {{ $labels.route }} rejects events whose content has changed; those events can be lost"
           runbook: deploy/docs/how-to/troubleshooting.md#rejected-events
 
       - alert: OncegateKeysUsedAfterExpiry
@@ -180,9 +182,10 @@ groups:
           runbook: deploy/docs/how-to/troubleshooting.md#upstream-failures
 
       - alert: OncegateUpstreamFailing
+        # A failure of the kind no_server has a response from the gateway, so the histogram already counts it.
         expr: |
           sum by (upstream) (rate(oncegate_upstream_failures_total[5m]))
-            / (sum by (upstream) (rate(oncegate_upstream_failures_total[5m]))
+            / (sum by (upstream) (rate(oncegate_upstream_failures_total{kind!="no_server"}[5m]))
                + sum by (upstream) (rate(oncegate_upstream_duration_seconds_count[5m]))) > 0.05
         for: 5m
         labels: { severity: critical }

@@ -49,6 +49,7 @@ TrafficSample take_sample(const Metrics& metrics) {
     sample.unix_ms = base::unix_time_ms();
     add_buckets(sample.keyed_store, metrics.keyed_store_time);
     add_buckets(sample.keyed_upstream, metrics.keyed_upstream_time);
+    sample.no_server = metrics.requests_without_server;
     metrics.read([&sample](const Metrics::View& view) {
         for (const auto& [name, route] : view.routes) {
             for (std::size_t i = 0; i < sample.outcomes.size(); ++i) {
@@ -107,6 +108,7 @@ json::object interval_json(const TrafficSample& from, const TrafficSample& to) {
             {"store_errors", to.store_errors - from.store_errors},
             {"recorded_errors", to.recorded_errors - from.recorded_errors},
             {"unrecorded", to.unrecorded - from.unrecorded},
+            {"no_server", to.no_server - from.no_server},
             {"delivered", to.delivered - from.delivered}};
 }
 

@@ -27,6 +27,7 @@ struct TrafficSample {
     std::uint64_t store_errors = 0;
     std::uint64_t recorded_errors = 0;
     std::uint64_t unrecorded = 0;
+    std::uint64_t no_server = 0;  ///< Requests for which a gateway reached no server.
     std::uint64_t delivered = 0;  ///< Successful background deliveries.
 };
 

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "core/key/canonical.hpp"
 #include "core/record/retry_schedule.hpp"
 
 namespace oncegate::idempotency {
@@ -63,9 +64,13 @@ proxy::Rejection Comparison::rejection(const core::Mismatch& mismatch, const cor
             part);
     if (const auto& request = keyed_.request; core::receives_events(*request.route.policy)) {
         // The sender cannot change the ID, so the event is lost unless the operator acts.
+        // fingerprint.ignore has no effect on other bodies, such as a form that is signed again for each attempt.
         error.problem.detail =
-            "The event ID was first used with other content. If a member of the body changes between deliveries, add "
-            "it to fingerprint.ignore. Otherwise, check that key.from identifies one event.";
+            core::declares_utf8_json(request.head().fields)
+                ? "The event ID was first used with other content. If a member of the body changes between deliveries, "
+                  "add it to fingerprint.ignore. Otherwise, check that key.from identifies one event."
+                : "The event ID was first used with other content. Check that key.from identifies one event, and see "
+                  "deploy/docs/how-to/troubleshooting.md#rejected-events.";
         ++request.metrics().event_mismatches;
         request.warn("rejected event on route",
                      fmt::format("{} key_hash {}", error.problem.detail, request.info.key_hash));

@@ -31,6 +31,14 @@ std::string grpc_protocol_hint(const base::Endpoint& server) {
     return "gRPC requires HTTP/2, but the upstream connection uses HTTP/1.1; " + remedy;
 }
 
+void report_failure(const RouteContext& request, std::size_t upstream, telemetry::Metrics::Failure label,
+                    std::string_view message) {
+    auto& counts = *request.snapshot().upstream(upstream).counts;
+    ++counts.failures[label];
+    counts.failed_ms = base::unix_time_ms();
+    request.process.log.warn_throttled("upstream " + request.config().upstreams[upstream].name, message);
+}
+
 }  // namespace
 
 Rejection rejection_for(const core::Failure& failure) {
@@ -54,10 +62,7 @@ void log_upstream_failure(const RouteContext& request, std::size_t upstream, std
     auto label = kind ? Label::reset : Label::connect;
     if (kind == ErrorKind::timeout) label = Label::timeout;
     if (kind == ErrorKind::malformed) label = Label::malformed;
-    auto& counts = *request.snapshot().upstream(upstream).counts;
-    ++counts.failures[label];
-    counts.failed_ms = base::unix_time_ms();
-    request.process.log.warn_throttled("upstream " + request.config().upstreams[upstream].name, message);
+    report_failure(request, upstream, label, message);
 }
 
 core::Failure report_full_pool(const RouteContext& request, std::string_view condition) {
@@ -208,6 +213,13 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
         response_delay_ = timing.end - sent_at_;
         request_.snapshot().upstream(request_.route.upstream).counts->duration.observe(timing.end - timing.start);
         connection_->report_success();
+        // The gateway itself works, so this report does not affect its health.
+        request_.info.reached_no_server =
+            core::find_evidence(*response, {}, std::nullopt) == core::Evidence::not_forwarded;
+        if (request_.info.reached_no_server) {
+            report_failure(request_, request_.route.upstream, telemetry::Metrics::Failure::no_server,
+                           fmt::format("{}: the gateway reports that it reached no server", connection_->peer_name()));
+        }
         if (reads_client_) request_.downstream->stream().close_after_response();  // The body may remain unread.
         request_.mark_if_private(response->fields);
         co_return std::move(*response);

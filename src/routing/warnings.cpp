@@ -11,6 +11,7 @@
 #include "http/target.hpp"
 #include "routing/record_identity.hpp"
 #include "routing/router.hpp"
+#include "routing/selection.hpp"
 #include "routing/shared_scope.hpp"
 
 namespace oncegate::routing {
@@ -248,8 +249,8 @@ void warn_about_probe(const Config& config, const Route& route, std::vector<std:
 /// Compares a protected route with one other route.
 class RoutePair {
  public:
-    RoutePair(const Config& config, const http::RouteTable& table, const Route& route, const Route& other)
-        : config_(config), table_(table), route_(route), other_(other) {}
+    RoutePair(const Router& router, const Route& route, const Route& other)
+        : router_(router), route_(route), other_(other) {}
 
     /// Returns a warning with an example request if the other route bypasses the policy, authorization or signature.
     std::optional<std::string> find_overlap() const {
@@ -292,15 +293,16 @@ class RoutePair {
         if (!other_host && !other_prefix) return std::nullopt;
         if (!share_a_server(config_, route_, other_) || is_exception(route_, other_)) return std::nullopt;
         if (route_.match.exact_host && (other_host || route_.host != other_.host)) return std::nullopt;
-        const auto consequence = alias_consequence(method, other_prefix || !other_.match.host.empty());
         const auto own = translate(other_, route_, pattern(other_).text());
         const auto parsed = http::PathPattern::parse(own.value_or(pattern(route_).text()));
-        if (consequence.empty() || !parsed) return std::nullopt;
+        if (!parsed) return std::nullopt;
         for (const auto& path : pattern(route_).common_examples(*parsed)) {
             const auto alias = translate(route_, other_, path);
             if (!alias || !selects(route_, method, path, route_.match.host) ||
                 !selects(other_, method, *alias, other_.match.host))
                 continue;
+            const auto consequence = alias_consequence(method, *alias, other_prefix || !other_.match.host.empty());
+            if (consequence.empty()) break;
             return fmt::format("route '{}': {} {} {}also reaches the upstream's {} through route '{}', which {}{}",
                                route_.name, method, *alias, other_host ? "with another Host " : "",
                                route_.rewrite.apply(path).value_or(path), other_.name, consequence,
@@ -309,9 +311,9 @@ class RoutePair {
         return std::nullopt;
     }
 
-    /// Describes what happens to such a request, or returns an empty string if the operator can expect it.
+    /// Describes what happens to such a request for `path`, or returns an empty string if the operator can expect it.
     /// `is_declared` is true if the other route names the host or prefix.
-    std::string alias_consequence(std::string_view method, bool is_declared) const {
+    std::string alias_consequence(std::string_view method, const std::string& path, bool is_declared) const {
         const bool covers = covers_paths(route_, other_);
         const bool is_counterpart = is_declared && covers;
         auto setting = skipped_authentication();
@@ -322,7 +324,27 @@ class RoutePair {
             setting = "the idempotency policy";
         if (setting.empty()) return {};
         if (is_counterpart && skipped_setting(method).empty()) return fmt::format("replaces {} with its own", setting);
-        return fmt::format("skips {}, so such requests receive 400", setting);
+        if (is_rejected(method, path)) return fmt::format("skips {}, so such requests receive 400", setting);
+        return fmt::format(
+            "skips {}; such requests are forwarded without that protection, so add an earlier route that protects that "
+            "path",
+            setting);
+    }
+
+    /// Returns true if the proxy rejects a request for `path` on the other route that has the key of the first route.
+    bool is_rejected(std::string_view method, const std::string& path) const {
+        http::RequestHead head;
+        head.method = method;
+        head.target = path + '?';
+        head.fields = other_.match.headers;
+        head.fields.set("Host", other_.match.host);
+        if (route_.policy) {
+            for (const auto& part : route_.policy->key.from.front()) {
+                if (part.kind == core::KeyLocation::Kind::header) head.fields.set(part.name, "key");
+                if (part.kind == core::KeyLocation::Kind::query) head.target += part.name + "=key&";
+            }
+        }
+        return select_route(router_, head).bypass.has_value();
     }
 
     /// Looks for a route that is forwarded although many frameworks pass its path to the protected handler.
@@ -357,7 +379,7 @@ class RoutePair {
     /// After a change of the order, the requests no longer have the protections or the records of the other route.
     std::string order_remedy(std::string_view method) const {
         std::string remedy = "change their order";
-        if (const auto lost = RoutePair(config_, table_, other_, route_).unapplied_setting(method); !lost.empty())
+        if (const auto lost = RoutePair(router_, other_, route_).unapplied_setting(method); !lost.empty())
             remedy += fmt::format(", and give route '{}' the protections that it would then skip, such as {}",
                                   route_.name, lost);
         if (other_.deduplicates(method) &&
@@ -446,8 +468,9 @@ class RoutePair {
 
     static http::PathPattern pattern(const Route& route) { return route.match.path.value_or(http::PathPattern()); }
 
-    const Config& config_;
-    const http::RouteTable& table_;
+    const Router& router_;
+    const Config& config_ = router_.config();
+    const http::RouteTable& table_ = router_.table();
     const Route& route_;
     const Route& other_;
 };
@@ -501,10 +524,10 @@ std::vector<std::string> startup_warnings(const Config& config) {
 
 std::vector<std::string> warnings(const Config& config) {
     auto messages = setting_warnings(config);
-    const auto table = make_route_table(config);
+    const Router router(config);
     for (const auto& route : config.routes) {
         for (const auto& other : config.routes) {
-            if (auto overlap = RoutePair(config, table, route, other).find_overlap()) messages.push_back(*overlap);
+            if (auto overlap = RoutePair(router, route, other).find_overlap()) messages.push_back(*overlap);
             if (&other >= &route) continue;
             if (auto shared = shared_scope_warning(other, route)) messages.push_back(*shared);
         }

@@ -13,7 +13,7 @@
 namespace oncegate::telemetry {
 
 constexpr std::array delivery_names{"delivered", "rescheduled", "superseded", "undelivered"};
-constexpr std::array failure_names{"connect", "reset", "timeout", "malformed", "pool_full"};
+constexpr std::array failure_names{"connect", "reset", "timeout", "malformed", "no_server", "pool_full"};
 constexpr std::array handshake_names{"tls", "proxy_header"};
 constexpr std::array store_error_names{"unreachable", "timeout",      "overloaded", "refused",
                                        "unreadable",  "incompatible", "locked"};
@@ -83,6 +83,7 @@ Metrics::Upstream& Metrics::upstream(const std::string& name) {
 void Metrics::count_request(Route& route, const RequestInfo& info) {
     route.requests[info.outcome].observe(info.total);
     if (core::is_server_error(info.status, info.grpc_status)) ++route.server_errors[info.outcome];
+    if (info.reached_no_server) ++requests_without_server;
     if (info.key_hash.empty()) return;
     if (info.store.count() > 0) keyed_store_time.observe(info.store.total);
     if (info.upstream.count() > 0) keyed_upstream_time.observe(info.upstream.total);

@@ -53,7 +53,7 @@ struct ByLabel {
 class Metrics final : public store::StoreObserver {
  public:
     enum class Delivery : std::uint8_t { delivered, rescheduled, superseded, undelivered };
-    enum class Failure : std::uint8_t { connect, reset, timeout, malformed, pool_full };
+    enum class Failure : std::uint8_t { connect, reset, timeout, malformed, no_server, pool_full };
     enum class HandshakeStage : std::uint8_t { tls, proxy_header };
 
     struct Route {
@@ -108,6 +108,8 @@ class Metrics final : public store::StoreObserver {
     /// The total time that each keyed request spent in calls to the store and to the upstream, for the console. A
     /// request that made no such call is not counted.
     DurationHistogram keyed_store_time, keyed_upstream_time;
+    /// The client requests with RequestInfo::reached_no_server, for the console.
+    Counter requests_without_server;
 
     ByLabel<HandshakeStage::proxy_header> handshake_errors;
     Counter reload_successes, reload_failures, spans_sent, spans_dropped, reaped;

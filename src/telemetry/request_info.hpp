@@ -64,6 +64,7 @@ struct RequestInfo {
     std::string fingerprint;     ///< A short identifier of the request fingerprint.
     std::uint32_t attempt = 0;   ///< The attempt number, or 0 if there was no attempt.
     bool replayed = false;
+    bool reached_no_server = false;   ///< The latest response was from a gateway that had reached no server.
     std::optional<Outcome> would_be;  ///< With `mode: observe`, the outcome if the policy had been enforced.
     std::string_view delivery;        ///< The result of a background delivery. Empty for client requests.
     std::string_view repeat;          ///< What had happened to the equal write that this one repeats, if any.

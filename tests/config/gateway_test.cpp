@@ -131,6 +131,22 @@ TEST_CASE("check warns if a rewritten path reaches a protected path of the upstr
     CHECK(routing::warnings(load_routes({payments + keyed + ", id: r1", pay + keyed, "match: {}"})).empty());
 }
 
+TEST_CASE("check says whether a request for the rewritten path is rejected or forwarded") {
+    const auto load = [](const std::string& exact, const std::string& policy, const std::string& second) {
+        return load_routes({"match: { path: /hooks/x, exact: " + exact + " }, rewrite: { prefix: /hooks/x }" + policy,
+                            second, "match: {}"});
+    };
+    const std::string policy = GENERATE(as<std::string>(), authorized, ", idempotency: { preset: lenient }");
+    const std::string unrelated = "match: { path: /hooks/other/a }, rewrite: { prefix: /hooks, to: /v2 }";
+    const auto lenient = load("false", policy, unrelated);
+    CHECK(warns_once(lenient, "so such requests receive 400"));
+    CHECK(route_for(lenient, "/") == "rejected");
+    const auto exact = load("true", policy, unrelated);
+    CHECK(warns_once(exact, "such requests are forwarded without that protection"));
+    CHECK(route_for(exact, "/") == "r2");
+    CHECK(routing::warnings(load("true", policy, "match: { path: / }" + policy)).empty());
+}
+
 TEST_CASE("check warns if an outcome probe can miss an executed request") {
     const std::string ask =
         ", idempotency: { scope: [route], unknown_outcome: ask, ask: { get: '/pay/v1/{key}', post: /pay } }";

@@ -16,11 +16,12 @@ from tests.deploy.documents import check_configuration, load_document, parse_doc
 from tests.deploy.drain import MARGIN_SECONDS, drain_timeouts
 from tests.deploy.kubernetes_cluster import Cluster, CommandError
 from tests.deploy.pod_rules import SECRETS, ManifestSet, rule_violations, store_schema
-from tests.deploy.snippets import read_blocks
+from tests.deploy.snippets import read_blocks, read_commands
 from tests.harness.certificates import CertificateAuthority
 from tests.harness.ports import free_port
 from tests.harness.postgres import NO_FSYNC, Postgres
 from tests.harness.tls_case import TlsCase
+from tests.harness.waiting import let_time_pass
 
 pytestmark = [pytest.mark.full,
               pytest.mark.needs("etcd", "helm", "kube-apiserver", "kube-controller-manager", "kubectl")]
@@ -487,7 +488,37 @@ class Releases(unittest.TestCase):
             self.assertEqual([item["metadata"]["name"] for item in manifests.objects], [name] * 7)
             self.assertEqual(store_schema(manifests), f"{self.namespace.replace('-', '_')}__oncegate")
             notes = cluster.run("helm", "get", "notes", "oncegate", "-n", self.namespace)
-            self.assertRegex(notes, rf"(?s)http://{name}\..* deploy/{name} ")
+            self.assertIn(f"http://{name}.", notes)
+
+    def test_upgrade_from_the_manual_restores_the_configuration_if_no_pod_becomes_ready(self):
+        def configuration():
+            return cluster.run("kubectl", "get", "configmap", "oncegate", "-n", self.namespace, "-o",
+                               r"jsonpath={.data.oncegate\.yaml}")
+
+        install(self.namespace)
+        original = configuration()
+        self.assertIn("routes:", original)
+        command, = (command for command in read_commands(MANUAL) if command.startswith("helm upgrade"))
+        with tempfile.NamedTemporaryFile("w") as file:
+            print(original + "\nlog: { level: invalid }", file=file, flush=True)
+            with self.assertRaisesRegex(CommandError, "roll"):
+                cluster.run(*command.replace("=oncegate.yaml", f"={file.name}").split(), "-n", self.namespace,
+                            "--timeout=3s")
+        self.assertEqual(configuration(), original)
+
+    def test_command_in_the_notes_reads_the_log_of_the_new_pod(self):
+        def new_pods():
+            return [pod["metadata"]["name"] for pod in cluster.get(self.namespace, "pods")
+                    if pod["spec"]["containers"][0]["image"] == "oncegate:new"]
+
+        install(self.namespace, "--set=autoscaling.enabled=false,replicas=2")
+        cluster.wait_until(lambda: len(cluster.get(self.namespace, "pods")) == 2, "the old pods exist")
+        let_time_pass(1, "the next pod has a later creation time, which is in seconds")
+        install(self.namespace, "--set=autoscaling.enabled=false,replicas=2,image.tag=new")
+        name, = cluster.wait_until(new_pods, "the new pod exists")
+        command = re.search(r'kubectl .*"', cluster.run("helm", "get", "notes", "oncegate", "-n", self.namespace), re.S)[0]
+        # The cluster has no node, so the log is empty. The verbose output has the request for it.
+        self.assertIn(f"/pods/{name}/log?container=oncegate", cluster.run("sh", "-c", f"{command} -v=6 2>&1"))
 
     def test_rolling_update_doubles_the_pods_while_the_old_ones_drain(self):
         def make_ready(tag):

@@ -92,6 +92,10 @@ LATER_EVENTS = [(name, {f"oncegate_{counter}_total{{{LABELS}}}": values})
                                       ("OncegateRecordedErrors", "recorded_errors"),
                                       ("OncegateRecordsLost", "lost_records"))
                 for values in (("0x9 1x80", "0x89 1"), ("1x90", "_x90 1"))]
+# The gateway's errors are also responses. Of 1,000 responses a minute, 49 or 51 report that no server was reached.
+GATEWAY_OUTAGE = {f'oncegate_upstream_failures_total{{kind="no_server",{LABELS}}}': ("0+49x30", "0+51x30"),
+                  f'oncegate_upstream_failures_total{{kind="connect",{LABELS}}}': ("0x30", "0x30"),
+                  f"oncegate_upstream_duration_seconds_count{{{LABELS}}}": ("0+1000x30", "0+1000x30")}
 
 
 def alerts():
@@ -124,10 +128,26 @@ class Rules(unittest.TestCase):
         self.assertEqual(list(ALERT_SERIES), [rule["alert"] for rule in alerts()])
         others = [("OncegateStoreDown", PARTIAL_OUTAGE), ("OncegateQueueNotDraining", ORPHANED_QUEUE), ("OncegateQueueNotDraining", STALLED_ROUTE),
                   ("OncegateOutcomesUnknown", DEAD_LETTER), ("OncegateOutcomesUnknown", UNCOUNTED),
-                  ("OncegateRetriesRefused", REFUSED_RETRY),
+                  ("OncegateRetriesRefused", REFUSED_RETRY), ("OncegateUpstreamFailing", GATEWAY_OUTAGE),
                   *(("OncegateStoreReplaced", series) for series in (*RESTARTED, NEW_INSTALLATION))]
         tests = [self.case(name, series, firing) for name, series in [*ALERT_SERIES.items(), *others] for firing in (0, 1)]
         tests += [self.case(name, series, firing, "90m") for name, series in LATER_EVENTS for firing in (0, 1)]
+        self.run_rule_tests(tests)
+
+    @pytest.mark.needs("promtool")
+    def test_replaced_sidecar_is_not_reported_as_down(self):
+        """The proxy exits after its preStop delay of 5 s, and the pod can last until its grace period of 90 s ends."""
+        interval = kubernetes_job().get("scrape_interval", "60s")
+        seconds = int(interval.removesuffix("s"))
+        never_fired = {"expr": 'count_over_time(ALERTS{alertstate="firing"}[20m])', "eval_time": "20m", "exp_samples": []}
+        # The rules are evaluated once a minute, so the rollout starts at each point of that period.
+        self.run_rule_tests([
+            {"interval": interval, "promql_expr_test": [never_fired], "input_series": [
+                {"series": 'up{job="oncegate"}', "values": f"1x{start // seconds} 0x{85 // seconds + 1} stale"}]}
+            for start in range(300, 360, seconds)])
+
+    @staticmethod
+    def run_rule_tests(tests):
         with tempfile.TemporaryDirectory() as directory:
             path = os.path.join(directory, "tests.yaml")
             # On a busy machine, one run with all cases exceeds the timeout of a command.

@@ -73,6 +73,13 @@ class Fastapi(OnPostgres, FromExample):
         self.assertEqual(self.listener_calls(ROLLBACK), [])
 
     @with_and_without_key
+    def test_jobs_of_a_savepoint_run_only_if_it_is_committed(self):
+        kept, failed = (action("job", label=f"{name}-{self.operation}") for name in ("kept", "failed"))
+        self.attempt(transaction(catch(once(self.pay, failed, throw(409))), once(self.pay, kept)))
+        self.assert_rows(1, 1)
+        self.assertEqual(re.findall(rf"(\w+)-{self.operation}", self.service.log_text()), ["kept"])
+
+    @with_and_without_key
     def test_pending_objects_are_flushed(self):
         self.assert_response(self.attempt(transaction(once(ADD_INVALID)), error_status=409), 409, "not-saved")
         self.assert_response(self.attempt(transaction(once(action("add", reference=self.operation)))), 201, "committed")

@@ -497,6 +497,7 @@ components:
         store_errors: {type: integer}
         recorded_errors: {type: integer, description: The 5xx responses that were recorded.}
         unrecorded: {type: integer, description: The responses that were sent before they could be recorded.}
+        no_server: {type: integer, description: The requests for which a gateway reported that it reached no server.}
         delivered: {type: integer, description: Successful background deliveries.}
     WriteCounts:
       type: object

@@ -24,16 +24,17 @@ const outage_share = 0.5;
 /** Describes the upstreams that are failing now, or returns an empty string. Readiness does not depend on them. */
 export function describe_upstream_outage({ upstreams, history, window }) {
   // Only the latest interval with requests counts, so that the banner ends soon after the upstream has recovered.
-  const { outcomes = {} } = history.findLast((interval) => is_in_last_minute(interval.end, window)
+  const { outcomes = {}, no_server = 0 } = history.findLast((interval) => is_in_last_minute(interval.end, window)
     && count_all(interval.outcomes) > 0) ?? {};
   const requests = count_all(outcomes);
-  const failures = (outcomes.bad_gateway ?? 0) + (outcomes.timeout ?? 0);
+  const failures = (outcomes.bad_gateway ?? 0) + (outcomes.timeout ?? 0) + no_server;
   const is_failing = failures > 0 && failures >= outage_share * requests;
   const names = upstreams.filter(({ servers, last_failure_at }) => servers.every((server) => !server.up)
     || (is_failing && last_failure_at && is_in_last_minute(last_failure_at, window))).map(({ name }) => name);
   if (names.length === 0) return '';
   const evidence = failures === 0 ? 'All of its servers are down.'
-    : `Of the latest ${plural(requests, 'request')}, ${format_count(failures)} received 502 or 504.`;
+    : `Of the latest ${plural(requests, 'request')}, ${format_count(failures)} received `
+      + (no_server > 0 ? '502, 503 or 504. A gateway reports that it reached no server.' : '502 or 504.');
   return `The upstream ${names.join(', ')} is failing. ${evidence}`;
 }
 
@@ -144,7 +145,7 @@ function show_health(overview) {
     const down = servers.filter((server) => !server.up).map(describe_server);
     return make_entry(`Upstream ${name}`, make_upstream_state(upstream, window),
       `${servers.map(describe_server).join(', ')}${checked ? '' : '; no health checks are configured'}`,
-      `Since startup: ${plural(failures, 'attempt')} without a valid response${describe_p95('response', latency_ms)}`,
+      `Since startup: ${plural(failures, 'failed attempt')}${describe_p95('response', latency_ms)}`,
       last_failure_at && make('span', ['Last failure: ', make_time(last_failure_at)]),
       pool_full && 'Requests were refused in the last minute; see pool.max_connections',
       down.length > 0 && `Down: ${down.join(', ')}`);

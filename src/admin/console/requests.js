@@ -50,7 +50,7 @@ const make_request_table = (requests) => (requests.length > 0 ? make_table(reque
 function make_rejection(event) {
   let reason = event.credential ? `The credential ${event.credential} differed.` : short_reasons[event.outcome];
   // The message for a rejected event names the setting that the operator must change.
-  if (event.detail?.includes('fingerprint.ignore')) reason = event.detail;
+  if (event.detail?.includes('key.from')) reason = event.detail;
   return make('li', [
     make('div', [make('span.request', make_request(event)), make('span.muted', make_time(event.time))]),
     make('p.muted', `${status_text(event)}: ${reason}`),

@@ -67,6 +67,27 @@ class Rollback(Exception):
     """Ends the innermost transaction."""
 
 
+def add_job(session, name):
+    """Logs `name` after the commit. It keeps a list of jobs for each savepoint, as the example's README describes."""
+    def current():
+        return session.get_nested_transaction() or session.get_transaction()
+
+    def move_to_parent(_, ended):
+        if ended.nested:
+            jobs.setdefault(current(), []).extend(jobs.pop(ended, []))
+
+    def run(_):
+        if not session.in_nested_transaction():
+            logging.error("jobs: %s", " ".join(jobs.pop(current(), [])))
+
+    is_first, jobs = "jobs" not in session.info, session.info.setdefault("jobs", {})
+    if is_first:
+        sa.event.listen(session, "after_transaction_end", move_to_parent)
+        sa.event.listen(session, "after_rollback", lambda _: jobs.pop(current(), None))
+        sa.event.listen(session, "after_commit", run)
+    jobs.setdefault(current(), []).append(name)
+
+
 async def handle_error(request, error):
     logging.error("%r", error)
     return JSONResponse({"value": "error"}, error.args[0] if isinstance(error, Refusal) else request.state.error_status)
@@ -163,6 +184,8 @@ async def perform(request, session, action):
             await result_of(once(session, request, inner if IS_SYNC else lambda: None))
         case "wrong-session":
             await result_of(once(await result_of(session.connection()), request, inner))
+        case "job":
+            add_job(getattr(session, "sync_session", session), action["label"])
         case "listen":  # The listener logs the number of payments that another connection can read.
             def log_payments(_):
                 count = f"SELECT count(*) FROM payments WHERE reference = '{action['reference']}'"

@@ -9,6 +9,8 @@ import time
 import pytest
 import yaml
 
+from tests.deploy.documents import read_text
+from tests.deploy.snippets import read_blocks
 from tests.harness.cases import SystemCase
 from tests.harness.client import Connection
 from tests.harness.http import Head, request_bytes, response_bytes
@@ -418,6 +420,76 @@ class PolarRecipe(RecipeCase):
             self.assertEqual(self.send(forged).status, 401)
         self.assertEqual(self.app.hits(), 0)
         self.assert_each_executes_once([event])
+
+
+class SenderAdvice(RecipeCase):
+    """Follows the advice for senders and receivers that do not behave as the preset expects."""
+
+    def start_billing(self, handler=None, **policy):
+        """Starts the guide's route without a signature. `policy` overrides its settings."""
+        route = yaml.safe_load(re.search(r"^match: .*methods.*/hooks/billing }\n.*", read_text(GUIDE), re.M)[0])
+        route["idempotency"].update(policy)
+        self.use_new_store()
+        self.app = self.upstream(handler or numbered_responses())
+        self.gate = self.proxy({**self.config(self.app), "routes": [{"name": "pay", "upstream": "app", **route}]})
+
+    @staticmethod
+    def event(body=b'{"id":"evt_1"}', content_type="application/json"):
+        return request_bytes("POST", "/hooks/billing", [("Content-Type", content_type)], body)
+
+    def form(self, text):
+        return self.event(text.encode(), "application/x-www-form-urlencoded")
+
+    def test_failure_needs_an_error_status(self):
+        for status, resend in ((200, b"fail"), (500, b"received 1")):
+            self.start_billing()
+            self.app.respond_once(response_bytes(status, b"fail"))
+            self.assertEqual([self.send(self.event()).body for _ in range(2)], [b"fail", resend])
+
+    def test_form_that_is_signed_again_gets_advice_that_works(self):
+        first, resend = (self.form(f"notify_id=n1&trade=7&sign={sign}") for sign in "ab")
+        self.start_billing(key={"from": "form:notify_id"})
+        self.send(first)
+        rejected = self.send(resend)
+        self.assert_problem(rejected, "key-reused")
+        for text in (rejected.json()["detail"], self.gate.assert_logged("rejected event")):
+            self.assertRegex(text, "key.from .*troubleshooting.md#rejected-events")
+            self.assertNotIn("fingerprint.ignore", text)
+
+        runbook = read_text("deploy/docs/how-to/troubleshooting.md").split("## Rejected events")[1]
+        remedy = yaml.safe_load(re.search(r"set `(fingerprint: \w+)`", runbook)[1].replace("off", "'off'"))
+        self.start_billing(key={"from": re.search(r"`(form:\w+)`", runbook)[1]}, **remedy)
+        self.assert_each_executes_once([first, self.form("notify_id=n2&trade=7&sign=c")],
+                                       [resend, self.form("notify_id=n2&trade=7&sign=d")])
+
+    def test_later_event_is_lost_without_a_fingerprint_if_the_key_names_the_object(self):
+        self.start_billing(key={"from": "form:trade"}, fingerprint="off")
+        self.assert_replay_of(self.send(self.form("trade=7&status=waiting")), self.send(self.form("trade=7&status=paid")))
+        self.assertEqual(self.gate.metric("oncegate_event_mismatches_total"), 0)
+
+    def test_resend_waits_for_an_attempt_that_then_fails(self):
+        advice = yaml.safe_load(re.search(r"`(in_flight: .*?)`", read_text(GUIDE))[1])
+        self.start_billing(**advice)
+        gate = Gate()
+        self.app.respond_once(gate, response_bytes(500))
+        with self.gate.connect() as first, self.gate.connect() as resend:
+            first.send(self.event())
+            self.app.wait_for(1)
+            resend.send(self.event())
+            self.wait_for_in_flight([self.gate], 2)
+            gate.set()
+            self.assertEqual((first.receive().status, resend.receive().status, self.app.hits()), (500, 200, 2))
+
+    def test_second_stripe_endpoint_needs_its_own_route(self):
+        policies = yaml.safe_load(read_blocks(GUIDE)[0].text)["policies"]
+        app = self.upstream(numbered_responses())
+        routes = [{"name": name, "match": {"path": f"/hooks/{name}"}, "upstream": "app",
+                   "idempotency": {"policy": "stripe", "key": {"from": "json:/id"}}} for name in ("stripe", "stripe-new")]
+        proxy = self.proxy({**self.config(app), "policies": policies, "routes": routes})
+        for event, ignored_copy, status in (("e1", "/hooks/stripe?version=2", 422), ("e2", "/hooks/stripe-new", 200)):
+            copies = [proxy.request("POST", target, (), json.dumps({"id": event, "api_version": target}).encode())
+                      for target in (ignored_copy, "/hooks/stripe")]
+            self.assertEqual([(copy.status, copy.replayed) for copy in copies], [(200, False), (status, False)])
 
 
 class WhatsAppRecipe(RecipeCase):

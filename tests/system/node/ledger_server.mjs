@@ -1,7 +1,7 @@
 // Usage: node ledger_server.mjs express|fastify PORT
 // Appends the key of each POST to the file $LEDGER and responds after X-Delay milliseconds. On SIGTERM, the server shuts
-// down in the way that the framework's manual recommends.
-import { appendFileSync } from "node:fs";
+// down as deploy/docs/how-to/deploy-upstream.md recommends. Express runs the first code block of that page.
+import { appendFileSync, readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 
 const [framework, port] = process.argv.slice(2);
@@ -14,5 +14,9 @@ app.all("/pay", async (request, response) => {
 });
 
 const listening = app.listen({ host: "127.0.0.1", port: Number(port) });
-const server = framework === "express" ? listening : app;
-process.on("SIGTERM", () => server.close());
+if (framework === "express") {
+  const guide = readFileSync(new URL("../../../deploy/docs/how-to/deploy-upstream.md", import.meta.url), "utf8");
+  new Function("server", guide.match(/```js\n(.*?)```/s)[1])(listening);
+} else {
+  process.on("SIGTERM", () => app.close());
+}

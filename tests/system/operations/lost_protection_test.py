@@ -1,9 +1,17 @@
 """Tests the warnings about routes that lose their protection or their queue, and follows the remedy of each."""
 
+import base64
+import hmac
 import json
+import pathlib
+import re
+import time
 
 import pytest
+import yaml
 
+from tests.deploy.documents import read_text
+from tests.deploy.snippets import read_blocks
 from tests.harness.cases import on_both_stores
 from tests.harness.http import response_bytes
 from tests.harness.records_case import RecordsCase
@@ -17,11 +25,19 @@ SLOW_RETRIES = {"completer": {"after": "30m", "backoff": "30m..30m"}}
 EVENTS = {**KEY, **LABELS, **SLOW_RETRIES, "preset": "webhook", "scope": ["route"], "delivery": "async",
           "key": {"from": "header:Idempotency-Key", "syntax": "any"}}
 ORDER = {"order": {"entity": "json:/object", "sequence": "json:/version"}}
+SECRET = base64.b64encode(b"s" * 32)
 
 
 def route(name, policy, path=None):
     return {"name": name, "match": {"methods": ["POST"], "path": path or f"/{name}"}, "upstream": "app",
             "idempotency": policy}
+
+
+def documented_async_routes():
+    """Returns the routes with `delivery: async` from the guide for webhooks, and the commented one of edge.yaml."""
+    texts = [text for _, text in read_blocks("deploy/docs/how-to/webhooks.md") if "delivery: async" in text]
+    texts.append(re.sub(r"(?m)^  # [- ] ", "", re.search(r"  # - name: .*\n(  #   .*\n)+", read_text("config/edge.yaml"))[0]))
+    return [yaml.safe_load(text) for text in texts]
 
 
 class ChangeCase(RecordsCase):
@@ -184,15 +200,6 @@ class RestoredProtection(QueueCase):
         self.assert_change_is_silent(route("inbox", policy))
         self.deliver_queue()
 
-    def test_an_old_event_does_not_overwrite_a_newer_one(self):
-        policy = {**EVENTS, **ORDER}
-        self.start(route("inbox", policy))
-        self.queue("changed", "unchanged")
-        self.switch_off(policy)
-        self.assertEqual(self.send("changed", 2).status, 201)
-        self.restore(policy)
-        self.assertEqual(self.applied(), [("changed", 2), ("unchanged", 1)])
-
     def test_the_completer_does_not_repeat_a_retried_request(self):
         policy = {**KEY, **LABELS, **SLOW_RETRIES, "unknown_outcome": "retry"}
         self.start(route("inbox", policy))
@@ -203,6 +210,61 @@ class RestoredProtection(QueueCase):
         self.assertEqual(self.send("retried").status, 201)
         self.restore(policy)
         self.assertEqual(self.applied(), [("retried", 1), ("abandoned", 1)])
+
+
+@pytest.mark.ci
+class RestoredWebhookRoutes(QueueCase):
+    """Follows the same procedure on the documented routes, with only the labels that they define."""
+
+    def send(self, name, version=1):
+        event, now = f"evt_{name}_{version}", int(time.time())
+        body = json.dumps({"id": event, "created": version, "data": {"object": {"id": name}}}).encode()
+        stripe = hmac.new(SECRET, b"%d.%s" % (now, body), "sha256").hexdigest()
+        standard = hmac.digest(base64.b64decode(SECRET), b"%s.%d.%s" % (event.encode(), now, body), "sha256")
+        return self.instance.request("POST", "/inbox", [
+            ("Content-Type", "application/json"), ("Stripe-Signature", f"t={now},v1={stripe}"), ("webhook-id", event),
+            ("webhook-timestamp", now), ("webhook-signature", "v1," + base64.b64encode(standard).decode())], body)
+
+    def is_outdated(self, labels, applied):
+        return any(event["id"] == labels["event"]
+                   or (event["data"]["object"]["id"] == labels.get("object") and event["created"] > int(labels["time"]))
+                   for event in applied)
+
+    def check_procedure(self, documented):
+        def inbox(**changes):
+            policy = {**documented["idempotency"], **SLOW_RETRIES, "accepted": {"status": 202}, **changes}
+            return {"name": "inbox", "match": {"path": "/inbox"}, "upstream": "app", "idempotency": policy,
+                    "signature": {**documented["signature"], "secret_file": str(secret)}}
+
+        def applied():
+            return [json.loads(request.body) for request in self.app.requests[first_effect:]]
+
+        secret = pathlib.Path(self.directory, "secret")
+        secret.write_bytes(SECRET)
+        is_ordered = "order" in documented["idempotency"]
+        self.use_new_store()
+        self.start(inbox())
+        self.queue("resent", "changed", "unchanged")
+        self.assert_change_warns("upgrade.md#restore-the-protection", inbox(mode="off"))
+        first_effect = self.app.hits()
+        self.assertEqual([self.send("resent").status, self.send("changed", 2).status], [201, 201])
+
+        listing = self.instance.keys("list", "--route", "inbox", "--state", "in_flight,undelivered", "--json")
+        for record in json.loads(listing.stdout)["records"]:
+            if self.is_outdated(record["labels"], applied()):
+                result = self.instance.keys("release", record["id"], "--state", record["state"], "--reason", "applied")
+                self.assertEqual(result.returncode, 0, result)
+        self.assert_change_is_silent(inbox())
+        self.deliver_queue()
+        self.assertCountEqual([event["id"] for event in applied()],
+                              ["evt_resent_1", "evt_changed_2", "evt_unchanged_1", *([] if is_ordered else ["evt_changed_1"])])
+
+    def test_each_event_is_applied_once_and_an_old_one_does_not_overwrite_a_newer_one(self):
+        routes = documented_async_routes()
+        self.assertEqual(len(routes), 4)
+        for documented in routes:
+            with self.subTest(documented["match"]["path"]):
+                self.check_procedure(documented)
 
 
 class Presets(ChangeCase):

@@ -9,6 +9,8 @@ from tests.harness.browser import Browser
 from tests.harness.cases import OnPostgres, SystemCase
 from tests.harness.client import keyed
 from tests.harness.http import request_bytes, response_bytes
+from tests.harness.paths import ROOT
+from tests.harness.programs import Haproxy, Nginx
 from tests.harness.relay import Relay
 from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import wait_until
@@ -128,6 +130,39 @@ class Page(PageCase):
         self.upstream(response_bytes(201), port=upstream.port)
         wait_until(lambda: proxy.post("k").status == 201 and self.text("#state") == "Ready", "the outage has ended")
         self.assertEqual(self.text("#outage"), "")
+
+    def start_gateway(self, name, service):
+        """Starts nginx or HAProxy with the supplied file in front of `service`."""
+        text = (ROOT / "deploy/gateways/behind" / name).read_text()
+        text = text.replace(":9000", ":{port}").replace(":3000", f":{service.port}")
+        # By default, HAProxy tries to connect for three seconds.
+        gateway = Nginx(self.directory, text) if name == "nginx.conf" else Haproxy(self.directory, text + "    retries 0")
+        self.addCleanup(gateway.stop)
+        return gateway
+
+    @pytest.mark.needs("nginx", "haproxy")
+    def test_an_outage_behind_a_gateway_counts_but_an_error_of_the_service_does_not(self):
+        failures = "oncegate_upstream_failures_total"
+        for name, status in (("nginx.conf", 502), ("haproxy.cfg", 503)):
+            with self.subTest(name):
+                self.use_new_store()
+                service = self.upstream(lambda request: response_bytes(int(request.target[-3:])))
+                proxy = self.proxy(self.config(self.start_gateway(name, service)))
+                for target in ("/pay/502", "/pay/503", "/other/502", "/other/503"):
+                    self.assertEqual(proxy.post(target, target=target).status, int(target[-3:]))
+                self.open_console(proxy)
+                self.assert_shows("#instance-tiles", "Requests 4")
+                self.assertEqual((self.text("#state"), self.text("#outage")), ("Ready", ""))
+                self.assertNotRegex(proxy.admin("/metrics").body.decode(), failures + r"\S+ [1-9]")
+
+                service.stop()
+                self.assertEqual({proxy.post("k", target=target).status for target in ["/pay", "/other"] * 5}, {status})
+                self.assert_metric(proxy, 10, failures, kind="no_server")
+                self.assert_shows("#state", "Upstream failing")
+                self.assertRegex(self.text("#outage"), r"^The upstream app is failing\. .* reached no server\.")
+                self.assertEqual((proxy.admin("/readyz").status, proxy.metric("oncegate_upstream_server_up")), (200, 1))
+                self.upstream(response_bytes(201), port=service.port)
+                wait_until(lambda: proxy.post("k").status == 201 and self.text("#state") == "Ready", "the outage ends")
 
     def test_banners_about_errors_appear_only_for_a_period_that_has_them(self):
         gate = Gate()

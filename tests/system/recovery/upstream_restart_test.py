@@ -7,6 +7,7 @@ import concurrent.futures
 import contextlib
 import os
 import sys
+import threading
 import uuid
 
 import pytest
@@ -18,7 +19,7 @@ from tests.harness.paths import ROOT
 from tests.harness.programs import NODE
 from tests.harness.restarts import NGINX_COMMAND, Application, nginx_config, pay, run_under_load
 from tests.harness.variants import with_long_variant
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
 
 pytestmark = pytest.mark.needs("node")
 
@@ -83,6 +84,33 @@ class Http2Restarts(RestartCase):
                 # nginx writes its log after it has sent the response.
                 wait_until(lambda keys=results.keys(): application.executions().keys() == keys, "every key is logged")
                 self.assertEqual(set(application.executions().values()), {1})
+
+
+class BusyConnections(RestartCase):
+    def test_process_exits_although_its_pooled_connections_stay_busy(self):
+        """A service manager starts the new process only after the old one has exited, and otherwise kills it."""
+        def restart():
+            application.stop()
+            self.assertEqual(application.process.wait(DEFAULT_TIMEOUT), 0)
+            application.start()
+
+        def read_continuously():
+            while not done.wait(0.005):
+                proxy.request("GET", "/pay", [("X-Delay", 100)])
+
+        for name in ("Express", "Fastify"):
+            done = threading.Event()
+            with (self.subTest(name), self.sidecar(name) as (application, proxy),
+                  concurrent.futures.ThreadPoolExecutor() as executor):
+                readers = [executor.submit(read_continuously) for _ in range(2)]
+                try:
+                    results = run_under_load(proxy, [restart] * 3, 40)
+                finally:
+                    done.set()
+                for reader in readers:
+                    reader.result()
+                self.assertEqual(set(results.values()), {(201, None)})
+                self.assertEqual(application.executions(), dict.fromkeys(results, 1))
 
 
 @pytest.mark.needs(modules=["uvicorn"])
