@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds Oncegate and runs a demo on Debian 12 or 13. The script installs missing packages, starts the demo upstream and
-# the proxy, sends the same payment twice and prints both responses. The servers then run until you press Ctrl-C.
+# the proxy, and shows a payment, its replay and the errors 400, 409 and 422. The servers then run until you press Ctrl-C.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
@@ -11,8 +11,9 @@ usage() {
 usage: deploy/quickstart.sh [--once] [--no-install]
 
   --once        Exit after the demo instead of running until Ctrl-C.
-                The script fails unless the payment was executed exactly once.
   --no-install  Do not install packages. The script fails if one is missing.
+
+The script also fails if a status or the number of executed payments is wrong.
 TEXT
 }
 
@@ -32,7 +33,7 @@ pids=()
 # Stops the processes that this script started. A process that is still running 10 seconds after SIGTERM is killed.
 clean_up() {
     local pid tries
-    for pid in "${pids[@]}"; do kill -TERM "$pid" 2>/dev/null || true; done
+    for pid in "${pids[@]}"; do { kill -TERM "$pid" && kill -CONT "$pid"; } 2>/dev/null || true; done
     for pid in "${pids[@]}"; do
         for ((tries = 0; tries < 100; tries++)); do kill -0 "$pid" 2>/dev/null || break; sleep 0.1; done
         kill -KILL "$pid" 2>/dev/null || true
@@ -90,24 +91,40 @@ start() {
     pids+=("$!")
 }
 
-wait_until_ready() {
-    local name=$1 url=$2 pid=${pids[-1]} deadline=$((SECONDS + 30))
-    until curl -fsS -o /dev/null --max-time 2 "$url" 2>/dev/null; do
+# Waits until the command after $1 and $2 succeeds. $1 names the server to watch, and $2 describes the event.
+wait_until() {
+    local name=$1 event=$2 pid=${pids[-1]} deadline=$((SECONDS + 30))
+    until "${@:3}" >/dev/null 2>&1; do
         if ! kill -0 "$pid" 2>/dev/null || [ $SECONDS -ge $deadline ]; then
             cat "$work/$name.log" >&2
-            fail "$name did not become ready at $url"
+            fail "$name did not $event"
         fi
         sleep 0.1
     done
 }
 
+wait_until_ready() { wait_until "$1" "become ready at $2" curl -fsS --max-time 2 "$2"; }
+
+# Sends a payment of the amount $3 with the key $2, which may be empty, and saves the response under the name $1.
 pay() {
-    curl -sS -i --max-time 30 -X POST "http://$listener/v1/payments" \
-        -H "Idempotency-Key: $key" -H 'Content-Type: application/json' -d '{"amount": 1200, "currency": "eur"}' |
-        tr -d '\r'
+    curl -sS -i --max-time 90 "http://$listener/v1/payments" ${2:+-H "Idempotency-Key: $2"} \
+        -H 'Content-Type: application/json' -d "{\"amount\":$3,\"currency\":\"EUR\"}" | tr -d '\r' >"$work/$1"
 }
 
-show() { sed -e 's/^/    /' -e 's/^\( *idempotent-replayed:.*\)$/\1     <-- replayed response/I' "$1"; echo; }
+# Fails unless the response $1 has the status $2.
+expect() {
+    grep -q "^HTTP/1.1 $2 " "$work/$1" || fail "expected the status $2, but received:"$'\n'"$(cat "$work/$1")"
+}
+
+# Like expect, but also prints the status with the explanation $3.
+report() { expect "$1" "$2" && printf '%s  %s\n' "$2" "$3"; }
+
+show() { printf '\n%s\n\n' "$(sed 's/^./     &/' "$work/$1")"; }
+
+has_running_request() { curl -fsS --max-time 10 "http://$admin/v1/records?state=in_flight" | grep -F '"id"'; }
+
+# The IETF draft defines the key as a Structured Field String, which requires double quotes.
+new_key() { printf '"%s"' "$(cat /proc/sys/kernel/random/uuid)"; }
 
 if may_install; then install_build_packages curl; else check_dependencies; fi
 build
@@ -128,41 +145,61 @@ say "Starting Oncegate on $listener (admin on $admin) with config/quickstart.yam
 start oncegate serve -c config/quickstart.yaml
 wait_until_ready oncegate "http://$admin/readyz"
 
-# The IETF draft defines the key as a Structured Field String, which requires double quotes.
-key="\"quickstart-$(date +%s)-$$\""
-say "Sending a payment through Oncegate"
+say "Sending POST /v1/payments through Oncegate"
+key=$(new_key)
+pay first "$key" 100
+report first 201 "A payment with a new key. The service executes it."
+show first
+
+pay retry "$key" 100
+report retry 201 "The same request again. Oncegate replays the recorded response."
+show retry
+[ "$(diff "$work/first" "$work/retry" | grep '^[<>]')" = '> Idempotent-Replayed: true' ] ||
+    fail "the second response is not a replay of the first"
+
+pay keyless '' 100
+report keyless 400 "A payment without a key. This route requires one."
+
+# The service is paused, so the second payment is still running when its retry arrives, however slow the machine is.
+second_key=$(new_key)
+kill -STOP "${pids[0]}"
+pay running "$second_key" 250 &
+running=$!
+wait_until oncegate "receive the second payment" has_running_request
+pay concurrent "$second_key" 250
+kill -CONT "${pids[0]}"
+report concurrent 409 "A retry while a second payment is still running. Retry later."
+wait "$running"
+expect running 201
+
+pay changed "$key" 999
+report changed 422 "The first key with another amount. Each operation needs its own key."
+
+executions=$(curl -sS --max-time 10 "http://$upstream/count")
+grep -qE '"executions": ?2[,}]' <<<"$executions" || fail "expected two executions, but the service reports $executions"
+say "Done: six requests, two payments, each executed once."
+
+if [ $once = no ]; then
+    cat <<TEXT
+
+Oncegate runs until you press Ctrl-C. In another terminal, send this payment twice, and count the executions:
+
+    $shown_curl -i http://$listener/v1/payments -H 'Idempotency-Key: $(new_key)' --json '{"amount":500}'
+    $shown_curl http://$upstream/count
+
+The console at http://$admin/console shows the requests and their records.
+TEXT
+fi
 cat <<TEXT
-    $shown_curl -i -X POST http://$listener/v1/payments -H 'Idempotency-Key: $key' \\
-         -H 'Content-Type: application/json' -d '{"amount": 1200, "currency": "eur"}'
+
+To protect your own service, $([ $once = yes ] || echo "stop this demo and ")run this command with the service's address:
+
+    build/release/src/oncegate proxy --to http://127.0.0.1:3000
 
 TEXT
-pay >"$work/first"
-show "$work/first"
-say "Retrying the same request, as a client would after a timeout"
-pay >"$work/second"
-show "$work/second"
-executions=$(curl -sS --max-time 10 "http://$upstream/count")
-say "Checking how many payments the upstream executed (GET http://$upstream/count)"
-printf '    %s\n' "$executions"
-
-grep -qi '^idempotent-replayed: true$' "$work/second" || fail "the second response is not a replay"
-grep -qE '"executions": ?1[,}]' <<<"$executions" || fail "the payment was not executed exactly once"
-
-if [ $once = yes ]; then
-    say "Done: two requests, one payment."
-    exit 0
-fi
+if [ $once = yes ]; then exit 0; fi
 
 trap 'exit 0' INT TERM
-say "Oncegate is running. Press Ctrl-C to stop it, or try these commands in another terminal:"
-cat <<TEXT
-    $shown_curl -i -X POST http://$listener/v1/payments -H 'Idempotency-Key: "my-first-key"' -d 'amount=500&currency=eur'
-    $shown_curl -s http://$upstream/count
-    $shown_curl -s http://$admin/v1/policies
-    $shown_curl -s http://$admin/metrics
-
-    The access log follows.
-TEXT
-tail -n +1 -f --pid="${pids[-1]}" "$work/oncegate.out" &
+tail -n 0 -f --pid="${pids[1]}" "$work/oncegate.out" &  # Shows the access log of the user's requests.
 pids+=("$!")
 wait "${pids[1]}" || fail "oncegate exited unexpectedly: $(tail -n 5 "$work/oncegate.log")"

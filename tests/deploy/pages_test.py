@@ -8,6 +8,7 @@ import shlex
 import shutil
 import signal
 import subprocess
+import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -99,7 +100,7 @@ class WalkthroughCase(SystemCase):
         with open(f"{self.directory}/{name}.log", "ab") as log:
             self.processes[name] = spawn([binary(), *command.split()[1:]], cwd=self.directory, env=self.environment(),
                                          stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        port, path = (9000, "/healthz") if name == "demo-upstream" else (9901, "/readyz")
+        port, path = (3000, "/healthz") if name == "demo-upstream" else (9901, "/readyz")
         wait_until(lambda: self.status(port, path) == 200, f"{command} is ready")
 
     def start_django(self, command):
@@ -216,32 +217,37 @@ class PageCase(WalkthroughCase):
         command, = in_blocks or (command for command in INLINE.findall(read_text(self.PAGE)) if part in command)
         return command
 
-    def start_demo(self):
-        self.start(self.replace_addresses(f"{self.command('demo-upstream').removesuffix(' &')} --bind 127.0.0.1:9000"))
-
     def start_proxy(self, part):
         self.start(self.replace_addresses(f"{self.command(part)} --listen 127.0.0.1:8080 --admin 127.0.0.1:9901"))
 
 
 class Readme(OnPostgres, PageCase):
-    def run_transcripts(self):
-        transcripts = [text for text in self.blocks("") if text.startswith(("$ ", "HTTP/"))]
-        self.assertEqual(len(transcripts), 2)
-        for text in transcripts:
-            self.run_transcript(text)
+    def start_service(self):
+        """Starts the demo API in place of the reader's own service."""
+        self.start(self.replace_addresses("oncegate demo-upstream --bind 127.0.0.1:3000"))
 
-    def test_request_and_replay_match_the_documented_output(self):
-        self.start_demo()
-        self.start_proxy("--to http://127.0.0.1:9000")
-        self.run_transcripts()
+    def assert_payment_is_replayed(self):
+        first, retry = (self.run_shell(self.replace_addresses(self.command("curl "))) for _ in range(2))
+        self.assertRegex(first, "^HTTP/1.1 201 ")
+        self.assertIn("Idempotent-Replayed: true\n", retry)
+        self.assertEqual(retry.replace("Idempotent-Replayed: true\n", ""), first)
+
+    def test_page_has_at_most_1300_words(self):
+        self.assertLessEqual(len(read_text(self.PAGE).split()), 1300)
+
+    def test_proxy_command_replays_a_payment_and_makes_keys_optional(self):
+        self.start_service()
+        self.start_proxy("oncegate proxy")
+        self.assert_payment_is_replayed()
+        self.assertEqual(self.request("POST", "/v1/payments", (), b"amount=1").status, 201)
 
     def test_each_route_behaves_as_its_comment_says(self):
         self.require_own_server()  # The file names its schema.
         text, = self.blocks("yaml")
         self.write(re.sub(r"postgresql://\S+", self.store_url(), text).replace("0.0.0.0", "127.0.0.1"))
-        self.start_demo()
+        self.start_service()
         self.start(self.command("oncegate serve"))
-        self.run_transcripts()
+        self.assert_payment_is_replayed()
         self.assertIn("order=1042", self.run_shell("oncegate keys list"))
         self.run_shell(self.replace_addresses(self.command("oncegate verify")))
         self.assertEqual(self.request("POST", "/v1/payments").status, 400)
@@ -419,10 +425,29 @@ class CustomerReport(PageCase):
 
 
 class Quickstart(unittest.TestCase):
-    def test_two_requests_create_one_payment(self):
+    def run_script(self, root):
         if binary() != repo_path("build/release/src/oncegate"):
             self.skipTest("the script builds the release binary, which is not the binary under test")
-        result = subprocess.run([repo_path("deploy/quickstart.sh"), "--once"], text=True, capture_output=True,
-                                stdin=subprocess.DEVNULL, timeout=5 * DEFAULT_TIMEOUT, check=False)
+        return subprocess.run([f"{root}/deploy/quickstart.sh", "--once"], text=True, capture_output=True,
+                              stdin=subprocess.DEVNULL, timeout=5 * DEFAULT_TIMEOUT, check=False)
+
+    def test_output_contains_the_excerpt_in_the_readme(self):
+        result = self.run_script(repo_path())
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
-        self.assertIn("two requests, one payment", result.stdout)
+        self.assertEqual(re.findall(r"^(\d{3})  ", result.stdout, re.M), ["201", "201", "400", "409", "422"])
+        excerpt, = (text for language, text in read_blocks("README.md") if language == "text")
+        self.assertRegex(result.stdout, r"(?:.*\n)*?".join(map(re.escape, re.split(r" *\.\.\.\n", excerpt))))
+
+    @pytest.mark.ci
+    def test_script_fails_if_a_response_is_wrong(self):
+        for policy, message in (("mode: off", "not a replay"), ("key: { required: false }", "expected the status 400"),
+                                ("scope: [route], fingerprint: off", "expected the status 422")):
+            with self.subTest(policy), tempfile.TemporaryDirectory() as root:
+                for folder in ("deploy", "build"):
+                    os.symlink(repo_path(folder), f"{root}/{folder}")
+                os.mkdir(f"{root}/config")
+                config = read_text("config/quickstart.yaml").replace("idempotency: {}", f"idempotency: {{ {policy} }}")
+                pathlib.Path(root, "config/quickstart.yaml").write_text(config)
+                result = self.run_script(root)
+                self.assertEqual(result.returncode, 1, result.stdout)
+                self.assertIn(message, result.stderr)
