@@ -3,7 +3,7 @@
 # The test starts the image with hardened settings and checks that a retry is replayed. It compiles the program
 # twice, so it is slow.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+CDPATH='' cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 

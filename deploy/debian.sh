@@ -5,8 +5,8 @@
 say() { printf '\n\033[1m==> %s\033[0m\n' "$*"; }
 fail() { printf '\nerror: %s\n' "$*" >&2; exit 1; }
 
-# CMake also searches beside each folder in PATH, and would otherwise prefer the libraries of a conda environment to the
-# system's packages. The system's compiler cannot link those libraries. The user's own prefixes still come first.
+# CMake also searches the parent of each `bin` folder in PATH, and would otherwise prefer the libraries of a conda
+# environment, which the system's compiler cannot link. The user's own prefixes still come first.
 export CMAKE_PREFIX_PATH=${CMAKE_PREFIX_PATH:+$CMAKE_PREFIX_PATH:}/usr
 
 # The functions in this file install nothing if ONCEGATE_NO_INSTALL is set, as it is by the option --no-install.

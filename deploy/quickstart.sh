@@ -2,7 +2,7 @@
 # Builds Oncegate and runs a demo on Debian 12 or 13. The script installs missing packages, starts the demo upstream and
 # the proxy, and shows a payment, its replay and the errors 400, 409 and 422. The servers then run until you press Ctrl-C.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+CDPATH='' cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 
@@ -184,7 +184,7 @@ if [ $once = no ]; then
 
 Oncegate runs until you press Ctrl-C. In another terminal, send this payment twice, and count the executions:
 
-    $shown_curl -i http://$listener/v1/payments -H 'Idempotency-Key: $(new_key)' --json '{"amount":500}'
+    $shown_curl -i http://$listener/v1/payments -H 'Idempotency-Key: $(new_key)' -d 'amount=500&currency=EUR'
     $shown_curl http://$upstream/count
 
 The console at http://$admin/console shows the requests and their records.

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs clang-tidy and cppcheck, and checks that each header is self-contained. Any finding is an error.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+CDPATH='' cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures line coverage in a separate, unoptimized build.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+CDPATH='' cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the test dependencies, builds Oncegate and runs the tests. See tests/README.md.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+CDPATH='' cd "$(dirname "$0")/.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 # shellcheck source=tests/deploy/tools.sh
@@ -76,6 +76,9 @@ add_group() {
 # Many tests mostly wait, so several run per core. More than 16 jobs do not help, because the longest test dominates.
 jobs=${ONCEGATE_TEST_JOBS:-$(($(nproc) < 8 ? 2 * $(nproc) + 1 : 16))}
 python=${ONCEGATE_TEST_PYTHON:-/usr/bin/python3}  # The tests import modules that apt installs.
+# A plugin from `pip install --user`, or an option for another project, can keep Debian's pytest from starting.
+if [ -z "${ONCEGATE_TEST_PYTHON-}" ]; then export PYTHONNOUSERSITE=1; fi
+unset PYTEST_ADDOPTS
 steps=() ctest_selection=() keywords='' names='' label='' install_only=''
 while [ $# -gt 0 ]; do
     case $1 in --group | --step | -[kREL]) [ -n "${2-}" ] || fail "$1 requires a value; see tests/run.sh --help" ;; esac

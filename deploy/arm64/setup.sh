@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Prepares a Debian system for the arm64 preset. See usage().
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+CDPATH='' cd "$(dirname "$0")/../.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the self-contained archive. See usage().
 set -euo pipefail
-repository=$(cd "$(dirname "$0")/../.." && pwd)
+repository=$(CDPATH='' cd "$(dirname "$0")/../.." && pwd)
 # shellcheck source=deploy/debian.sh
 source "$repository/deploy/debian.sh"
 

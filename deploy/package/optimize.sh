@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the program for the Debian package and the container image. See usage().
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+CDPATH='' cd "$(dirname "$0")/../.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 

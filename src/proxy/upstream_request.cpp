@@ -65,6 +65,13 @@ void log_upstream_failure(const RouteContext& request, std::size_t upstream, std
     report_failure(request, upstream, label, message);
 }
 
+bool report_if_no_server(const RouteContext& request, std::size_t upstream, const http::ResponseHead& response) {
+    if (core::find_evidence(response, {}, std::nullopt) != core::Evidence::not_forwarded) return false;
+    report_failure(request, upstream, telemetry::Metrics::Failure::no_server,
+                   "the gateway reports that it reached no server");
+    return true;
+}
+
 core::Failure report_full_pool(const RouteContext& request, std::string_view condition) {
     auto& counts = *request.snapshot().upstream(request.route.upstream).counts;
     ++counts.failures[telemetry::Metrics::Failure::pool_full];
@@ -213,13 +220,7 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
         response_delay_ = timing.end - sent_at_;
         request_.snapshot().upstream(request_.route.upstream).counts->duration.observe(timing.end - timing.start);
         connection_->report_success();
-        // The gateway itself works, so this report does not affect its health.
-        request_.info.reached_no_server =
-            core::find_evidence(*response, {}, std::nullopt) == core::Evidence::not_forwarded;
-        if (request_.info.reached_no_server) {
-            report_failure(request_, request_.route.upstream, telemetry::Metrics::Failure::no_server,
-                           fmt::format("{}: the gateway reports that it reached no server", connection_->peer_name()));
-        }
+        request_.info.reached_no_server = report_if_no_server(request_, request_.route.upstream, *response);
         if (reads_client_) request_.downstream->stream().close_after_response();  // The body may remain unread.
         request_.mark_if_private(response->fields);
         co_return std::move(*response);

@@ -131,6 +131,9 @@ class UpstreamRequest {
 /// Counts and logs a failure of the upstream with index `upstream`. A `kind` of nullopt is a failure to connect.
 void log_upstream_failure(const RouteContext& request, std::size_t upstream,
                           std::optional<codec::StreamError::Kind> kind, std::string_view message);
+/// Counts and logs a failure if `response` is a gateway's report that it reached no server, and returns whether it is.
+/// The gateway itself works, so its health is unchanged.
+bool report_if_no_server(const RouteContext& request, std::size_t upstream, const http::ResponseHead& response);
 /// Counts and logs that the pool of the route's upstream had no room for `request`, and returns that failure.
 core::Failure report_full_pool(const RouteContext& request, std::string_view condition);
 /// Returns the `error.type` span attribute for a failed upstream call, or an empty string to use the default.

@@ -326,9 +326,9 @@ class RoutePair {
         if (is_counterpart && skipped_setting(method).empty()) return fmt::format("replaces {} with its own", setting);
         if (is_rejected(method, path)) return fmt::format("skips {}, so such requests receive 400", setting);
         return fmt::format(
-            "skips {}; such requests are forwarded without that protection, so add an earlier route that protects that "
-            "path",
-            setting);
+            "skips {}; such requests are forwarded without that protection, so add a route for {} with the same "
+            "protection before route '{}'",
+            setting, path, other_.name);
     }
 
     /// Returns true if the proxy rejects a request for `path` on the other route that has the key of the first route.

@@ -1,5 +1,6 @@
 """Runs the commands in the tutorial and the README in order, and compares their output with the documented output."""
 
+import itertools
 import json
 import os
 import pathlib
@@ -23,7 +24,7 @@ from tests.harness.http import response_bytes
 from tests.harness.ports import free_port
 from tests.harness.postgres import psql, shared_postgres
 from tests.harness.processes import spawn
-from tests.harness.programs import Nginx, NodeServer
+from tests.harness.programs import Nginx, NodeServer, run
 from tests.harness.proxy import binary
 from tests.harness.proxy_command import private_home
 from tests.harness.waiting import DEFAULT_TIMEOUT, wait_until
@@ -239,7 +240,7 @@ class Readme(OnPostgres, PageCase):
         self.start_service()
         self.start_proxy("oncegate proxy")
         self.assert_payment_is_replayed()
-        self.assertEqual(self.request("POST", "/v1/payments", (), b"amount=1").status, 201)
+        self.assertEqual(self.request("POST", "/v1/payments", (), b"amount=1&currency=EUR").status, 201)
 
     def test_each_route_behaves_as_its_comment_says(self):
         self.require_own_server()  # The file names its schema.
@@ -425,9 +426,11 @@ class CustomerReport(PageCase):
 
 
 class Quickstart(unittest.TestCase):
-    def run_script(self, root):
+    def setUp(self):
         if binary() != repo_path("build/release/src/oncegate"):
             self.skipTest("the script builds the release binary, which is not the binary under test")
+
+    def run_script(self, root):
         return subprocess.run([f"{root}/deploy/quickstart.sh", "--once"], text=True, capture_output=True,
                               stdin=subprocess.DEVNULL, timeout=5 * DEFAULT_TIMEOUT, check=False)
 
@@ -437,6 +440,19 @@ class Quickstart(unittest.TestCase):
         self.assertEqual(re.findall(r"^(\d{3})  ", result.stdout, re.M), ["201", "201", "400", "409", "422"])
         excerpt, = (text for language, text in read_blocks("README.md") if language == "text")
         self.assertRegex(result.stdout, r"(?:.*\n)*?".join(map(re.escape, re.split(r" *\.\.\.\n", excerpt))))
+
+    def test_suggested_commands_replay_a_payment(self):
+        with spawn([repo_path("deploy/quickstart.sh")], signal.SIGTERM, text=True, stdin=subprocess.DEVNULL,
+                   stdout=subprocess.PIPE) as script:
+            try:
+                advice = "".join(itertools.takewhile(lambda line: "oncegate proxy" not in line, script.stdout))
+                pay, count = re.findall(r"^    (curl .*)", advice, re.M)
+                first, retry, executions = (run("sh", "-c", command).decode() for command in (pay, pay, count))
+            finally:
+                script.terminate()
+        self.assertRegex(first, "^HTTP/1.1 201 ")
+        self.assertIn("Idempotent-Replayed: true", retry)
+        self.assertEqual(json.loads(executions)["executions"], 3)
 
     @pytest.mark.ci
     def test_script_fails_if_a_response_is_wrong(self):

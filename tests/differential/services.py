@@ -28,7 +28,8 @@ class ClientError(Exception):
 
 def run(*command, cwd=None):
     """Runs a client without the user's settings, and returns its output. Raises ClientError if it fails."""
-    result = subprocess.run(command, cwd=cwd, env={"PATH": os.environ["PATH"], "HOME": str(cwd or "/nonexistent")},
+    environment = {name: os.environ[name] for name in ("PATH", "CURL_HOME")} | {"HOME": str(cwd or "/nonexistent")}
+    result = subprocess.run(command, cwd=cwd, env=environment,
                             stdin=subprocess.DEVNULL, capture_output=True, timeout=6 * DEFAULT_TIMEOUT, check=False)
     if result.returncode != 0:
         raise ClientError(f"{command}: {result.stdout[-1000:]} {result.stderr[-1000:]}")

@@ -2,7 +2,7 @@
 # Runs the fuzz targets for a given time. The corpus is saved in build/fuzz/found and reused by the next run. Failing
 # inputs are saved in the same directory, prefixed with the target name.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+CDPATH='' cd "$(dirname "$0")/../.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 

@@ -3,7 +3,8 @@
 import pathlib
 import re
 
-# The variables of Oncegate and libpq, which can name the user's store or admin API, and those that translate messages.
+# The variables of Oncegate and libpq, which can name the user's store or admin API, and LANGUAGE, which
+# translates the messages of other programs.
 USER_VARIABLE = re.compile(r"ONCEGATE_.*|PG[A-Z_]+|LANGUAGE")
 OWN_VARIABLE = re.compile(r"ONCEGATE_(TEST_.*|BENCH_.*|BIN|OTHER_BIN|EMPTY_CLUSTER|SAVE_STORES|NO_INSTALL"
                           r"|FAULT|SEEDS?|STEP|SECONDS)")

@@ -59,8 +59,11 @@ def external_address():
 
 
 def external_url_through(port, *parameters):
-    """Returns the external URL with a loopback relay's `port` as its address, and with `parameters` (NAME=VALUE)."""
+    """Returns the external URL with a loopback relay's `port` as its address, and with `parameters` (NAME=VALUE).
+
+    The URL keeps its host name, against which libpq verifies a certificate."""
     url = urllib.parse.urlsplit(EXTERNAL_URL)
-    user, separator, _ = url.netloc.rpartition("@")
-    query = "&".join(filter(None, [url.query, *parameters]))
-    return url._replace(netloc=f"{user}{separator}127.0.0.1:{port}", query=query).geturl()
+    user, separator, address = url.netloc.rpartition("@")
+    host = address.removesuffix(f":{url.port}")
+    query = "&".join(filter(None, [url.query, "hostaddr=127.0.0.1", *parameters]))
+    return url._replace(netloc=f"{user}{separator}{host}:{port}", query=query).geturl()

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the manual's commands for the conda-forge build, and tests the program. Needs micromamba and Python, but not root.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+CDPATH='' cd "$(dirname "$0")/../.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 

@@ -67,7 +67,7 @@ class SchemaTools(unittest.TestCase):
     def setUp(self):
         resources = self.enterContext(contextlib.ExitStack())
         self.directory, self.database = pathlib.Path(temporary_directory(resources)), Postgresql(resources)
-        self.environment = {**os.environ, "API_TOKEN": "x", "DATABASE_URL": self.database.url(),
+        self.environment = {**os.environ, "API_TOKEN": "x", "DATABASE_URL": self.database.url(), "PGSSLMODE": "disable",
                             "PYTHONPATH": str(EXAMPLES / "fastapi"), "PYTHONDONTWRITEBYTECODE": "1"}
         run(sys.executable, EXAMPLES / "fastapi/app.py", "init", env=self.environment)
         self.database.rows("INSERT INTO receipts (id) VALUES ('paid')")

@@ -3,7 +3,7 @@
 # The script installs missing packages on Debian. It builds Oncegate unless ONCEGATE_BIN names the program.
 set -euo pipefail
 if [ -n "${ONCEGATE_BIN-}" ]; then ONCEGATE_BIN=$(realpath "$ONCEGATE_BIN"); fi
-cd "$(dirname "$0")/../../.."
+CDPATH='' cd "$(dirname "$0")/../../.."
 # shellcheck source=deploy/debian.sh
 source deploy/debian.sh
 

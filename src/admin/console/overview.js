@@ -33,8 +33,8 @@ export function describe_upstream_outage({ upstreams, history, window }) {
     || (is_failing && last_failure_at && is_in_last_minute(last_failure_at, window))).map(({ name }) => name);
   if (names.length === 0) return '';
   const evidence = failures === 0 ? 'All of its servers are down.'
-    : `Of the latest ${plural(requests, 'request')}, ${format_count(failures)} received `
-      + (no_server > 0 ? '502, 503 or 504. A gateway reports that it reached no server.' : '502 or 504.');
+    : `Of the latest ${plural(requests, 'request')}, ${format_count(failures)} received 502, 503 or 504.`
+      + (no_server > 0 ? ' A gateway reports that it reached no server.' : '');
   return `The upstream ${names.join(', ')} is failing. ${evidence}`;
 }
 

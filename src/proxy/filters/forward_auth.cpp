@@ -74,6 +74,7 @@ Task<Result<void, Rejection>> authorize(RequestContext& request, std::string_vie
         auto response =
             co_await subrequest(request, rule->upstream, std::move(head), limits, request.info.authorization);
         if (!response) co_return service_failed(request, response.error());
+        request.info.reached_no_server = report_if_no_server(request, rule->upstream, response->head);
         response->head = http::for_client(response->head, {});
         if (response->head.status >= 300)
             co_return Rejection{core::make_problem(core::ProblemKind::unauthorized),

@@ -465,7 +465,7 @@ class SenderAdvice(RecipeCase):
     def test_later_event_is_lost_without_a_fingerprint_if_the_key_names_the_object(self):
         self.start_billing(key={"from": "form:trade"}, fingerprint="off")
         self.assert_replay_of(self.send(self.form("trade=7&status=waiting")), self.send(self.form("trade=7&status=paid")))
-        self.assertEqual(self.gate.metric("oncegate_event_mismatches_total"), 0)
+        self.assertEqual(self.gate.metric("oncegate_event_mismatches_total", route="pay"), 0)
 
     def test_resend_waits_for_an_attempt_that_then_fails(self):
         advice = yaml.safe_load(re.search(r"`(in_flight: .*?)`", read_text(GUIDE))[1])

@@ -125,7 +125,7 @@ class Page(PageCase):
         self.assertEqual({proxy.post("k").status for _ in range(10)}, {502})
         self.open_console(proxy)
         self.assert_shows("#state", "Upstream failing")
-        self.assertRegex(self.text(".banner"), r"^The upstream app is failing\. .* received 502 or 504\.")
+        self.assertRegex(self.text(".banner"), r"^The upstream app is failing\. .* received 502, 503 or 504\.")
         self.assertEqual(proxy.admin("/readyz").status, 200)
         self.upstream(response_bytes(201), port=upstream.port)
         wait_until(lambda: proxy.post("k").status == 201 and self.text("#state") == "Ready", "the outage has ended")
@@ -163,6 +163,18 @@ class Page(PageCase):
                 self.assertEqual((proxy.admin("/readyz").status, proxy.metric("oncegate_upstream_server_up")), (200, 1))
                 self.upstream(response_bytes(201), port=service.port)
                 wait_until(lambda: proxy.post("k").status == 201 and self.text("#state") == "Ready", "the outage ends")
+
+    @pytest.mark.needs("nginx")
+    def test_an_outage_of_the_authorization_service_behind_a_gateway(self):
+        service = self.upstream()
+        service.stop()
+        config = self.config(self.upstream())
+        config["routes"][0]["authorize"] = {"url": f"http://127.0.0.1:{self.start_gateway('nginx.conf', service).port}/"}
+        proxy = self.proxy(config)
+        self.assertEqual({proxy.post("k").status for _ in range(10)}, {502})
+        self.assertRegex(proxy.admin("/metrics").body.decode(), r'failures_total{kind="no_server",.*} 10\n')
+        self.open_console(proxy)
+        self.assert_shows("#state", "Upstream failing")
 
     def test_banners_about_errors_appear_only_for_a_period_that_has_them(self):
         gate = Gate()

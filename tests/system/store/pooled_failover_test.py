@@ -1,11 +1,13 @@
 """Tests switchovers and failovers behind PgBouncer, which repeats the login parameters of its pool's first session."""
 
+import contextlib
 import pathlib
 import re
 import signal
 import subprocess
 import time
 
+import psycopg
 import pytest
 
 from tests.harness.cases import SystemCase
@@ -150,22 +152,46 @@ class SilentPrimary(PooledCase):
         self.addCleanup(relay.kill)
         return host
 
-    def test_instance_recovers_with_the_keepalive_settings_of_the_manual(self):
+    def start_instance(self, pool):
+        """Starts a standby, and an instance that reaches the remote host through PgBouncer with the manual's settings."""
         manual = (ROOT / "deploy/docs/how-to/store.md").read_text()
-        host = self.start_remote_host()
-        standby = self.start_server(standby_of=self.primary)
-        pooler = self.start_pooler(self.primary, 20, **dict(re.findall(r"^(tcp_\w+) = (\w+)$", manual, re.M)))
-        pooler.point_to(host.address, 5432)
-        proxy = self.proxy(self.config_for(pooler, timeout="1s"))
+        self.host = self.start_remote_host()
+        self.standby = self.start_server(standby_of=self.primary)
+        self.pooler = self.start_pooler(self.primary, pool, **dict(re.findall(r"^(tcp_\w+) = (\w+)$", manual, re.M)))
+        self.pooler.point_to(self.host.address, 5432)
+        proxy = self.proxy(self.config_for(self.pooler, timeout="1s"))
+        self.wait_for_standby(self.standby)
+        return proxy
+
+    def silence_host(self):
+        run(*self.host.command_prefix, find_program("ip"), "address", "flush", "dev", "eth0")
+
+    def assert_recovers_after_failover(self, proxy):
+        self.standby.promote()
+        self.pooler.point_to("127.0.0.1", self.standby.port)
+        start = time.monotonic()
+        wait_until(lambda: proxy.post("after").status == 201, "the instance accepts keys", 90, pause_seconds=0.2)
+        report(self, seconds_to_first_success=round(time.monotonic() - start, 1))
+
+    def test_instance_recovers_if_commits_have_stalled_before(self):
+        """The host has acknowledged the queries, so only keepalives can end their connections."""
+        proxy = self.start_instance(pool=20)
         with Load(self.app, [proxy], attempts=1) as load:
             load.wait_for(20)
-            self.wait_for_standby(standby)
             self.set_on_primary("synchronous_standby_names", "absent")
             wait_until(lambda: b"too many timed-out queries" in proxy.admin("/readyz").body,
                        "the instance keeps all the stalled connections that it may", 60, pause_seconds=0.1)
-            run(*host.command_prefix, find_program("ip"), "address", "flush", "dev", "eth0")
-            standby.promote()
-            pooler.point_to("127.0.0.1", standby.port)
-            start = time.monotonic()
-            wait_until(lambda: proxy.post("after").status == 201, "the instance accepts keys", 90, pause_seconds=0.2)
-            report(self, seconds_to_first_success=round(time.monotonic() - start, 1))
+            self.silence_host()
+            self.assert_recovers_after_failover(proxy)
+
+    def test_instance_recovers_if_every_pooled_connection_has_sent_a_query_since(self):
+        """TCP sends no keepalives while it retransmits data."""
+        proxy = self.start_instance(pool=2)
+        with contextlib.ExitStack() as clients:  # PgBouncer opens both of its connections.
+            for _ in range(2):
+                clients.enter_context(psycopg.connect(host="127.0.0.1", port=self.pooler.port, user="postgres")).execute(
+                    "SELECT 1")
+        self.silence_host()
+        with Load(self.app, [proxy], attempts=1):
+            wait_until(lambda: self.pooler.command("SHOW SERVERS").count("|active|") == 2, "the pool is exhausted")
+            self.assert_recovers_after_failover(proxy)

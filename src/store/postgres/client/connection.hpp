@@ -112,7 +112,7 @@ class PgConnection {
     static Task<StoreResult<PgConnection>> connect_one(PgKeywords keywords, const std::string& schema,
                                                        PgDeadline deadline);
     /// Asks the server whether it meets `requirement`, and returns an error if it does not. Prepares no statement,
-    /// because that would stay in a pooled session after each refusal.
+    /// because a prepared statement would remain in a pooled session after each refusal.
     Task<StoreResult<void>> check_server(PgRequirement requirement, PgDeadline deadline);
     /// Identifies the server and applies the session settings, or saves them for each transaction behind a pooler.
     Task<StoreResult<void>> initialize(const std::string& schema, PgDeadline deadline);
@@ -144,8 +144,8 @@ class PgConnection {
     std::int64_t server_started_at_ = 0;
     std::deque<Sent> sent_;
     unsigned name_counter_ = 0;
-    /// False until initialize(), behind a pooler that does not manage prepared statements, and after one has become
-    /// unusable there. Statements are then unnamed, and transactions are sent one at a time.
+    /// False in three cases: before initialize(), behind a pooler that does not manage prepared statements, and after
+    /// one has become unusable there. Statements are then unnamed, and transactions are sent one at a time.
     bool has_full_protocol_ = false;
 };
 
