@@ -91,7 +91,7 @@ class NodeShutdown(ProtocolCase):
 
     def test_restart_tests_run_the_recipe_of_the_manual(self):
         page = (ROOT / "deploy/docs/how-to/deploy-upstream.md").read_text()
-        recipe, = re.findall(r"```js\n(.*?)```", page, re.DOTALL)
+        recipe, = re.findall(r"```js\n(.*?)```", page.split("## With HTTP/2")[1], re.DOTALL)
         self.assertIn("session.close()", recipe)
         self.assertIn(recipe, pathlib.Path(NODE, "http2_ledger_server.mjs").read_text())
 

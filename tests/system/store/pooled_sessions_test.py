@@ -1,6 +1,7 @@
 """Tests pools in which consecutive transactions run on different sessions, and in which applications share prepared
 statements."""
 
+import collections
 import contextlib
 import os
 import subprocess
@@ -167,10 +168,16 @@ class WithPreparedStatements(PoolCase):
         self.start_pooler(2, rotates=True, max_prepared_statements=200)
 
     def prepared_lookups(self):
-        """Returns the number of executions of each prepared form of lookup.sql in one session."""
-        query = ("SELECT generic_plans + custom_plans FROM pg_prepared_statements "
-                 "WHERE statement LIKE 'SELECT r.id, r.full_id, now_ms()%'")
-        return [int(count) for count in psql(self.store_url(), query).split()]
+        """Returns the number of executions of each prepared form of lookup.sql in both sessions together.
+
+        The sessions take turns, so all lookups can run in either of them."""
+        query = ("SELECT statement, generic_plans + custom_plans FROM pg_prepared_statements "
+                 "WHERE starts_with(statement, 'SELECT r.id, r.full_id, now_ms()')")
+        counts = collections.Counter()
+        with contextlib.ExitStack() as clients:  # Each open transaction keeps its session.
+            for _ in range(2):
+                counts.update(dict(clients.enter_context(psycopg.connect(self.store_url())).execute(query).fetchall()))
+        return list(counts.values())
 
     def test_two_schemas_each_have_their_own_prepared_statements(self):
         first = self.instance(schema="first")
