@@ -39,6 +39,9 @@ class ShippedConfigurations(unittest.TestCase):
     def test_every_file_of_1_3_0_loads(self):
         self.assert_files_load("1.3.0", count=9)
 
+    def test_every_file_of_1_4_0_loads(self):
+        self.assert_files_load("1.4.0", count=9)
+
     def assert_files_load(self, version, count):
         files = shipped_configurations(version)
         self.assertEqual(len(files), count)

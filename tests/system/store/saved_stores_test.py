@@ -136,7 +136,7 @@ class SavedStores(Saving):
             self.save(version, self.fill_store())
         suffix = f".{self.backend}.sql.gz"
         versions = {path.name.removesuffix(suffix) for path in STORES.glob("*" + suffix)} - {UNSUPPORTED}
-        self.assertLessEqual({CONVERTED, "1.0.0", "1.1.0", "1.2.0", "1.3.0"}, versions)
+        self.assertLessEqual({CONVERTED, "1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0"}, versions)
         for version in sorted(versions):
             with self.subTest(version):
                 observed = self.restore(version)
