@@ -1,6 +1,7 @@
 """Tests the warnings about routes that lose their protection or their queue, and follows the remedy of each."""
 
 import base64
+import datetime
 import hmac
 import json
 import pathlib
@@ -265,6 +266,65 @@ class RestoredWebhookRoutes(QueueCase):
         for documented in routes:
             with self.subTest(documented["match"]["path"]):
                 self.check_procedure(documented)
+
+
+@pytest.mark.ci
+class ReplacedSecrets(QueueCase):
+    """Follows "Replace a secret in a path or request header" in deploy/docs/how-to/reconfigure.md."""
+
+    def with_secret(self, secret, policy):
+        inbox = {**route("inbox", policy, f"/hooks/{secret}"), "headers": {"request": {"set": {"X-Api-Key": secret}}}}
+        return self.with_routes(inbox, route("api", {**KEY, "preset": "lenient"}, "/**"))
+
+    def send(self, name, version=1):
+        return self.instance.post(f"{name}-{version}", b"event", f"/hooks/{self.secret}", [("X-Added", self.secret)])
+
+    def start_with_old_secret(self, policy):
+        self.secret = "old"
+        self.instance = self.proxy(self.with_secret(self.secret, policy))
+
+    def change_secret(self, policy):
+        self.secret = "new"
+        changed = self.with_secret(self.secret, policy)
+        refusal = re.search(r"abandon_keys: \[.*?]", self.run_with_config("check", changed).stderr)
+        if refusal:
+            self.instance.reload({**changed, "store": {**changed["store"], **yaml.safe_load(refusal[0])}})
+        self.instance.reload(changed)
+
+    def stored_until(self, moment):
+        result = self.instance.keys("list", "--route", "inbox", "--state", "in_flight,undelivered", "--until", moment,
+                                    "--json")
+        return json.loads(result.stdout)["records"]
+
+    def test_a_queued_request_is_listed_and_delivered_once_with_the_old_secrets(self):
+        self.start_with_old_secret(EVENTS)
+        self.assertEqual(self.instance.post("k").status, 201)
+        self.queue("a")
+        self.change_secret(EVENTS)
+        moment = datetime.datetime.now(datetime.timezone.utc).isoformat()
+
+        self.assertEqual(self.send("a").status, 202)
+        self.assertEqual(len(self.stored_until(moment)), 1)
+        earlier = self.app.hits()
+        self.deliver_queue()
+        self.assertEqual(self.stored_until(moment), [])
+        self.assertEqual([(request.target, request.get("X-Added"), request.get("X-Api-Key"))
+                          for request in self.app.requests[earlier:]], [("/hooks/old", "old", "old")])
+        self.assertTrue(self.instance.post("k").replayed)
+
+    def test_a_retry_to_the_new_path_executes_only_if_the_scope_contains_the_path(self):
+        def send():
+            return self.instance.post("k", b"event", f"/hooks/{self.secret}")
+
+        without_path = {**KEY, "scope": ["route"], "fingerprint": {"include": ["body"]}}
+        for policy, expected in ((without_path, (201, 1)), (KEY, (422, 1)), ({**KEY, "scope": ["path"]}, (201, 2))):
+            with self.subTest(policy):
+                self.use_new_store()
+                earlier = self.app.hits()
+                self.start_with_old_secret(policy)
+                self.assertEqual(send().status, 201)
+                self.change_secret(policy)
+                self.assertEqual((send().status, self.app.hits() - earlier), expected)
 
 
 class Presets(ChangeCase):
