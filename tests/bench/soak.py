@@ -19,7 +19,7 @@ from tests.harness.ports import free_port
 from tests.harness.postgres import Postgres
 from tests.harness.processes import spawn
 from tests.harness.proxy import Oncegate
-from tests.harness.waiting import let_time_pass, wait_until
+from tests.harness.waiting import let_time_pass
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SAMPLE_SECONDS = 10
@@ -65,10 +65,7 @@ class Soak:
 
     def start_standby(self):
         self.standby = self.start_database(self.primary)
-        self.primary.sql("postgres", "ALTER SYSTEM SET synchronous_standby_names = 'standby'")
-        self.primary.sql("postgres", "SELECT pg_reload_conf()")
-        wait_until(lambda: self.primary.sql("postgres", "SELECT sync_state FROM pg_stat_replication") == "sync",
-                   "a synchronous standby", pause_seconds=0.2)
+        self.primary.use_synchronous_standby(self.standby)
 
     def issue_certificate(self):
         self.certificate, self.key = self.authority.issue("server", "DNS:localhost,IP:127.0.0.1")

@@ -20,7 +20,6 @@ from tests.harness.ports import free_port
 from tests.harness.postgres import NO_FSYNC, Postgres, shared_postgres
 from tests.harness.proxy import Oncegate
 from tests.harness.relay import Relay
-from tests.harness.waiting import wait_until
 
 DISK_SIZE = "400M"
 HOUR = 3600
@@ -79,10 +78,7 @@ class Cluster:
         standby = Postgres([*NO_FSYNC, "wal_retrieve_retry_interval=100ms"], standby_of=primary)
         self._cleanup.callback(standby.remove)
         standby.start()
-        primary.sql("postgres", "ALTER SYSTEM SET synchronous_standby_names = 'standby'")
-        primary.sql("postgres", "SELECT pg_reload_conf()")
-        wait_until(lambda: primary.sql("postgres", "SELECT sync_state FROM pg_stat_replication") == "sync",
-                   "a synchronous standby")
+        primary.use_synchronous_standby(standby)
         return [primary, standby]
 
     def _make_database(self, plan):

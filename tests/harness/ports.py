@@ -7,6 +7,7 @@ import socket
 
 # The path is fixed at import, because the user ID changes when a test enters a user namespace. It does not
 # depend on TMPDIR, because each run of tests/run.sh has its own, and several can run at the same time.
+# tests/support/store/postgres_server.cpp uses the same file.
 RESERVATIONS_PATH = f"/tmp/oncegate-test-ports-{os.getuid()}"
 
 _allocated = set()

@@ -183,6 +183,19 @@ class Postgres:
         """Sends SIGKILL to the postmaster. Its children exit when they detect that it has died."""
         self._shut_down(signal.SIGKILL)
 
+    def use_synchronous_standby(self, standby):
+        """Makes each commit wait for `standby`, a running replica of this server, and waits until that applies. After a
+        timeout, the AssertionError contains the end of both logs."""
+        self.sql("postgres", "ALTER SYSTEM SET synchronous_standby_names = 'standby'")
+        self.sql("postgres", "SELECT pg_reload_conf()")
+        try:
+            wait_until(lambda: self.sql("postgres", "SELECT sync_state FROM pg_stat_replication") == "sync",
+                       "a synchronous standby")
+        except AssertionError as error:
+            for name, server in (("primary", self), ("standby", standby)):
+                error.add_note("\n".join(f"{name}: {line}" for line in server.log_text().splitlines()[-8:]))
+            raise
+
     def promote(self):
         """Promotes this standby and waits until it accepts writes."""
         self._run("pg_ctl", "promote", "-D", self._data, "-w", "-t", "60")

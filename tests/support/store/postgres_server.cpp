@@ -50,11 +50,10 @@ fs::path postgres_bin_dir() {
 }
 
 /// Reserves a port until the process exits, by locking the byte at offset `port` in a file that all test processes of
-/// this user share (see tests/harness/ports.py).
+/// this user share. The path must be the one in tests/harness/ports.py, so it does not depend on TMPDIR.
 bool reserve_port(int port) {
-    static const int file =
-        ::open((fs::temp_directory_path() / ("oncegate-test-ports-" + std::to_string(::getuid()))).c_str(),
-               O_RDWR | O_CREAT | O_CLOEXEC, S_IRUSR | S_IWUSR);
+    static const int file = ::open(("/tmp/oncegate-test-ports-" + std::to_string(::getuid())).c_str(),
+                                   O_RDWR | O_CREAT | O_CLOEXEC, S_IRUSR | S_IWUSR);
     struct flock lock {};
     lock.l_type = F_WRLCK;
     lock.l_whence = SEEK_SET;

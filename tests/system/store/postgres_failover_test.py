@@ -30,9 +30,7 @@ class StandbyCase(SystemCase):
         self.standby = Postgres([*NO_FSYNC, "wal_retrieve_retry_interval=100ms"], standby_of=self.primary).start()
         self.addCleanup(self.standby.remove)
         self._name = self.primary.new_database().rpartition("/")[2]
-        self.set_primary("synchronous_standby_names", "standby")
-        wait_until(lambda: self.primary.sql("postgres", "SELECT sync_state FROM pg_stat_replication") == "sync",
-                   "a synchronous standby")
+        self.primary.use_synchronous_standby(self.standby)
 
     def set_primary(self, name, value):
         self.primary.sql("postgres", f"ALTER SYSTEM SET {name} = '{value}'")
