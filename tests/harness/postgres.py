@@ -129,14 +129,20 @@ class Postgres:
 
     # --- Lifecycle
 
-    def start(self):
-        """Starts the server and waits until it is ready. A restart uses the same port, so clients can reconnect."""
+    def start(self, seconds=60):
+        """Starts the server and waits until it is ready. A restart uses the same port, so clients can reconnect.
+
+        If the server is not ready after `seconds`, the AssertionError contains the end of its log."""
         def try_start():
             if self._process is None or self._process.poll() is not None:
                 self._spawn()
-            return self.is_ready()
+            return self._has_started() and self.is_ready()
 
-        wait_until(try_start, "PostgreSQL accepts connections", 60)
+        try:
+            wait_until(try_start, "PostgreSQL accepts connections", seconds)
+        except AssertionError as error:
+            error.add_note(self._describe("server"))
+            raise
         return self
 
     def ensure_running(self):
@@ -156,6 +162,18 @@ class Postgres:
             self._process = spawn(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
                                   cwd=self._directory, stop_signal=signal.SIGQUIT,
                                   env={**os.environ, **self.environment}, **identity)
+
+    def _has_started(self):
+        """Returns whether the current postmaster has bound its port and completed its startup. pg_isready cannot show
+        that, because any server on the port can respond to it."""
+        path = self.disk.path("data", "postmaster.pid") if self.disk else f"{self._data}/postmaster.pid"
+        try:
+            with open(path, encoding="utf-8", errors="replace") as file:
+                lines = [line.strip() for line in file]
+        except FileNotFoundError:
+            return False
+        # The first line is the PID, and the eighth is the status.
+        return len(lines) >= 8 and lines[0] == str(self.pid) and lines[7] == "ready"
 
     def is_ready(self):
         result = subprocess.run([f"{self._bin}/pg_isready", "-h", "127.0.0.1", "-p", str(self.port), "-q"], check=False)
@@ -192,8 +210,8 @@ class Postgres:
             wait_until(lambda: self.sql("postgres", "SELECT sync_state FROM pg_stat_replication") == "sync",
                        "a synchronous standby")
         except AssertionError as error:
-            for name, server in (("primary", self), ("standby", standby)):
-                error.add_note("\n".join(f"{name}: {line}" for line in server.log_text().splitlines()[-8:]))
+            error.add_note(self._describe("primary"))
+            error.add_note(standby._describe("standby"))
             raise
 
     def promote(self):
@@ -203,6 +221,13 @@ class Postgres:
     def log_text(self):
         with open(os.path.join(self._directory, "log"), encoding="utf-8", errors="replace") as log:
             return log.read()
+
+    def _describe(self, name):
+        """Returns the end of the log and the state of the postmaster. Each line starts with `name`."""
+        status = self._process.poll()
+        state = "is running" if status is None else f"has exited with status {status}"
+        lines = [*self.log_text().splitlines()[-7:], f"the postmaster {state}"]
+        return "\n".join(f"{name}: {line}" for line in lines)
 
     def _shut_down(self, signum, seconds=60):
         self.resume()

@@ -50,7 +50,7 @@ fs::path postgres_bin_dir() {
 }
 
 /// Reserves a port until the process exits, by locking the byte at offset `port` in a file that all test processes of
-/// this user share. The path must be the one in tests/harness/ports.py, so it does not depend on TMPDIR.
+/// this user share. The path must equal RESERVATIONS_PATH in tests/harness/ports.py.
 bool reserve_port(int port) {
     static const int file = ::open(("/tmp/oncegate-test-ports-" + std::to_string(::getuid())).c_str(),
                                    O_RDWR | O_CREAT | O_CLOEXEC, S_IRUSR | S_IWUSR);
@@ -154,6 +154,16 @@ std::string read_all(const fs::path& path) {
     return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
 }
 
+/// Returns true if the postmaster `server` has bound its port and completed its startup. PQping cannot show that,
+/// because any server on the port can respond to it.
+bool has_started(pid_t server, const fs::path& data_directory) {
+    std::ifstream file(data_directory / "postmaster.pid");
+    std::vector<std::string> lines;
+    for (std::string line; std::getline(file, line);) lines.push_back(line);
+    // The first line is the PID, and the eighth is the status.
+    return lines.size() >= 8 && lines[0] == std::to_string(server) && lines[7].starts_with("ready");
+}
+
 }  // namespace
 
 PostgresServer::PostgresServer(const std::vector<std::string>& settings) : port_(free_port()) {
@@ -209,7 +219,7 @@ void PostgresServer::start() {
             server_ = spawn({postgres_bin_dir() / "postgres", "-D", folder_.path() / "data"}, folder_.path() / "log");
         int status = 0;
         if (::waitpid(server_, &status, WNOHANG) == server_) server_ = -1;
-        if (server_ > 0 && PQping(url().c_str()) == PQPING_OK) return;
+        if (has_started(server_, folder_.path() / "data") && PQping(url().c_str()) == PQPING_OK) return;
         std::this_thread::sleep_for(std::chrono::milliseconds(20));
     }
     throw std::runtime_error("PostgreSQL did not start: " + read_all(folder_.path() / "log"));
