@@ -36,6 +36,7 @@ TEST_CASE("a record keeps its cause and its operation ID, whether its calls run 
                                   });
             if (is_batched && index + 1 < claims.size()) continue;
             client.io.restart();
+            // NOLINTNEXTLINE(bugprone-infinite-loop): run_one() calls the handler that increments `finished`.
             while (finished <= index) client.io.run_one();
         }
         return outputs;
