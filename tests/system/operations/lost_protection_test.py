@@ -269,6 +269,8 @@ class RestoredWebhookRoutes(QueueCase):
 
 
 @pytest.mark.ci
+@on_both_stores
+@pytest.mark.ci_on_postgres
 class ReplacedSecrets(QueueCase):
     """Follows "Replace a secret in a path or request header" in deploy/docs/how-to/reconfigure.md."""
 
@@ -311,6 +313,29 @@ class ReplacedSecrets(QueueCase):
         self.assertEqual([(request.target, request.get("X-Added"), request.get("X-Api-Key"))
                           for request in self.app.requests[earlier:]], [("/hooks/old", "old", "old")])
         self.assertTrue(self.instance.post("k").replayed)
+
+    def test_a_dead_letter_is_delivered_only_while_the_service_accepts_the_old_secret(self):
+        def accept(*secrets):
+            self.app.respond_with(lambda request: response_bytes(201 if request.get("X-Api-Key") in secrets else 400))
+
+        def redeliver_and_wait_for(states, moment):
+            result = self.instance.keys_confirmed("redeliver", "--all", "--reason", "test")
+            self.assertEqual(result.returncode, 0, result)
+            wait_until(lambda: [record["state"] for record in self.stored_until(moment)] == states, f"states {states}")
+
+        # Without the webhook preset, a 400 creates a dead letter at once.
+        policy = {name: value for name, value in EVENTS.items() if name != "preset"}
+        self.start_with_old_secret(policy)
+        self.queue("a")
+        self.change_secret(policy)
+        moment = datetime.datetime.now(datetime.timezone.utc).isoformat()
+
+        accept("new")
+        redeliver_and_wait_for(["undelivered"], moment)
+        accept("old", "new")
+        earlier = self.app.hits()
+        redeliver_and_wait_for([], moment)
+        self.assertEqual([request.get("X-Api-Key") for request in self.app.requests[earlier:]], ["old"])
 
     def test_a_retry_to_the_new_path_executes_only_if_the_scope_contains_the_path(self):
         def send():
