@@ -6,7 +6,7 @@ import pathlib
 import re
 import shlex
 import uuid
-from datetime import datetime
+from datetime import UTC, datetime
 
 import pytest
 
@@ -140,10 +140,13 @@ class LateRetries(RecipeCase):
         self.app = self.upstream(lambda _: next(responses, response_bytes(201)))
         self.start(self.routes(ttl="3s", lease="3s"))
         self.assertEqual([retry("completed").status, retry("unknown").status], [201, 502])
+        blocked, = json.loads(self.keys("list", "--state", "unknown", "--json"))["records"]
         self.reload(self.routes())
         self.assertEqual(retry("new").status, 502)
         wait_until(lambda: not retry("completed").replayed, "the completed key executes again")
-        wait_until(lambda: retry("unknown").status == 201, "the blocked key executes again")
+        # A retry would extend the block, so none is sent until the key has expired.
+        wait_until(lambda: datetime.now(UTC) > datetime.fromisoformat(blocked["expires_at"]), "the blocked key expires")
+        self.assertEqual(retry("unknown").status, 201)
         self.assert_problem(retry("new"), "outcome-unknown")
 
     def test_new_scope_abandons_existing_keys(self):

@@ -124,10 +124,11 @@ class Recipes(ProxyCommandCase):
         def attempts(proxy):
             return [curl(url(proxy), "-H", f"{header}:{proof}") for proof in ("", "paid", "paid", "")]
 
-        for header in ("X-Payment", "PAYMENT-SIGNATURE"):
+        # Without Authorization, a signature header counts as a credential by default.
+        for header, result in (("X-Payment", "402 true"), ("PAYMENT-SIGNATURE", "409")):
             self.use_new_store()
             upstream = self.upstream(lambda request, name=header: response_bytes(201 if request.get(name) else 402))
-            self.assertEqual(attempts(self.with_defaults(upstream)), ["402", *["402 true"] * 3])
+            self.assertEqual(attempts(self.with_defaults(upstream)), ["402", result, result, "402 true"])
             self.assertEqual(attempts(self.with_recipe(upstream, "402 challenges")), ["402", "201", "201 true", "409"])
 
     def test_upload_with_one_key_succeeds_if_only_its_creation_is_protected(self):
@@ -135,5 +136,6 @@ class Recipes(ProxyCommandCase):
             return tus.call("client", url(proxy), 100_000, {"Idempotency-Key": KEY})
 
         tus = self.managed(NodeService("tus", self.directory))
-        self.assertRaisesRegex(ClientError, "code: 422", upload, self.with_defaults(tus))
+        # The client has no secret, so its other headers are compared as credentials before the fingerprint.
+        self.assertRaisesRegex(ClientError, "code: 409", upload, self.with_defaults(tus))
         self.assertEqual(upload(self.with_recipe(tus, "Resumable uploads")), "uploaded")
