@@ -45,3 +45,20 @@ def test_ignore_hides_only_the_matching_part_of_an_error(tmp_path, capsys):
     with pytest.raises(pytest.fail.Exception, match="exited with status 1"):
         run_script(*command, "this host")
     assert "mztches" in capsys.readouterr().out
+
+
+def test_allow_accepts_only_the_matching_requests(tmp_path, capsys):
+    changed = changed_program(b"matches this host", tmp_path)
+    command = "tests.equivalence.compare", binary(), changed, "--pairs", "1000", "--allow"
+    run_script(*command, "HTTP/1.1 404")
+    assert "allowed difference: HTTP/1.1 404" in capsys.readouterr().out
+    with pytest.raises(pytest.fail.Exception, match="exited with status 1"):
+        run_script(*command, "HTTP/1.1 400")
+    assert "mztches" in capsys.readouterr().out
+
+
+def test_allow_does_not_hide_another_stored_id(tmp_path, capsys):
+    changed = changed_program(b"oncegate operation 1", tmp_path)
+    with pytest.raises(pytest.fail.Exception, match="exited with status 1"):
+        run_script("tests.equivalence.compare", binary(), changed, "--pairs", "5000", "--allow", ".")
+    assert ": row of records\n  old: {'operation_id'" in capsys.readouterr().out
