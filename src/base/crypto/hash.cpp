@@ -49,7 +49,7 @@ void Sha256::update_prefixed(std::string_view bytes) {
 }
 
 Digest Sha256::finish() const {
-    thread_local const Context shared(EVP_MD_CTX_new(), &EVP_MD_CTX_free);
+    thread_local const Openssl<EVP_MD_CTX> shared(EVP_MD_CTX_new());
     Digest digest{};
     check_sha256(shared && context_ ? EVP_MD_CTX_copy_ex(shared.get(), context_.get()) : init_sha256(shared.get()));
     check_sha256(EVP_DigestUpdate(shared.get(), buffer_.data(), size_));
@@ -64,8 +64,7 @@ std::string hmac(std::string digest, std::string_view key, std::span<const std::
     const auto octets = [](std::string_view text) { return reinterpret_cast<const unsigned char*>(text.data()); };
     static EVP_MAC* const algorithm = EVP_MAC_fetch(nullptr, "HMAC", nullptr);
     check(algorithm != nullptr);
-    const std::unique_ptr<EVP_MAC_CTX, decltype(&EVP_MAC_CTX_free)> context(EVP_MAC_CTX_new(algorithm),
-                                                                            &EVP_MAC_CTX_free);
+    const Openssl<EVP_MAC_CTX> context(EVP_MAC_CTX_new(algorithm));
     const std::array parameters{OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_DIGEST, digest.data(), 0),
                                 OSSL_PARAM_construct_end()};
     check(context && EVP_MAC_init(context.get(), octets(key), key.size(), parameters.data()) == 1);

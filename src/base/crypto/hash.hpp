@@ -1,17 +1,15 @@
 #pragma once
 // Cryptographic hashes: SHA-256 (FIPS 180-4) and HMAC (RFC 2104).
 
-#include <openssl/evp.h>
-
 #include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <memory>
 #include <span>
 #include <string>
 #include <string_view>
 
+#include "base/crypto/openssl.hpp"
 #include "base/text/encoding.hpp"
 
 namespace oncegate::base {
@@ -41,12 +39,10 @@ class Sha256 {
     Digest finish() const;
 
  private:
-    using Context = std::unique_ptr<EVP_MD_CTX, decltype(&EVP_MD_CTX_free)>;
-
     void flush();
     void flush_and_update(std::string_view bytes);
 
-    Context context_{nullptr, &EVP_MD_CTX_free};  ///< Null until the input no longer fits in `buffer_`.
+    Openssl<EVP_MD_CTX> context_;  ///< Null until the input no longer fits in `buffer_`.
     std::array<char, 512> buffer_;
     std::size_t size_ = 0;
 };

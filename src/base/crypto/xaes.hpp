@@ -3,13 +3,12 @@
 // key derived from the main key and the first half of a random 192-bit nonce. The derivation is NIST SP 800-108r1 in
 // counter mode with CMAC (SP 800-38B).
 
-#include <openssl/evp.h>
-
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <memory>
 #include <string_view>
+
+#include "base/crypto/openssl.hpp"
 
 namespace oncegate::base {
 
@@ -35,8 +34,8 @@ class Xaes {
     struct DerivedKey;
     bool derive(std::string_view nonce, DerivedKey& key);
 
-    std::unique_ptr<EVP_MAC_CTX, decltype(&EVP_MAC_CTX_free)> cmac_{nullptr, &EVP_MAC_CTX_free};
-    std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> gcm_{EVP_CIPHER_CTX_new(), &EVP_CIPHER_CTX_free};
+    Openssl<EVP_MAC_CTX> cmac_;
+    Openssl<EVP_CIPHER_CTX> gcm_{EVP_CIPHER_CTX_new()};
 };
 
 }  // namespace oncegate::base

@@ -33,12 +33,6 @@ constexpr std::array<JwtAlgorithm, 13> table{
     JwtAlgorithm{"EdDSA", Type::ed25519, nullptr, 0, 0, Padding::none, "Ed25519"},
 };
 
-struct SignatureDeleter {
-    void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
-    void operator()(ECDSA_SIG* signature) const { ECDSA_SIG_free(signature); }
-    void operator()(BIGNUM* value) const { BN_free(value); }
-};
-
 const unsigned char* byte_data(std::string_view bytes) { return reinterpret_cast<const unsigned char*>(bytes.data()); }
 
 /// Converts an ECDSA signature from the JWS format (R followed by S; RFC 7518, section 3.4) to DER, which OpenSSL
@@ -48,9 +42,9 @@ std::string der_signature(const JwtAlgorithm& algorithm, std::string_view raw) {
     const auto read_scalar = [&](std::size_t offset) {
         return BN_bin2bn(byte_data(raw.substr(offset)), static_cast<int>(algorithm.scalar_bytes), nullptr);
     };
-    const std::unique_ptr<ECDSA_SIG, SignatureDeleter> signature(ECDSA_SIG_new());
-    std::unique_ptr<BIGNUM, SignatureDeleter> r(read_scalar(0));
-    std::unique_ptr<BIGNUM, SignatureDeleter> s(read_scalar(algorithm.scalar_bytes));
+    const Openssl<ECDSA_SIG> signature(ECDSA_SIG_new());
+    Openssl<BIGNUM> r(read_scalar(0));
+    Openssl<BIGNUM> s(read_scalar(algorithm.scalar_bytes));
     if (!signature || !r || !s || ECDSA_SIG_set0(signature.get(), r.get(), s.get()) != 1) return {};
     static_cast<void>(r.release());  // ECDSA_SIG_set0() transferred ownership of `r` and `s` to `signature`.
     static_cast<void>(s.release());
@@ -68,7 +62,7 @@ bool use_pss(EVP_PKEY_CTX* context) {
 
 bool verify_public(const JwtAlgorithm& algorithm, const TokenKey& key, std::string_view message,
                    std::string_view signature) {
-    const std::unique_ptr<EVP_MD_CTX, SignatureDeleter> context(EVP_MD_CTX_new());
+    const Openssl<EVP_MD_CTX> context(EVP_MD_CTX_new());
     EVP_PKEY_CTX* parameters = nullptr;  // `context` owns this object and frees it.
     if (!context || EVP_DigestVerifyInit_ex(context.get(), &parameters, algorithm.digest, nullptr, nullptr,
                                             key.key.get(), nullptr) != 1)

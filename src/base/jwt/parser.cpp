@@ -33,17 +33,6 @@ struct Curve {
 constexpr std::array<Curve, 3> curves{Curve{"P-256", "prime256v1", 32}, Curve{"P-384", "secp384r1", 48},
                                       Curve{"P-521", "secp521r1", 66}};
 
-struct KeyDeleter {
-    void operator()(BIO* bio) const { BIO_free(bio); }
-    void operator()(X509* certificate) const { X509_free(certificate); }
-    void operator()(OSSL_PARAM_BLD* builder) const { OSSL_PARAM_BLD_free(builder); }
-    void operator()(OSSL_PARAM* parameters) const { OSSL_PARAM_free(parameters); }
-    void operator()(EVP_PKEY_CTX* context) const { EVP_PKEY_CTX_free(context); }
-    void operator()(BIGNUM* number) const { BN_free(number); }
-};
-template <class T>
-using Owned = std::unique_ptr<T, KeyDeleter>;
-
 /// Decodes the base64url string in member `name` of a JSON Web Key. Returns nullopt if it is missing or malformed.
 std::optional<std::string> decode_member(const json::object& jwk, std::string_view name) {
     const auto text = string_member(jwk, name);
@@ -56,14 +45,14 @@ const unsigned char* key_bytes(const std::string& bytes) {
     return reinterpret_cast<const unsigned char*>(bytes.data());
 }
 
-Owned<BIGNUM> to_bignum(const std::string& bytes) {
-    return Owned<BIGNUM>(BN_bin2bn(key_bytes(bytes), static_cast<int>(bytes.size()), nullptr));
+Openssl<BIGNUM> to_bignum(const std::string& bytes) {
+    return Openssl<BIGNUM>(BN_bin2bn(key_bytes(bytes), static_cast<int>(bytes.size()), nullptr));
 }
 
 /// Builds a public key from the parameters in `builder`. Returns null if they are invalid.
 PublicKey make_key(const char* kind, OSSL_PARAM_BLD* builder) {
-    const Owned<OSSL_PARAM> parameters(OSSL_PARAM_BLD_to_param(builder));
-    const Owned<EVP_PKEY_CTX> context(EVP_PKEY_CTX_new_from_name(nullptr, kind, nullptr));
+    const Openssl<OSSL_PARAM> parameters(OSSL_PARAM_BLD_to_param(builder));
+    const Openssl<EVP_PKEY_CTX> context(EVP_PKEY_CTX_new_from_name(nullptr, kind, nullptr));
     EVP_PKEY* key = nullptr;
     if (parameters && context && EVP_PKEY_fromdata_init(context.get()) == 1) {
         EVP_PKEY_fromdata(context.get(), &key, EVP_PKEY_PUBLIC_KEY, parameters.get());
@@ -76,9 +65,9 @@ PublicKey rsa_key(const json::object& jwk) {
     const auto exponent = decode_member(jwk, "e");
     constexpr std::size_t max_bytes = 2048;  // OpenSSL limits the modulus to 16384 bits.
     if (!modulus || !exponent || modulus->size() > max_bytes || exponent->size() > max_bytes) return nullptr;
-    const Owned<BIGNUM> n = to_bignum(*modulus);
-    const Owned<BIGNUM> e = to_bignum(*exponent);
-    const Owned<OSSL_PARAM_BLD> builder(OSSL_PARAM_BLD_new());
+    const Openssl<BIGNUM> n = to_bignum(*modulus);
+    const Openssl<BIGNUM> e = to_bignum(*exponent);
+    const Openssl<OSSL_PARAM_BLD> builder(OSSL_PARAM_BLD_new());
     if (OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_N, n.get()) != 1 ||
         OSSL_PARAM_BLD_push_BN(builder.get(), OSSL_PKEY_PARAM_RSA_E, e.get()) != 1)
         return nullptr;
@@ -90,7 +79,7 @@ PublicKey ec_key(const json::object& jwk, const Curve& curve) {
     const auto y = decode_member(jwk, "y");
     if (!x || !y || x->size() != curve.coordinate_bytes || y->size() != curve.coordinate_bytes) return nullptr;
     const std::string point = std::string("\4").append(*x).append(*y);
-    const Owned<OSSL_PARAM_BLD> builder(OSSL_PARAM_BLD_new());
+    const Openssl<OSSL_PARAM_BLD> builder(OSSL_PARAM_BLD_new());
     if (OSSL_PARAM_BLD_push_utf8_string(builder.get(), OSSL_PKEY_PARAM_GROUP_NAME, curve.group, 0) != 1 ||
         OSSL_PARAM_BLD_push_octet_string(builder.get(), OSSL_PKEY_PARAM_PUB_KEY, point.data(), point.size()) != 1)
         return nullptr;
@@ -198,7 +187,7 @@ PublicKey parse_public_key(const PemBlock& block) {
     const unsigned char* cursor = block.bytes;
     if (label == PEM_STRING_PUBLIC) return PublicKey(d2i_PUBKEY(nullptr, &cursor, block.size));
     if (label == PEM_STRING_RSA_PUBLIC) return PublicKey(d2i_PublicKey(EVP_PKEY_RSA, nullptr, &cursor, block.size));
-    const Owned<X509> certificate(d2i_X509(nullptr, &cursor, block.size));
+    const Openssl<X509> certificate(d2i_X509(nullptr, &cursor, block.size));
     return PublicKey(certificate ? X509_get_pubkey(certificate.get()) : nullptr);
 }
 
@@ -211,13 +200,13 @@ bool is_public_key_label(std::string_view label) {
 bool has_valid_exponent(const EVP_PKEY* key) {
     BIGNUM* raw = nullptr;
     if (EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &raw) != 1) return false;
-    const Owned<BIGNUM> exponent(raw);
+    const Openssl<BIGNUM> exponent(raw);
     return BN_is_odd(exponent.get()) == 1 && BN_num_bits(exponent.get()) > 1;
 }
 
 Result<std::vector<TokenKey>, Error> parse_pem_keys(std::string_view text) {
     ERR_clear_error();
-    const Owned<BIO> bio(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
+    const Openssl<BIO> bio(BIO_new_mem_buf(text.data(), static_cast<int>(text.size())));
     if (!bio) throw std::bad_alloc();
     std::vector<TokenKey> keys;
     for (;;) {

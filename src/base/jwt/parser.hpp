@@ -3,17 +3,15 @@
 // certificates, or a JWK Set (RFC 7517) of RSA, EC, OKP and oct keys. Private keys and duplicate member names (RFC
 // 7515, section 5.2) are rejected.
 
-#include <openssl/evp.h>
-
 #include <boost/json/object.hpp>
 #include <cstdint>
-#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
+#include "base/crypto/openssl.hpp"
 #include "base/result.hpp"
 
 namespace oncegate::base {
@@ -31,10 +29,7 @@ std::optional<JwtObject> parse_jwt_object(std::string_view text);
 /// Returns the value of a string member, or nullopt if the member is missing or has another type.
 std::optional<std::string_view> string_member(const boost::json::object& object, std::string_view name);
 
-struct PublicKeyDeleter {
-    void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
-};
-using PublicKey = std::unique_ptr<EVP_PKEY, PublicKeyDeleter>;
+using PublicKey = Openssl<EVP_PKEY>;
 
 /// A key that verifies JWT signatures. The key's type determines which algorithms it can be used with, so an attacker
 /// cannot have a public key treated as an HMAC secret (RFC 8725, section 3.1).

@@ -1,7 +1,6 @@
 #include "core/record/log_id.hpp"
-#include <openssl/evp.h>
-#include <memory>
 #include <stdexcept>
+#include "base/crypto/openssl.hpp"
 #include "base/text/encoding.hpp"
 
 namespace oncegate::core {
@@ -17,8 +16,7 @@ base::Digest key_from_secret(std::string_view secret) {
 
 /// Encrypts or decrypts the 16 bytes at `block` with AES-256.
 LogIdCodec::IdPrefix aes_block(const base::Digest& key, const std::uint8_t* block, bool encrypt) {
-    thread_local const std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> context(EVP_CIPHER_CTX_new(),
-                                                                                               &EVP_CIPHER_CTX_free);
+    thread_local const base::Openssl<EVP_CIPHER_CTX> context(EVP_CIPHER_CTX_new());
     // Pass the cipher only on the first call in each thread. OpenSSL reallocates the context's state whenever a cipher
     // is passed.
     const auto* cipher = EVP_CIPHER_CTX_get0_cipher(context.get()) == nullptr ? EVP_aes_256_ecb() : nullptr;

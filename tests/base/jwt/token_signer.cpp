@@ -133,7 +133,7 @@ std::string Signer::public_pem() const {
 }
 
 std::string Signer::certificate_pem() const {
-    const std::unique_ptr<X509, decltype(&X509_free)> certificate(X509_new(), X509_free);
+    const oncegate::base::Openssl<X509> certificate(X509_new());
     check_openssl(X509_gmtime_adj(X509_getm_notBefore(certificate.get()), 0) != nullptr);
     check_openssl(X509_gmtime_adj(X509_getm_notAfter(certificate.get()), 3600) != nullptr);
     check_openssl(X509_set_pubkey(certificate.get(), key_.get()) == 1);

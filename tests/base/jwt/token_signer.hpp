@@ -1,12 +1,11 @@
 #pragma once
 // Generates temporary keys and signed JWTs for tests.
 
-#include <openssl/evp.h>
-
 #include <initializer_list>
-#include <memory>
 #include <string>
 #include <string_view>
+
+#include "base/crypto/openssl.hpp"
 
 namespace token_test {
 
@@ -34,12 +33,9 @@ class Signer {
     std::string raw_signature(std::string_view message) const;
 
  private:
-    struct KeyDeleter {
-        void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
-    };
     std::string algorithm_;
     std::string secret_;
-    std::unique_ptr<EVP_PKEY, KeyDeleter> key_;
+    oncegate::base::Openssl<EVP_PKEY> key_;
 };
 
 /// Wraps `keys` in a JWK Set.

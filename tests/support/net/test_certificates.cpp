@@ -12,13 +12,14 @@
 #include <sstream>
 #include <stdexcept>
 
+#include "base/crypto/openssl.hpp"
+
 namespace oncegate::test {
 
 namespace {
 
-struct Free {
-    void operator()(EVP_PKEY* key) const { EVP_PKEY_free(key); }
-    void operator()(X509* certificate) const { X509_free(certificate); }
+struct Free : base::OpensslFree {
+    using OpensslFree::operator();
     void operator()(X509_EXTENSION* extension) const { X509_EXTENSION_free(extension); }
     void operator()(std::FILE* file) const { std::fclose(file); }
 };

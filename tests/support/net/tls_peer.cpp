@@ -11,6 +11,7 @@
 #include <boost/asio/ip/tcp.hpp>
 #include <csignal>
 
+#include "base/crypto/openssl.hpp"
 #include "support/net/raw_socket.hpp"
 
 namespace oncegate::test {
@@ -37,8 +38,8 @@ std::string encode_alpn(const std::vector<std::string>& protocols) {
 struct TlsPeer::State {
     std::string protocols;
     bool key_update_requested = false;
-    std::unique_ptr<SSL_CTX, void (*)(SSL_CTX*)> context{nullptr, SSL_CTX_free};
-    std::unique_ptr<SSL, void (*)(SSL*)> ssl{nullptr, SSL_free};
+    base::Openssl<SSL_CTX> context;
+    base::Openssl<SSL> ssl;
 
     static void on_message(int is_outgoing, int, int type, const void* message, std::size_t, SSL*, void* self) {
         if (is_outgoing != 0 || type != SSL3_RT_HANDSHAKE) return;
