@@ -9,6 +9,7 @@
 #include "base/text/encoding.hpp"
 #include "config/units.hpp"
 #include "core/response/server_error.hpp"
+#include "http/form/form.hpp"
 
 namespace oncegate::admin {
 
@@ -40,13 +41,9 @@ FilterMatch match_status(const core::Record& record, const std::vector<std::stri
 std::vector<std::string> decoded_segments(std::string_view path) {
     std::vector<std::string> segments;
     while (!path.empty()) {
-        auto rest = base::take_until(path, '/');
-        if (!rest.empty()) segments.emplace_back();
-        while (!rest.empty()) {
-            const int byte = rest.front() == '%' ? base::hex_byte(rest.substr(1)) : -1;
-            segments.back() += byte < 0 ? rest.front() : static_cast<char>(byte);
-            rest.remove_prefix(byte < 0 ? 1 : 3);
-        }
+        const auto segment = base::take_until(path, '/');
+        if (!segment.empty())
+            segments.push_back(http::decode_urlencoded(segment, segment.size(), http::UrlencodedBytes::Plus::is_plus));
     }
     return segments;
 }

@@ -75,27 +75,9 @@ constexpr bool has_separator_except(std::string_view name, std::string_view allo
     });
 }
 
-/// Applies lower() to each of the eight bytes in `word`.
-constexpr std::uint64_t lower_bytes(std::uint64_t word) {
-    constexpr std::uint64_t each_byte = 0x0101'0101'0101'0101;
-    // Each sum sets the high bit of the bytes that reach its limit. No byte carries into the next.
-    const auto low_bits = word & (0x7F * each_byte);
-    const auto from_a = low_bits + (0x80 - 'A') * each_byte;
-    const auto after_z = low_bits + (0x7F - 'Z') * each_byte;
-    const auto capitals = from_a & ~after_z & ~word & (0x80 * each_byte);
-    return word | (capitals >> 2);
-}
-
 inline std::string to_lower(std::string_view text) {
     std::string out(text);
-    char* next = out.data();
-    char* const end = next + out.size();
-    for (std::uint64_t word = 0; end - next >= 8; next += 8) {
-        std::memcpy(&word, next, sizeof word);
-        word = lower_bytes(word);
-        std::memcpy(next, &word, sizeof word);
-    }
-    std::transform(next, end, next, [](char c) { return lower(c); });
+    for (char& c : out) c = lower(c);
     return out;
 }
 

@@ -13,48 +13,30 @@ namespace {
 /// Copying up to this many body bytes is cheaper than a gather write.
 constexpr std::size_t max_copied_bytes = 4096;
 
-/// Collects lines in a preallocated buffer, which avoids a capacity check on each append.
-class LineBuffer {
- public:
-    LineBuffer(const http::Fields& fields, std::size_t other_bytes)
-        : text_(fields.text_bytes() + 4 * fields.size() + other_bytes, '\0'), end_(text_.data()) {}
-
-    [[gnu::always_inline]] void add_line(const auto&... parts) { (add(parts), ..., add("\r\n")); }
-
-    /// Adds the empty line that ends a field section and returns the text.
-    std::string finish() {
-        add_line();
-        text_.resize(static_cast<std::size_t>(end_ - text_.data()));
-        return std::move(text_);
-    }
-
- private:
-    [[gnu::always_inline]] void add(std::string_view text) { end_ = std::copy(text.begin(), text.end(), end_); }
-
-    std::string text_;
-    char* end_;
-};
+/// Appends `parts` and a line ending. Without parts, it appends the empty line that ends a field section.
+void append_line(std::string& out, const auto&... parts) { (out.append(parts), ..., out.append("\r\n")); }
 
 /// Formats a message head. `start` holds the three parts of the request line or status line.
 std::string format_head(const std::array<std::string_view, 3>& start, const http::Fields& fields,
                         const Framing& framing) {
     constexpr std::size_t max_generated_bytes = 128;
-    LineBuffer lines(
-        fields, start[0].size() + start[1].size() + start[2].size() + framing.connection.size() + max_generated_bytes);
-    lines.add_line(start[0], " ", start[1], " ", start[2]);
+    std::string text;
+    text.reserve(start[1].size() + start[2].size() + fields.text_bytes() + 4 * fields.size() + max_generated_bytes);
+    append_line(text, start[0], " ", start[1], " ", start[2]);
     const fmt::format_int length(framing.length.value_or(0));
     bool length_pending = framing.length.has_value();
     for (const auto [name, value] : fields) {
         if (base::iequals(name, "Content-Length")) {
-            if (std::exchange(length_pending, false)) lines.add_line(name, ": ", length.c_str());
+            if (std::exchange(length_pending, false)) append_line(text, name, ": ", length.c_str());
         } else if (!base::iequals(name, "Transfer-Encoding")) {
-            lines.add_line(name, ": ", value);
+            append_line(text, name, ": ", value);
         }
     }
-    if (length_pending) lines.add_line("Content-Length: ", length.c_str());
-    if (framing.chunked) lines.add_line("Transfer-Encoding: chunked");
-    if (!framing.connection.empty()) lines.add_line("Connection: ", framing.connection);
-    return lines.finish();
+    if (length_pending) append_line(text, "Content-Length: ", length.c_str());
+    if (framing.chunked) append_line(text, "Transfer-Encoding: chunked");
+    if (!framing.connection.empty()) append_line(text, "Connection: ", framing.connection);
+    append_line(text);
+    return text;
 }
 
 }  // namespace
@@ -106,9 +88,9 @@ typename Serializer<is_request>::Buffers Serializer<is_request>::encode(BodyPart
         if (collected > 0) serializer_.consume(std::exchange(collected, 0));
     }
     if (with_trailers) {
-        LineBuffer lines(trailers, 2);
-        for (const auto [name, value] : trailers) lines.add_line(name, ": ", value);
-        const auto text = lines.finish();
+        std::string text;
+        for (const auto [name, value] : trailers) append_line(text, name, ": ", value);
+        append_line(text);
         collect(needs_next_part, beast::http::make_chunk_last(boost::asio::const_buffer(text.data(), text.size())));
     }
     const auto copied = boost::asio::buffer(output_);
