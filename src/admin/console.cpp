@@ -11,6 +11,7 @@
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/time.hpp"
 #include "core/policy/grpc.hpp"
 
 namespace oncegate::admin {
@@ -78,7 +79,7 @@ json::array events_json(const std::vector<telemetry::RecentRequest>& requests) {
     using namespace std::chrono_literals;
     json::array events;
     for (const auto& event : requests) {
-        events.push_back(json::object{{"time", format_time(event.at.time_since_epoch() / 1ms)},
+        events.push_back(json::object{{"time", base::format_time(event.at.time_since_epoch() / 1ms)},
                                       {"key_hash", event.key_hash()},
                                       {"method", event.method},
                                       {"path", as_utf8(event.path)},

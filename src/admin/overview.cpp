@@ -11,6 +11,7 @@
 #include "admin/endpoints.hpp"
 #include "admin/records/json.hpp"
 #include "base/clock.hpp"
+#include "base/text/time.hpp"
 #include "core/policy/enum_names.hpp"
 #include "observe/table.hpp"
 
@@ -97,8 +98,8 @@ json::object outcomes_json(const auto& counts) {
 }
 
 json::object interval_json(const TrafficSample& from, const TrafficSample& to) {
-    return {{"start", format_time(from.unix_ms)},
-            {"end", format_time(to.unix_ms)},
+    return {{"start", base::format_time(from.unix_ms)},
+            {"end", base::format_time(to.unix_ms)},
             {"outcomes", outcomes_json(increase(from.outcomes, to.outcomes))},
             {"server_errors", outcomes_json(increase(from.server_errors, to.server_errors))},
             {"latency_ms", latency_json(increase(from.requests, to.requests))},
@@ -153,7 +154,8 @@ json::array upstream_health_json(const Metrics::View& view, const config::Config
         add_buckets(durations, upstream.duration);
         const auto configured = std::ranges::find(config.upstreams, name, &config::Upstream::name);
         json::value last_failure;
-        if (const std::int64_t failed_ms = upstream.failed_ms; failed_ms > 0) last_failure = format_time(failed_ms);
+        if (const std::int64_t failed_ms = upstream.failed_ms; failed_ms > 0)
+            last_failure = base::format_time(failed_ms);
         upstreams.push_back(
             json::object{{"name", name},
                          {"servers", std::move(servers)},
@@ -186,7 +188,7 @@ json::value record_counts_json(const std::optional<store::RecordCounts>& counts)
 json::value lost_records_json(const store::LostRecords& lost) {
     if (lost.count == 0) return nullptr;
     return json::object{{"count", lost.count},
-                        {"earliest_created_at", format_time(lost.earliest_created_ms)},
+                        {"earliest_created_at", base::format_time(lost.earliest_created_ms)},
                         {"lower_bound", lost.is_lower_bound}};
 }
 
@@ -200,11 +202,12 @@ json::object overview_json(const Services& services, std::size_t stride) {
     services.metrics.read([&](const Metrics::View& view) {
         out["instance"] = json::object{{"host", asio::ip::host_name()},
                                        {"version", view.version},
-                                       {"started_at", format_time(services.history.started_ms())},
+                                       {"started_at", base::format_time(services.history.started_ms())},
                                        {"not_ready", json::array(reasons.begin(), reasons.end())}};
         const auto* database = config->store.url.starts_with("sqlite:") ? "sqlite" : "postgresql";
         json::value created_at;
-        if (const std::int64_t created_ms = services.metrics.store_created_ms) created_at = format_time(created_ms);
+        if (const std::int64_t created_ms = services.metrics.store_created_ms)
+            created_at = base::format_time(created_ms);
         out["store"] = json::object{{"type", config->store.is_none() ? "none" : database},
                                     {"up", services.metrics.store_up.load()},
                                     {"created_at", std::move(created_at)},

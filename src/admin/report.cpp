@@ -7,6 +7,7 @@
 #include "admin/endpoints.hpp"
 #include "admin/overview.hpp"
 #include "admin/records/json.hpp"
+#include "base/text/time.hpp"
 #include "observe/observer.hpp"
 
 namespace oncegate::admin {
@@ -72,11 +73,11 @@ json::object report_json(const Services& services) {
     }
     for (auto minute = std::max<std::int64_t>(0, now_ms / 60'000 - 59); minute <= now_ms / 60'000; ++minute) {
         const auto& [number, counts] = figures.minutes[static_cast<std::size_t>(minute) % figures.minutes.size()];
-        history.push_back(json::object{{"start", format_time(epoch_ms + minute * 60'000)},
+        history.push_back(json::object{{"start", base::format_time(epoch_ms + minute * 60'000)},
                                        {"repeats", number == minute ? counts.repeats : 0}});
     }
     for (const auto& write : figures.examples) {
-        examples.push_back(json::object{{"time", format_time(epoch_ms + write.start_ms)},
+        examples.push_back(json::object{{"time", base::format_time(epoch_ms + write.start_ms)},
                                         {"endpoint", write.endpoint},
                                         {"cause", observe::cause_names[static_cast<std::size_t>(*write.cause)]},
                                         {"gap_ms", write.gap_ms ? json::value(*write.gap_ms) : json::value()},
@@ -85,7 +86,7 @@ json::object report_json(const Services& services) {
     }
     for (std::size_t i = 0; const auto count : figures.total.intervals)
         intervals.push_back(json::object{{"below_seconds", observe::interval_limits[i++]}, {"count", count}});
-    return {{"since", format_time(services.history.started_ms())},
+    return {{"since", base::format_time(services.history.started_ms())},
             {"observing", config->store.is_none()},
             {"total", write_counts_json(figures.total)},
             {"endpoints", std::move(endpoints)},

@@ -11,6 +11,7 @@
 
 #include "admin/records/json.hpp"
 #include "base/clock.hpp"
+#include "base/text/time.hpp"
 #include "config/units.hpp"
 #include "store/cache/cached_store.hpp"
 #include "store/citus/router.hpp"
@@ -256,7 +257,7 @@ Task<void> StoreSupervisor::report_lost_records(store::Store& requests) {
         "changed or restarted; retries of these keys execute again, and their queued events are not delivered; see "
         "deploy/docs/how-to/troubleshooting.md#lost-records",
         lost->is_lower_bound ? "at least " : "", lost->count, lost->count == 1 ? "" : "s",
-        admin::format_time(lost->earliest_created_ms), lost->is_lower_bound ? " or earlier" : ""));
+        base::format_time(lost->earliest_created_ms), lost->is_lower_bound ? " or earlier" : ""));
     metrics_.add_lost_records(*lost);
     may_lack_routes_ = true;
 }

@@ -1,10 +1,9 @@
 #pragma once
 // The access log: one line of JSON or text per request.
 
-#include <fmt/format.h>
-
 #include <atomic>
 #include <cstdint>
+#include <string>
 
 #include "config/config.hpp"
 #include "telemetry/async_writer.hpp"
@@ -12,11 +11,9 @@
 
 namespace oncegate::telemetry {
 
-using LineBuffer = fmt::basic_memory_buffer<char, 4096>;
-
 /// Appends one line without a newline. `unix_ms` is the time at which the request ended.
-void append_json_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms);
-void append_text_line(LineBuffer& out, const RequestInfo& info, std::int64_t unix_ms);
+void append_json_line(std::string& out, const RequestInfo& info, std::int64_t unix_ms);
+void append_text_line(std::string& out, const RequestInfo& info, std::int64_t unix_ms);
 
 /// Writes the access log to standard output. Only flush() and the destructor wait for a slow log reader.
 /// Thread-safe.

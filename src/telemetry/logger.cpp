@@ -1,12 +1,13 @@
 #include "telemetry/logger.hpp"
 
-#include <fmt/chrono.h>
+#include <fmt/format.h>
 #include <unistd.h>
 
 #include <boost/json/serialize.hpp>
 #include <utility>
 
 #include "base/clock.hpp"
+#include "base/text/time.hpp"
 
 namespace oncegate::telemetry {
 
@@ -15,8 +16,7 @@ Logger::Logger(const config::Log& options)
 
 std::string Logger::format_line(Level level, std::string_view message, std::string_view audit) const {
     const auto name = level_names[static_cast<std::size_t>(level)];
-    const auto unix_ms = base::unix_time_ms();
-    const auto time = fmt::format("{:%FT%T}.{:03}Z", fmt::gmtime(unix_ms / 1000), unix_ms % 1000);
+    const auto time = base::format_time(base::unix_time_ms());
     if (!json_) return fmt::format("{} {} {}{}{}\n", time, name, message, audit.empty() ? "" : " ", audit);
     return fmt::format("{{\"time\":\"{}\",\"level\":\"{}\",\"message\":{}{}{}}}\n", time, name,
                        boost::json::serialize(boost::json::string_view(message)), audit.empty() ? "" : R"(,"audit":)",

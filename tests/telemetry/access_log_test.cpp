@@ -35,15 +35,15 @@ telemetry::RequestInfo make_request_info() {
 }
 
 std::string json_line(const telemetry::RequestInfo& info, std::int64_t unix_ms) {
-    telemetry::LineBuffer line;
+    std::string line;
     telemetry::append_json_line(line, info, unix_ms);
-    return fmt::to_string(line);
+    return line;
 }
 
 std::string text_line(const telemetry::RequestInfo& info, std::int64_t unix_ms) {
-    telemetry::LineBuffer line;
+    std::string line;
     telemetry::append_text_line(line, info, unix_ms);
-    return fmt::to_string(line);
+    return line;
 }
 
 }  // namespace
@@ -54,6 +54,28 @@ TEST_CASE("a JSON access log line has the documented fields in order") {
           R"("outcome":"replayed","key_hash":"0123","fingerprint":"abcd","attempt":2,"replayed":true,"bytes_in":10,)"
           R"("bytes_out":20,"duration_ms":1.500,"upstream_ms":0.250,"store_ms":0.000,)"
           R"("trace_id":"4bf92f3577b34da6a3ce929d0e0e4736","client":"127.0.0.1"})");
+}
+
+TEST_CASE("both access log formats write the optional fields in order") {
+    auto info = make_request_info();
+    info.key = "k";
+    info.grpc_status = 5;
+    info.differing_credential = "header:cookie";
+    info.would_be = telemetry::Outcome::replayed;
+    info.delivery = "delivered";
+    info.repeat = "completed";
+    info.total = std::chrono::nanoseconds(12'004'500);
+    info.upstream.total = std::chrono::microseconds(-3);
+    CHECK(json_line(info, 7) ==
+          R"({"time":"1970-01-01T00:00:00.007Z","route":"pay","method":"POST","path":"/v1/payments","status":201,)"
+          R"("outcome":"replayed","key_hash":"0123","key":"k","fingerprint":"abcd","attempt":2,"replayed":true,)"
+          R"("grpc_status":5,"credential":"header:cookie","would_be":"replayed","delivery":"delivered",)"
+          R"("repeat":"completed","bytes_in":10,"bytes_out":20,"duration_ms":12.005,"upstream_ms":0.000,)"
+          R"("store_ms":0.000,"trace_id":"4bf92f3577b34da6a3ce929d0e0e4736","client":"127.0.0.1"})");
+    CHECK(text_line(info, 1'764'500'000'999) ==
+          R"(2025-11-30T10:53:20.999Z 127.0.0.1 POST "/v1/payments" 201 replayed grpc_status=5 )"
+          R"(credential="header:cookie" would_be=replayed delivery=delivered repeat=completed route=pay )"
+          R"(key_hash=0123 key="k" attempt=2 in=10 out=20 ms=12.005 trace_id=4bf92f3577b34da6a3ce929d0e0e4736)");
 }
 
 TEST_CASE("an access log line includes the plaintext idempotency key only if the log entry provides it") {

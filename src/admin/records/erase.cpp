@@ -20,6 +20,7 @@
 #include "async/task_set.hpp"
 #include "base/clock.hpp"
 #include "base/text/ascii.hpp"
+#include "base/text/time.hpp"
 #include "core/credentials/binding.hpp"
 #include "idempotency/conflict/guard_removal.hpp"
 
@@ -185,7 +186,7 @@ AuditResult erase_result(const EraseTarget& target, EraseProgress progress, cons
                         {"more", more},
                         {"next", more ? json::value(next) : json::value()}};
     // After an error, the store's time may be unknown.
-    if (more || !progress.error) result["until"] = format_time(position.until_ms);
+    if (more || !progress.error) result["until"] = base::format_time(position.until_ms);
     if (target.is_dry_run) {
         result["selected"] = progress.erased;
         result["records"] = std::move(progress.previewed);

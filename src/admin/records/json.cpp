@@ -5,8 +5,8 @@
 #include <cstdlib>
 #include <utility>
 
-#include <fmt/chrono.h>
 #include "base/text/encoding.hpp"
+#include "base/text/time.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
@@ -24,7 +24,7 @@ namespace {
 bool is_unresolved(State state) { return state == State::in_flight || state == State::unknown; }
 
 json::value time_or_null(std::int64_t unix_ms) {
-    return unix_ms > 0 ? json::value(format_time(unix_ms)) : json::value();
+    return unix_ms > 0 ? json::value(base::format_time(unix_ms)) : json::value();
 }
 
 json::value text_or_null(std::string_view text) { return text.empty() ? json::value() : json::value(text); }
@@ -86,10 +86,6 @@ std::string as_utf8(std::string_view bytes) {
         }
     }
     return out;
-}
-
-std::string format_time(std::int64_t unix_ms) {
-    return fmt::format("{:%FT%T}.{:03}Z", fmt::gmtime(unix_ms / 1000), unix_ms % 1000);
 }
 
 std::optional<std::int64_t> parse_time(std::string_view text) {

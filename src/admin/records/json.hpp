@@ -44,8 +44,6 @@ inline constexpr std::string_view state_names =
 /// Converts bytes to UTF-8 for JSON output. A value that is not valid UTF-8 is treated as Latin-1.
 std::string as_utf8(std::string_view bytes);
 
-/// Formats a time as an RFC 3339 timestamp in UTC.
-std::string format_time(std::int64_t unix_ms);
 /// Converts an RFC 3339 timestamp to Unix milliseconds, rounding up. Returns nullopt if `text` is not one.
 std::optional<std::int64_t> parse_time(std::string_view text);
 

@@ -29,6 +29,7 @@
 #include "base/result.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
+#include "base/text/time.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/record/record.hpp"
@@ -228,8 +229,8 @@ boost::json::object incident_json(const Incident& incident, const RecordFilter& 
     boost::json::object selection{{"state", only_blocked ? blocked : "unknown"},
                                   {"route", incident.route},
                                   {"reason", fmt::format("\"{}\"", core::cause_text(incident.cause))},
-                                  {"since", format_time(incident.since_ms)},
-                                  {"until", format_time(incident.until_ms)}};
+                                  {"since", base::format_time(incident.since_ms)},
+                                  {"until", base::format_time(incident.until_ms)}};
     boost::json::array labels;
     for (const auto& label : filter.labels) labels.emplace_back(label.name + '=' + label.value);
     selection["label"] = std::move(labels);
@@ -241,7 +242,7 @@ boost::json::object incident_json(const Incident& incident, const RecordFilter& 
     return {{"count", incident.count},
             {"summary", incident_summary(incident, upstream)},
             {"remedy", incident.has_receipts ? receipts_remedy : incident_remedy(incident.cause)},
-            {"expires_at", format_time(incident.expires_ms)},
+            {"expires_at", base::format_time(incident.expires_ms)},
             {"filter", std::move(selection)}};
 }
 
@@ -294,7 +295,7 @@ Task<Response> list_records(const Request& request) {
         if (query->cursor.empty() || query->limit == 0 || base::SteadyClock::now() >= deadline) break;
     }
     const auto next = query->cursor.empty() ? "null" : boost::json::serialize(boost::json::string_view(query->cursor));
-    const auto reached = reached_ms == 0 ? "null" : fmt::format("\"{}\"", format_time(reached_ms));
+    const auto reached = reached_ms == 0 ? "null" : fmt::format("\"{}\"", base::format_time(reached_ms));
     auto body =
         fmt::format(R"({{"records":[{}],"next":{},"searched_until":{})", fmt::join(records, ","), next, reached);
     if (unreadable > 0) body += fmt::format(R"(,"unreadable":{})", unreadable);

@@ -15,6 +15,7 @@
 #include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
+#include "base/text/time.hpp"
 #include "cli/keys/output.hpp"
 
 namespace oncegate::cli {
@@ -108,7 +109,7 @@ std::string confirming_command(KeysOptions options, const json::array& preview, 
     std::set<std::string> times;  // These timestamps sort in time order.
     for (const auto& record : preview) times.insert(string_at(record.as_object(), "created_at"));
     options.filter.since = *times.begin();
-    options.filter.until = admin::format_time(admin::parse_time(*times.rbegin()).value_or(0) + 1);
+    options.filter.until = base::format_time(admin::parse_time(*times.rbegin()).value_or(0) + 1);
     options.dry_run = false;
     options.confirm = confirmation_value(preview, action);
     return keys_command(options, action_name(action));
@@ -307,7 +308,7 @@ ExitCode change_all_previewed(const AdminClient& admin, const KeysOptions& optio
 
 json::object require_match(const AdminClient& admin, const json::object& record, KeysFilter filter) {
     filter.since = string_at(record, "created_at");
-    filter.until = admin::format_time(admin::parse_time(filter.since).value_or(0) + 1);
+    filter.until = base::format_time(admin::parse_time(filter.since).value_or(0) + 1);
     for (const auto& match : preview_records(admin, filter, BulkAction::release)) {
         if (match.at("id") == record.at("id")) return precondition_of(match.as_object());
     }
