@@ -4,13 +4,13 @@
 
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
-#include <random>
 #include <set>
 #include <utility>
 
 #include "async/child_task.hpp"
 #include "async/with_timeout.hpp"
 #include "base/clock.hpp"
+#include "base/random_delay.hpp"
 #include "base/text/ascii.hpp"
 #include "codec/fetch.hpp"
 #include "codec/http1/client_connection.hpp"
@@ -89,13 +89,6 @@ class CheckHistory {
     unsigned gateway_errors_ = 0;  ///< Consecutive checks that returned 502 or 504.
 };
 
-/// Returns a random delay, so that the checks of different servers do not all run at the same time.
-std::chrono::milliseconds initial_delay(std::chrono::milliseconds interval) {
-    std::random_device seed;
-    return std::chrono::milliseconds(
-        std::uniform_int_distribution<std::chrono::milliseconds::rep>(0, interval.count() / 8)(seed));
-}
-
 /// Returns the addresses that become separate peers. A name for both 127.0.0.1 and ::1 stays one peer, because it is
 /// one program, which often listens on only one of them.
 std::vector<std::string> peer_addresses(const net::Resolver::Addresses& resolved) {
@@ -145,7 +138,7 @@ class Checker {
             const auto history = std::make_shared<CheckHistory>(options_, *peer);
             const auto check = [this, peer, history] { return check_peer(*peer, *history); };
             services_.every("health check", options_.interval, check,
-                            {.first_delay = initial_delay(options_.interval)});
+                            {.first_delay = base::random_delay(options_.interval / 8)});
             checked_.insert(peer.get());
         }
     }

@@ -4,6 +4,7 @@
 #include <openssl/rand.h>
 
 #include <algorithm>
+#include <array>
 #include <climits>
 #include <optional>
 
@@ -73,23 +74,11 @@ RecordCipher::RecordCipher(std::shared_ptr<const base::KeyRing> keys) : keys_(st
     for (const auto& key : keys_->keys()) ciphers_.emplace_back(key.bytes);
 }
 
-/// Returns a nonce that is valid until the next call, or an empty view if the random generator fails. Nonces are
-/// generated in bulk, because one RAND_bytes call costs more than encrypting a small value. They are not secret, so
-/// buffering them is safe.
-std::string_view RecordCipher::next_nonce() {
-    if (used_nonce_bytes_ == nonces_.size()) {
-        if (RAND_bytes(reinterpret_cast<unsigned char*>(nonces_.data()), sizeof nonces_) != 1) return {};
-        used_nonce_bytes_ = 0;
-    }
-    const std::string_view nonce(nonces_.data() + used_nonce_bytes_, nonce_bytes);
-    used_nonce_bytes_ += nonce_bytes;
-    return nonce;
-}
-
 Result<std::string, Error> RecordCipher::seal(const AssociatedData& part, std::string_view plain) {
     if (plain.size() > INT_MAX - tag_bytes) return Error{"the value is too large"};
-    const auto nonce = next_nonce();
-    if (nonce.empty()) return Error{"cannot generate a random nonce"};
+    std::array<unsigned char, nonce_bytes> random{};
+    if (RAND_bytes(random.data(), nonce_bytes) != 1) return Error{"cannot generate a random nonce"};
+    const std::string_view nonce(reinterpret_cast<const char*>(random.data()), random.size());
     std::string out = envelope_header(keys_->keys().front());
     const auto associated = associated_data(out, part);
     const auto begin = out.size() + nonce.size();

@@ -8,7 +8,6 @@
 //
 // Values are not padded, so the ciphertext reveals the length of the plaintext.
 
-#include <array>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -38,9 +37,6 @@ struct AssociatedData {
 class RecordCipher {
  public:
     explicit RecordCipher(std::shared_ptr<const base::KeyRing> keys);
-    /// The class is move-only, because a copy would repeat the buffered nonces.
-    RecordCipher(RecordCipher&&) = default;
-    RecordCipher& operator=(RecordCipher&&) = default;
 
     const base::KeyRing& keys() const { return *keys_; }
 
@@ -52,12 +48,8 @@ class RecordCipher {
     Result<std::string, Error> open(const AssociatedData& part, std::string_view ciphertext);
 
  private:
-    std::string_view next_nonce();
-
     std::shared_ptr<const base::KeyRing> keys_;
     std::vector<base::Xaes> ciphers_;  ///< One per key, in key ring order.
-    std::array<char, 64 * base::Xaes::nonce_bytes> nonces_{};
-    std::size_t used_nonce_bytes_ = nonces_.size();
 };
 
 }  // namespace oncegate::store

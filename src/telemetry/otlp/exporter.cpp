@@ -3,10 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <random>
 
 #include "base/clock.hpp"
 #include "base/json/document.hpp"
+#include "base/random_delay.hpp"
 #include "base/text/ascii.hpp"
 #include "http/field_values.hpp"
 
@@ -24,10 +24,7 @@ constexpr milliseconds export_connect_timeout{5'000};
 constexpr codec::FetchLimits limits{milliseconds(10'000), milliseconds(10'000), 64U << 10};
 
 /// Returns a random 50% to 100% of `delay`, so that instances do not retry simultaneously.
-milliseconds with_jitter(milliseconds delay) {
-    thread_local std::mt19937 generator{std::random_device{}()};
-    return milliseconds(std::uniform_int_distribution<milliseconds::rep>(delay.count() / 2, delay.count())(generator));
-}
+milliseconds with_jitter(milliseconds delay) { return delay - base::random_delay(delay / 2); }
 
 /// Returns the count in a response such as `{"partialSuccess": {"rejectedSpans": "5"}}`, or 0.
 std::size_t rejected_spans(std::string_view body) {

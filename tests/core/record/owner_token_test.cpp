@@ -20,7 +20,7 @@ TEST_CASE("an owner token starts with the Unix time") {
 }
 
 TEST_CASE("owner tokens generated concurrently in the same second are unique") {
-    constexpr std::size_t per_thread = 200;  // enough to refill the pool of random bytes
+    constexpr std::size_t per_thread = 200;
     const system_clock::time_point now{seconds(1)};
     std::vector<std::vector<OwnerToken>> results(2);
     std::vector<std::thread> threads;
