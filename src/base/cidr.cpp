@@ -56,6 +56,13 @@ std::optional<std::string> canonical_address(std::string_view text) {
     return format_address(parsed->bytes);
 }
 
+bool is_loopback(std::string_view host) {
+    if (in_addr address{}; inet_aton(std::string(host).c_str(), &address) != 0)
+        return ntohl(address.s_addr) >> 24 == IN_LOOPBACKNET;
+    static const std::array networks{*Cidr::parse("::ffff:127.0.0.0/104"), *Cidr::parse("::1")};
+    return iequals(host, "localhost") || networks[0].contains(host) || networks[1].contains(host);
+}
+
 std::optional<Cidr> Cidr::parse(std::string_view text) {
     const auto slash = text.find('/');
     const auto parsed = parse_address(text.substr(0, slash));

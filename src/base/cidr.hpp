@@ -14,6 +14,10 @@ namespace oncegate::base {
 /// returned as IPv4.
 std::optional<std::string> canonical_address(std::string_view text);
 
+/// Returns true if `host` is `localhost` or a loopback address in any spelling that the resolver accepts, such as
+/// `127.1` or `::ffff:127.0.0.1`. It must not have brackets or a port. An IPv6 zone is ignored.
+bool is_loopback(std::string_view host);
+
 /// An IP network. IPv4 networks are stored in IPv4-mapped IPv6 form, so one comparison works for both families.
 struct Cidr {
     std::array<std::uint8_t, 16> address{};

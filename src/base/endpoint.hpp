@@ -23,8 +23,6 @@ struct Endpoint {
 struct BindAddress {
     std::string host;  ///< The IP address in canonical form, or empty to listen on all IPv4 and IPv6 addresses.
     std::uint16_t port = 0;
-
-    bool is_loopback() const { return host.starts_with("127.") || host == "::1"; }
 };
 
 /// The HTTP version for an upstream. `automatic` negotiates it with ALPN, and uses HTTP/1.1 without TLS.

@@ -164,10 +164,7 @@ Result<ServiceUrl, Error> parse_service_url(std::string_view url) {
 
 Result<ServiceUrl, Error> parse_key_url(std::string_view url) {
     auto parsed = parse_service_url(url);
-    if (!parsed || parsed->server.is_https()) return parsed;
-    const auto& host = parsed->server.host;
-    if (base::iequals(host, "localhost") || host == "::1") return parsed;
-    if (const auto address = parse_bind(host + ":80"); address && address->is_loopback()) return parsed;
+    if (!parsed || parsed->server.is_https() || base::is_loopback(parsed->server.host)) return parsed;
     return Error{fmt::format("'{}' must use https; keys are fetched over http only from a loopback address", url)};
 }
 

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include "base/cidr.hpp"
 #include "core/policy/grpc.hpp"
 #include "http/field_values.hpp"
 #include "http/target.hpp"
@@ -20,11 +21,6 @@ std::string policy_page(std::string_view scheme, std::string_view host) {
     return host.empty() ? std::string(path) : fmt::format("{}://{}{}", scheme, host, path);
 }
 
-bool is_loopback(std::string_view address) {
-    static const std::vector<base::Cidr> networks{*base::Cidr::parse("127.0.0.0/8"), *base::Cidr::parse("::1")};
-    return base::contains_address(address, networks);
-}
-
 }  // namespace
 
 Downstream::Downstream(codec::ServerStream& stream, const config::Server& server, const config::Listener& listener,
@@ -37,7 +33,7 @@ Downstream::Downstream(codec::ServerStream& stream, const config::Server& server
     const bool is_unix_peer = peer_.address.empty() && !listener.unix_path().empty();
     if (is_unix_peer ? server.trust_unix_peers : base::contains_address(peer_.address, server.trusted_proxies)) {
         peer_.trust = http::Peer::Trust::trusted;
-    } else if (is_unix_peer || is_loopback(peer_.address)) {
+    } else if (is_unix_peer || base::is_loopback(peer_.address)) {
         peer_.trust = http::Peer::Trust::host;
     }
 }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/cidr.hpp"
 #include "base/text/ascii.hpp"
 
 namespace oncegate::routing {
@@ -12,10 +13,9 @@ bool is_same_server(const base::Endpoint& a, const base::Endpoint& b) {
     if (!a.unix_path.empty() || !b.unix_path.empty()) return a.unix_path == b.unix_path;
     const auto name = [](std::string_view host) {
         if (host.ends_with('.')) host.remove_suffix(1);
-        const bool is_loopback = host.starts_with("127.") || host == "::1" || host == "0.0.0.0" || host == "::";
-        return is_loopback ? "localhost" : host;
+        return base::is_loopback(host) || host == "0.0.0.0" || host == "::" ? "localhost" : host;
     };
-    return a.port == b.port && base::iequals(name(a.host), name(b.host));
+    return a.port == b.port && (a.host == b.host || base::iequals(name(a.host), name(b.host)));
 }
 
 }  // namespace

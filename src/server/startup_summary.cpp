@@ -5,6 +5,7 @@
 
 #include <filesystem>
 
+#include "base/cidr.hpp"
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
 #include "config/format.hpp"
@@ -56,9 +57,7 @@ bool needs_handshake_per_key(const config::Route& route, const config::Upstream&
     if (upstream.protocol != base::Protocol::http1 || upstream.handoff == Handoff::reuse) return false;
     if (upstream.handoff == Handoff::automatic && route.policy->receipts) return false;
     return std::ranges::any_of(upstream.servers, [&](const base::Endpoint& server) {
-        const bool is_local =
-            server.host.starts_with("127.") || server.host == "::1" || base::iequals(server.host, "localhost");
-        return server.is_https() && (upstream.handoff == Handoff::fresh || !is_local);
+        return server.is_https() && (upstream.handoff == Handoff::fresh || !base::is_loopback(server.host));
     });
 }
 

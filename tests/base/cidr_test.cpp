@@ -56,6 +56,19 @@ TEST_CASE("masking a network clears the host bits") {
     CHECK(Cidr::parse("::1/0")->masked().text() == "::/0");
 }
 
+TEST_CASE("a host is loopback only if it is localhost or a loopback address") {
+    for (const auto* host : {"localhost", "LocalHost", "127.0.0.1", "127.255.0.2", "127.1", "127.0.0.01", "::1",
+                             "0:0::1", "::1%lo", "::ffff:127.0.0.1"}) {
+        INFO(host);
+        CHECK(is_loopback(host));
+    }
+    for (const auto* host : {"", "127.example.com", "127.0.0.1.example.com", "127.0.0.1x", "localhost.example.com",
+                             "127", "126.255.255.255", "128.0.0.1", "0.0.0.0", "::", "::2", "::ffff:10.0.0.1"}) {
+        INFO(host);
+        CHECK_FALSE(is_loopback(host));
+    }
+}
+
 TEST_CASE("IP addresses are converted to canonical form") {
     CHECK(canonical_address("2001:DB8:0:0::0001") == "2001:db8::1");
     CHECK(canonical_address("::ffff:192.0.2.7") == "192.0.2.7");

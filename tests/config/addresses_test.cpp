@@ -58,9 +58,4 @@ TEST_CASE("parse_bind accepts IP and wildcard addresses with a port and rejects 
     }
 }
 
-TEST_CASE("only loopback binds are classified as loopback") {
-    for (const auto* bind : {"127.0.0.2:1", "[::1]:1", "[0:0::1]:0"}) CHECK(parse_bind(bind).value().is_loopback());
-    for (const auto* bind : {"*:1", ":1", "[::]:1", "10.0.0.1:1"}) CHECK_FALSE(parse_bind(bind).value().is_loopback());
-}
-
 }  // namespace addresses_test

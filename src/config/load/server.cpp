@@ -3,6 +3,7 @@
 #include <charconv>
 #include <utility>
 
+#include "base/cidr.hpp"
 #include "base/text/ascii.hpp"
 #include "config/addresses.hpp"
 #include "config/load/sections.hpp"
@@ -286,7 +287,7 @@ constinit const Table<Log> log_table = log_settings;
 constinit const Table<Tracing> tracing_table = tracing_settings;
 
 void check_admin(const Section& section, Diagnostics& errors, const Admin& admin) {
-    if (section.find("token_file") == nullptr && !parse_bind(admin.bind)->is_loopback())
+    if (section.find("token_file") == nullptr && !base::is_loopback(parse_bind(admin.bind)->host))
         errors.add(*section.find("bind"), "{} is not a loopback address, so admin.token_file is required", admin.bind);
     if (admin.token.find_first_of("\r\n") != std::string::npos)
         errors.add(*section.find("token_file"), "the file must contain only one line, which is the token");

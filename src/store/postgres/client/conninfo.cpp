@@ -9,6 +9,7 @@
 #include <stdexcept>
 #include <string_view>
 
+#include "base/cidr.hpp"
 #include "net/resolver.hpp"
 
 namespace oncegate::store {
@@ -29,9 +30,10 @@ std::string value_for_host(const std::vector<std::string>& list, std::size_t ind
     return list[index];
 }
 
-bool is_resolvable_name(const std::string& host) {
-    return !host.empty() && host.front() != '/' && host.front() != '@' && !net::is_ip_literal(host);
-}
+/// Without a host, libpq uses its default socket.
+bool is_unix_socket(const std::string& host) { return host.empty() || host.front() == '/' || host.front() == '@'; }
+
+bool is_resolvable_name(const std::string& host) { return !is_unix_socket(host) && !net::is_ip_literal(host); }
 
 std::string extract_keyword(PgKeywords& keywords, std::string_view name) {
     for (auto pair = keywords.begin(); pair != keywords.end(); ++pair) {
@@ -144,8 +146,7 @@ bool is_local_server(const PgServer& server) {
     auto keywords = server.keywords;
     auto host = extract_keyword(keywords, "hostaddr");
     if (host.empty()) host = extract_keyword(keywords, "host");
-    if (is_resolvable_name(host)) return host == "localhost";
-    return !net::is_ip_literal(host) || host.starts_with("127.") || host == "::1";
+    return is_unix_socket(host) || base::is_loopback(host);
 }
 
 ConnectionInfo::ConnectionInfo(const std::string& url) { replace(url); }
