@@ -5,7 +5,6 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <boost/asio/this_coro.hpp>
 #include <boost/json/array.hpp>
 #include <boost/json/serialize.hpp>
 #include <chrono>
@@ -24,7 +23,7 @@
 #include "admin/records/json.hpp"
 #include "admin/records/lookup.hpp"
 #include "admin/records/routes.hpp"
-#include "async/task_set.hpp"
+#include "async/run_all.hpp"
 #include "base/clock.hpp"
 #include "base/result.hpp"
 #include "base/text/ascii.hpp"
@@ -95,31 +94,6 @@ void note_missing_owner(const Services& services, core::Record& record) {
         record.cause = {core::Cause::Kind::no_owner};
 }
 
-template <class T>
-Task<void> store_result(Task<store::StoreResult<T>> task, T& value, std::optional<store::StoreError>& error) {
-    auto result = co_await std::move(task);
-    if (result.has_error()) {
-        error = result.error();
-    } else {
-        value = std::move(*result);
-    }
-}
-
-/// Runs the reads of one page concurrently, so that the store batches them. Returns their results in the same order.
-template <class T>
-Task<store::StoreResult<std::vector<T>>> read_together(std::vector<Task<store::StoreResult<T>>> reads) {
-    const auto executor = co_await asio::this_coro::executor;
-    std::vector<T> values(reads.size());
-    std::optional<store::StoreError> error;
-    std::exception_ptr failure;
-    async::TaskSet tasks(executor, [&](const std::exception_ptr& thrown) { failure = thrown; });
-    for (std::size_t i = 0; i < reads.size(); ++i) tasks.spawn(store_result(std::move(reads[i]), values[i], error));
-    co_await tasks.wait_empty();
-    if (failure) std::rethrow_exception(failure);
-    if (error) co_return *error;
-    co_return std::move(values);
-}
-
 struct Candidate {
     core::Record record;
     FilterMatch match;
@@ -139,9 +113,12 @@ Task<store::StoreResult<std::vector<Candidate>>> apply_filter(const Services& se
     }
     std::vector<Task<store::StoreResult<RecordDetails>>> reads;
     for (const auto& each : candidates) reads.push_back(load_details(services.store, each.record, Detail::summary));
-    auto details = co_await read_together(std::move(reads));
-    if (details.has_error()) co_return details.error();
-    for (std::size_t i = 0; i < candidates.size(); ++i) candidates[i].details = std::move((*details)[i]);
+    // The store batches concurrent reads.
+    auto details = co_await async::run_all(std::move(reads));
+    for (std::size_t i = 0; i < candidates.size(); ++i) {
+        if (details[i].has_error()) co_return details[i].error();
+        candidates[i].details = std::move(*details[i]);
+    }
     std::erase_if(candidates,
                   [&](const Candidate& each) { return !filter.matches_outcome(each.record, each.details); });
     co_return std::move(candidates);
@@ -181,11 +158,11 @@ Task<PageResult> read_dead_letter_page(store::Store& store, const ListQuery& que
         if (query.route_id.empty() || dead_letter.route == query.route_id)
             lookups.push_back(store.execute(store::Lookup{dead_letter.id}));
     }
-    auto records = co_await read_together(std::move(lookups));
-    if (records.has_error()) co_return problem(records.error());
+    auto records = co_await async::run_all(std::move(lookups));
     store::ListRecords::Page page;
-    for (auto& record : *records) {
-        if (record) page.records.push_back(std::move(*record));
+    for (auto& record : records) {
+        if (record.has_error()) co_return problem(record.error());
+        if (*record) page.records.push_back(std::move(**record));
     }
     if (dead_letters->size() == size) page.next = base::to_hex(dead_letters->back().id);
     co_return page;

@@ -1,7 +1,6 @@
 #include "store/citus/router.hpp"
 
 #include <algorithm>
-#include <boost/asio/co_spawn.hpp>
 #include <exception>
 #include <iterator>
 #include <map>
@@ -10,8 +9,7 @@
 #include <utility>
 #include <vector>
 
-#include "async/event.hpp"
-#include "async/exit_on_exception.hpp"
+#include "async/run_all.hpp"
 #include "store/citus/merge.hpp"
 #include "store/citus/placement.hpp"
 
@@ -34,36 +32,13 @@ bool continues_attempt(const Call& call) {
            std::holds_alternative<PutChunk>(call);
 }
 
-Task<void> save_result(Task<CallResult> task, CallResult& result) {
+/// Converts an exception into an error, so that it does not discard the results of the other nodes.
+Task<CallResult> catch_errors(Task<CallResult> task) {
     try {
-        auto value = co_await std::move(task);
-        result = std::move(value);
+        co_return co_await std::move(task);
     } catch (const std::exception& error) {
-        result = maybe_applied(StoreError::Kind::unreachable, error.what());
+        co_return maybe_applied(StoreError::Kind::unreachable, error.what());
     }
-}
-
-/// Runs the tasks concurrently, and returns their results in the same order.
-Task<std::vector<CallResult>> run_all(Executor executor, std::vector<Task<CallResult>> tasks) {
-    struct Shared {
-        explicit Shared(const Executor& loop) : done(loop) {}
-        std::vector<CallResult> results;
-        std::size_t running = 0;
-        async::OneShot<bool> done;
-    };
-    // The tasks share this state, because they outlive a caller that is cancelled.
-    const auto shared = std::make_shared<Shared>(executor);
-    shared->results.resize(tasks.size());
-    shared->running = tasks.size();
-    for (std::size_t index = 0; index < tasks.size(); ++index) {
-        asio::co_spawn(executor, save_result(std::move(tasks[index]), shared->results[index]),
-                       [shared](const std::exception_ptr& error) {
-                           async::exit_on_exception("store call", error);
-                           if (--shared->running == 0) shared->done.set(true);
-                       });
-    }
-    co_await shared->done.wait();
-    co_return std::move(shared->results);
 }
 
 /// The batchers of one thread. Running calls share ownership, so they can finish after the store is destroyed.
@@ -187,9 +162,9 @@ class Router {
             if (node->access() == NodeAccess::unavailable)
                 co_return not_applied(StoreError::Kind::unreachable, "node " + node->name() + " is unavailable");
             command.partition = partition;
-            tasks.push_back(self->send(node, command));
+            tasks.push_back(catch_errors(self->send(node, command)));
         }
-        auto results = co_await run_all(self->executor_, std::move(tasks));
+        auto results = co_await async::run_all(std::move(tasks));
         std::vector<typename C::Output> outputs;
         for (auto& result : results) {
             auto* output = std::get_if<typename C::Output>(&result);
@@ -297,10 +272,10 @@ class Router {
         const auto& nodes = placement->nodes;
         for (std::size_t partition = 0; partition < nodes.size(); ++partition) {
             if (&*std::ranges::find(nodes, nodes[partition]) != &nodes[partition]) continue;
-            tasks.push_back(probe_node(self, nodes[partition], Probe{partition}));
+            tasks.push_back(catch_errors(probe_node(self, nodes[partition], Probe{partition})));
         }
-        tasks.push_back(probe_coordinator(self));
-        auto results = co_await run_all(self->executor_, std::move(tasks));
+        tasks.push_back(catch_errors(probe_coordinator(self)));
+        auto results = co_await async::run_all(std::move(tasks));
         if (auto refusal = self->database_.refusal()) co_return std::move(*refusal);
         // Keys are served without the coordinator, which only identifies the store.
         const auto* identity = std::get_if<Probe::Output>(&results.back());
