@@ -16,7 +16,6 @@
 #include "idempotency/store_call.hpp"
 #include "proxy/filters/jwt_auth.hpp"
 #include "proxy/routing.hpp"
-#include "routing/record_identity.hpp"
 #include "routing/selection.hpp"
 
 namespace oncegate::idempotency {
@@ -218,7 +217,7 @@ std::optional<core::CallerDigest> read_verified_caller(const proxy::RequestConte
     auto source = request.scope_source(subject);
     source.claims = identity.claims.get();
     // A value from another source, such as another member of the JSON body, can name another user.
-    const auto salt = routing::auth_sources(request.route, policy.credentials.verified_by) + '\n' + identity.key;
+    const auto salt = request.snapshot().route(request.route_index).caller_sources + '\n' + identity.key;
     const auto digest = core::caller_digest(policy, source, salt);
     if (digest) return *digest;
     // A request without a token or a certificate is anonymous, which is no sign of a wrong setting.

@@ -9,6 +9,7 @@
 #include "base/text/file.hpp"
 #include "config/addresses.hpp"
 #include "config/yaml/parser.hpp"
+#include "routing/record_identity.hpp"
 
 namespace oncegate::proxy {
 
@@ -157,6 +158,7 @@ Result<void, Error> ConfigSnapshot::read_route_files(const config::Route& route,
         return Error{fmt::format("route {}: {}: {}", route.name, subject, error.message)};
     };
     auto& state = routes_.emplace_back();
+    if (route.policy) state.caller_sources = routing::auth_sources(route, route.policy->credentials.verified_by);
     if (route.signature) {
         const auto content = base::read_text_file(route.signature->secret_file);
         auto secrets = content ? core::parse_signature_secrets(*route.signature, *content) : content.error();

@@ -38,6 +38,7 @@ class ConfigSnapshot {
         base::TokenRules token_rules;                 ///< Empty without a `jwt` block.
         std::vector<RemoteKeys> remote_keys;          ///< The identity providers from which JWT keys are fetched.
         std::vector<std::string> signature_secrets;   ///< The HMAC keys. Empty only without a `signature` block.
+        std::string caller_sources;                   ///< The routing::auth_sources() of `credentials.identity`.
     };
     struct Upstream {
         telemetry::Metrics::Upstream* counts = nullptr;  ///< Never null.
