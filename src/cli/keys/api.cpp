@@ -72,10 +72,7 @@ class SearchProgress {
 
 json::object fetch_page(const AdminClient& admin, const std::string& target, const std::string& progress) {
     const SearchProgress line(progress);
-    const auto reply = admin.get(target);
-    if (reply.status == 400 && reply.body.find("unknown parameter") != std::string::npos)
-        throw BadInput("the instance is too old for this search or filter; upgrade it, or select another with --admin");
-    return parse_response(reply);
+    return parse_response(admin.get(target));
 }
 
 }  // namespace

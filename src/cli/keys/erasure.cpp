@@ -38,16 +38,6 @@ struct ErasureTotals {
     std::string with_until() const { return until.empty() ? "" : " with --until " + until; }
 };
 
-json::object request_erasure(const AdminClient& admin, const json::object& body) {
-    const auto reply = admin.post("/v1/records/erase", body);
-    const auto is_refused = [&](std::string_view member) {
-        return reply.status == 400 && reply.body.find(fmt::format(R"(member \"{}\")", member)) != std::string::npos;
-    };
-    if (is_refused("dry_run") || is_refused("until"))
-        throw BadInput("the instance is too old for --dry-run and --until; upgrade it, or select another with --admin");
-    return parse_response(reply);
-}
-
 void print_erasure_preview(const ErasureTotals& totals) {
     if (!totals.listed.empty()) std::cout << RecordTable().format(totals.listed) << '\n';
     std::cout << totals.records_text() << " selected";
@@ -91,7 +81,7 @@ ExitCode run_erasure(const AdminClient& admin, const KeysOptions& options, json:
     ErasureTotals totals;
     try {
         do {
-            const auto response = request_erasure(admin, body);
+            const auto response = parse_response(admin.post("/v1/records/erase", body));
             totals.add(response, options.dry_run);
             body["cursor"] = response.at("next");
         } while (!body["cursor"].is_null());
