@@ -64,4 +64,17 @@ TEST_CASE("a JSON parser reads every byte from append_quoted as its Latin-1 code
     }
 }
 
+TEST_CASE("UTF-8 is valid only in the shortest form and within the range of Unicode") {
+    for (const std::string text : {"", "\x7F", "\xC2\x80", "\xE0\xA0\x80", "\xED\x9F\xBF", "\xEE\x80\x80",
+                                   "\xEF\xBF\xBF", "\xF0\x90\x80\x80", "\xF4\x8F\xBF\xBF"}) {
+        CHECK(is_utf8(text));
+        CHECK(is_utf8("a" + text + "z"));
+    }
+    for (const std::string text : {"\x80", "\xC1\xBF", "\xC2", "\xE0\x9F\xBF", "\xE2\x82", "\xED\xA0\x80",
+                                   "\xF0\x8F\xBF\xBF", "\xF4\x90\x80\x80", "\xF5\x80\x80\x80", "\xFF"}) {
+        CHECK_FALSE(is_utf8(text));
+        CHECK_FALSE(is_utf8("\xC2\x80" + text + "z"));
+    }
+}
+
 }  // namespace text_encoding_test

@@ -138,6 +138,19 @@ class Policies(WarningCase):
         self.start_with_warning(self.config(self.app, {"store_down": "pass"}), "store_down: pass")
 
 
+class SharedServers(WarningCase):
+    def test_only_loopback_hosts_are_the_same_server_as_localhost(self):
+        """The route for /pay.json bypasses the policy only if it reaches the server of /pay."""
+        config = self.with_routes(route("pay", {"scope": ROUTE_SCOPE}),
+                                  {"name": "other", "match": {"path": "/pay.json"}, "upstream": "other"})
+        for host, is_loopback in {"127.0.0.2": True, "127.1": True, "[::1]": True,
+                                  "127.example.com": False, "127.0.0.1.example.com": False}.items():
+            config["upstreams"] = {"app": {"servers": ["http://localhost:1"]},
+                                   "other": {"servers": [f"http://{host}:1"]}}
+            result = self.run_with_config("check", config)
+            self.assertEqual((result.returncode, "route 'other' skips" in result.stderr), (0, is_loopback), host)
+
+
 class Remedies(WarningCase):
     """Each test follows a remedy on a running proxy that has a key."""
 
