@@ -43,7 +43,7 @@ for file in "${selected[@]}"; do
     esac
 done
 
-install_build_packages catch2 python3 clang-tidy-19 libhttp-parser-dev
+install_build_packages catch2 python3 clang-tidy-22 libhttp-parser-dev
 
 # The version is fixed because each one reports different findings, and that of Debian 12 cannot parse all of C++20.
 cppcheck_version=2.20.1
@@ -98,15 +98,10 @@ for_each run_cppcheck <<<"$units" || failed+=(cppcheck)
 
 tidy() {
     local options=()
-    # In tests, other threads modify fixtures, a closure outlives its coroutine, and a peer's failure may be expected.
-    if is_test "$1"; then
-        local skipped=-misc-const-correctness,-cppcoreguidelines-avoid-capturing-lambda-coroutines,-bugprone-empty-catch
-        skipped+=,-performance-inefficient-string-concatenation,-performance-no-automatic-move  # speed is irrelevant
-        skipped+=,-readability-function-size,-cert-env33-c,-cert-err34-c  # these rules apply only to the program
-        options=("--checks=$skipped" "--extra-arg-before=-I$PWD/tests")
-    fi
+    # A unity file is outside tests, so clang-tidy would not find the rules for tests by itself.
+    if is_test "$1"; then options=(--config-file=tests/.clang-tidy "--extra-arg-before=-I$PWD/tests"); fi
     # The "N warnings generated" line is removed because it counts suppressed warnings.
-    clang-tidy-19 -p build/analysis --quiet "${options[@]}" "$1" 2> >(grep -v 'warnings\? generated' >&2)
+    clang-tidy-22 -p build/analysis --quiet "${options[@]}" "$1" 2> >(grep -v 'warnings\? generated' >&2)
 }
 
 say "Running clang-tidy"

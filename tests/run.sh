@@ -15,8 +15,8 @@ usage: tests/run.sh [--ci | --full | --group NAME... | --step NAME...] [--no-ins
 Without options, the script runs the default tier: the C++ unit tests, a short simulation and chaos run, and system tests
 of every feature on PostgreSQL and SQLite. It lists the missing packages and installs them first.
 
-  --ci          Also run the slower tests, those with a browser or third-party servers, and the C++ tests under ASan
-                and UBSan. This tier installs several hundred more packages, and uses npm.
+  --ci          Also run the slower tests, those with a browser or third-party servers, the linters, and the C++ tests
+                under ASan and UBSan. This tier installs several hundred more packages, and uses npm.
   --full        Run all groups. This takes several hours on two cores.
   --group NAME  Run only this group of --full. The option can be repeated.
   --step NAME   Run only this step. The option can be repeated.
@@ -37,11 +37,11 @@ Groups and their steps:
               protocols       System tests with HTTP/2 on either or both sides
               postgres18      System tests on PostgreSQL 18
   sanitizers  asan            The C++ tests and the test of body integrity under ASan and UBSan
-              asan-system     The system tests under ASan and UBSan
+              asan-system     The system tests and the remaining simulation seeds under ASan and UBSan
               tsan            The C++ tests under TSan
               fuzz            The fuzzers
   package     optimized       The system tests on the packaged program, the Debian package and the archive
-  analysis    ruff            Static analysis of the Python code
+  analysis    lint            The linters of C++, Python, JavaScript and shell scripts, and the Python type checker
               debug           A build that compiles each file separately, to detect missing includes
               analysis        tests/analysis.sh
   coverage    coverage-core   tests/coverage.sh core
@@ -61,7 +61,7 @@ declare -A group_steps=(
     [system]='ci long receipts serial protocols postgres18'
     [sanitizers]='asan asan-system tsan fuzz'
     [package]='optimized'
-    [analysis]='ruff debug analysis'
+    [analysis]='lint debug analysis'
     [coverage]='coverage-core coverage-all'
 )
 all_steps="default fresh-seeds citus-verified ${group_steps[*]}"
@@ -83,7 +83,7 @@ steps=() ctest_selection=() keywords='' names='' label='' install_only=''
 while [ $# -gt 0 ]; do
     case $1 in --group | --step | -[kREL]) [ -n "${2-}" ] || fail "$1 requires a value; see tests/run.sh --help" ;; esac
     case $1 in
-        --ci) steps+=(ci asan) ;;
+        --ci) steps+=(ci lint asan) ;;
         --full) for group in "${all_groups[@]}"; do add_group "$group"; done ;;
         --group) add_group "$2"; shift ;;
         --step)
@@ -107,11 +107,40 @@ tier=default  # The tier whose dependencies the steps need.
 for step in "${steps[@]}"; do
     case $step in
         default | fresh-seeds | citus-verified) ;;
-        ci | asan) tier=ci ;;
+        ci | lint | asan) tier=ci ;;
         *) tier=full; break ;;
     esac
 done
 selection=$keywords$names$label
+
+# Starts a command of the step $1 in the background at the lowest priority, so that it uses the CPU time that the
+# installation and the tests leave idle. The step waits for it.
+declare -A early_jobs=()
+start_early() {
+    mkdir -p build/early
+    : >"build/early/$1.log"
+    set -m  # A separate process group lets clean_up stop the command's children too.
+    (renice -n 19 -p "$BASHPID" >/dev/null || true; "${@:2}") </dev/null >>"build/early/$1.log" 2>&1 &
+    set +m
+    early_jobs[$1]=$!
+}
+
+# Prints the output of the early command of the step $1 until it ends. Sets early_status to its exit status, or to the
+# empty string if the step has no such command.
+finish_early() {
+    early_status=''
+    if [ -z "${early_jobs[$1]-}" ]; then return 0; fi
+    tail -n +1 -f --pid="${early_jobs[$1]}" "build/early/$1.log" | tee "$reports/output.log"
+    wait "${early_jobs[$1]}" && early_status=0 || early_status=$?
+    unset "early_jobs[$1]"
+}
+
+run_directory=''
+clean_up() {
+    local job
+    for job in "${early_jobs[@]}"; do kill -- "-$job" 2>/dev/null || true; done
+    if [ -n "$run_directory" ]; then rm -rf "$run_directory"; fi
+}
 
 # Installs the npm packages of each test folder whose lock file has changed.
 install_node_modules() {
@@ -131,13 +160,15 @@ install_node_modules() {
 }
 
 install_dependencies() {
-    install_build_packages catch2 curl ca-certificates openssl sqlite3 iproute2 procps python3 python3-grpcio \
+    install_build_packages catch2 python3
+    if [ "${steps[0]}" = ci ] && [ -z "$install_only" ]; then start_early ci build release all; fi
+    install_missing curl ca-certificates openssl sqlite3 iproute2 procps python3-grpcio \
         python3-psycopg python3-yaml python3-h2 gunicorn python3-django python3-pytest{,-xdist,-timeout}
     install_postgresql
     if [ "$tier" = default ]; then return 0; fi
 
-    install_missing clang-19 libclang-rt-19-dev nghttp2-client shellcheck python3-uvicorn python3-flask \
-        python3-django-cors-headers python3-psycopg2
+    install_missing clang-19 clang-tidy-22 lld-19 libclang-rt-19-dev nghttp2-client shellcheck python3-uvicorn \
+        python3-flask libhttp-parser-dev python3-django-cors-headers python3-psycopg2
     install_wrk
     install_programs nginx:nginx-light pgbouncer:pgbouncer prometheus:prometheus node:nodejs npm:npm \
         haproxy:haproxy varnishd:varnish go:golang-go git:git
@@ -147,7 +178,7 @@ install_dependencies() {
         install_database_server mysql-server 9
         install_database_server libpq 15.18  # a client that leaves decrypted input in OpenSSL
         install_missing systemd man-db adduser file valgrind strace gnuplot-nox
-        install_missing libhttp-parser-dev default-jdk-headless libjetty9-java
+        install_missing default-jdk-headless libjetty9-java
         install_missing redis-server libnginx-mod-http-lua lua-nginx-redis  # for the benchmark's smoke run
         install_missing patroni python3-etcd caddy apache2-bin litmus docker-registry skopeo
         install_missing python3-fastapi python3-sqlalchemy python3-asyncpg python3-aiosqlite python3-djangorestframework
@@ -162,6 +193,7 @@ install_dependencies() {
     if apt_offers chromium; then install_programs chromium:chromium; else install_programs chromium:chromium-browser; fi
     # Other versions format differently, so the format test is skipped where version 14 is unavailable.
     if apt_offers clang-format-14; then install_missing clang-format-14; fi
+    install_ruff
     install_node_modules
 }
 
@@ -259,24 +291,41 @@ ci_tests() {
     wait $!
 }
 
+lint() { if [ -z "$selection" ]; then "$python" -B -m tests.tidy.lint; fi; }
+
+# Starts the lint and the ASan build beside the tests of the step ci, if the 8 GB of memory for all three are available.
+start_later_steps() {
+    if [ "$(awk '/^MemAvailable:/ { print $2 }' /proc/meminfo)" -lt 8000000 ]; then return 0; fi
+    if [[ " $* " == *" lint "* ]]; then start_early lint lint; fi
+    if [[ " $* " == *" asan "* ]]; then start_early asan build asan all; fi
+}
+
+# One worker runs the whole Python file, so the C++ tests run beside it.
+asan_tests() {
+    touch "$reports/background.log"  # tail may start before the background job.
+    jobs=0 python_tests asan-bodies asan every_build tests/system/forwarding/body_integrity_test.py \
+        >"$reports/background.log" 2>&1 &
+    cpp_tests asan asan
+    tail -n +1 -f --pid=$! "$reports/background.log"
+    wait $!
+}
+
 run_step() {
+    # An early build is repeated here, because it can fail while apt replaces a library. Ninja keeps the finished work.
     case $1 in
         ci | long | receipts | serial | protocols | postgres18) build release all ;;
         fresh-seeds) build release simulation_tests ;;
         citus-verified) build release store_tests ;;
         asan | asan-system | tsan | fuzz) build "${1%-system}" all ;;
-        ruff | debug | analysis | coverage-*) if [ -n "$selection" ]; then return 0; fi ;;
+        debug | analysis | coverage-*) if [ -n "$selection" ]; then return 0; fi ;;
     esac
     case $1 in
         default) default_tests ;;
         ci) ci_tests ;;
         fresh-seeds | citus-verified) cpp_tests "$1" release -C "$1" -L "$1" ;;
-        asan)
-            cpp_tests asan asan
-            python_tests asan-bodies asan every_build tests/system/forwarding/body_integrity_test.py
-            ;;
+        asan) asan_tests ;;
         tsan | fuzz) cpp_tests "$1" "$1" ;;
-        ruff) ruff check deploy tests ;;
+        lint) if [ -n "$early_status" ]; then return "$early_status"; else lint; fi ;;
         long)
             cpp_tests long-c++ release -C full -L full
             python_tests long-python release "full and not (receipts or serial or packaging)"
@@ -289,6 +338,7 @@ run_step() {
                 python_tests postgres18 release postgres18
             ;;
         asan-system)
+            cpp_tests asan-simulation asan -C full -L simulation
             python_tests asan-system asan "every_build and not serial_with_sanitizers"
             jobs=0 python_tests asan-serial asan serial_with_sanitizers
             protocol_tests asan
@@ -304,32 +354,35 @@ run_step() {
     esac
 }
 
+trap clean_up EXIT
 if may_install; then install_dependencies; fi
 if [ -n "$install_only" ]; then exit 0; fi
 if [ "$tier" = full ]; then export PATH=$PATH:$PWD/build/tools/bin; fi
 
-TMPDIR=$(mktemp -d -p "${TMPDIR:-$(scratch_root)}")
-export TMPDIR
-trap 'rm -rf "$TMPDIR"' EXIT
+run_directory=$(mktemp -d -p "${TMPDIR:-$(scratch_root)}")
+export TMPDIR=$run_directory
 trap 'exit 130' INT
 chmod 1777 "$TMPDIR"  # when run as root, the servers run as other users
 create_template_cluster
 
 export UBSAN_OPTIONS=print_stacktrace=1
 export TSAN_OPTIONS="suppressions='$PWD/tests/suppressions/threads.txt' halt_on_error=1 second_deadlock_stack=1"
-for step in "${steps[@]}"; do
+for index in "${!steps[@]}"; do
+    step=${steps[index]}
     say "Step $step"
     reports=$PWD/build/reports/$step
     rm -rf "$reports"
     mkdir -p "$reports"
+    finish_early "$step"
+    if [ "$step" = ci ] && [ ${#early_jobs[@]} = 0 ]; then start_later_steps "${steps[@]:index+1}"; fi
     # tee outlasts Ctrl-C, so that the tests can still write while they stop their servers.
-    attempt "$step" run_step "$step" </dev/null 2>&1 | tee --ignore-interrupts "$reports/output.log"
+    attempt "$step" run_step "$step" </dev/null 2>&1 | tee --append --ignore-interrupts "$reports/output.log"
 done
 say Summary
 if [ "${steps[*]}" = default ]; then
-    echo "tests/run.sh --ci adds slower tests, a browser, Node.js clients, servers such as nginx, and the sanitizers."
+    echo "tests/run.sh --ci adds slower tests, a browser, Node.js clients, servers such as nginx, linters and sanitizers."
 fi
 if [ "$tier" != full ]; then
-    echo "tests/run.sh --full adds long fault runs, fuzzers, packages, Kubernetes, static analysis and coverage."
+    echo "tests/run.sh --full adds long fault runs, fuzzers, packages, Kubernetes, cppcheck and coverage."
 fi
 "$python" -B -m tests.summary "${steps[@]/#/build/reports/}" ${selection:+--require-tests}

@@ -68,7 +68,7 @@ jobs:
           persist-credentials: false
       # The workspace belongs to the runner's user, but the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # tests/deploy/tools.sh installs Kubernetes, Podman, ruff and PostgreSQL 18 with micromamba.
+      # tests/deploy/tools.sh installs Kubernetes, Podman and PostgreSQL 18 with micromamba.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

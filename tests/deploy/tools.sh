@@ -1,11 +1,10 @@
-# Provides the programs that only the full test suite runs.
+# Provides the programs that the tests need and apt does not offer.
 # Source this file after deploy/debian.sh, with the repository root as the working directory.
 # shellcheck shell=bash
 
-deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd etcdctl actionlint traefik podman ruff
-    hypercorn)
+deploy_tools=(helm kubectl kube-apiserver kube-controller-manager etcd etcdctl actionlint traefik podman hypercorn)
 deploy_tool_packages=(kubernetes-helm=4 kubernetes-client=1.34 kubernetes-server=1.34 etcd=3 actionlint=1 traefik=3
-    podman=5 runc=1 ruff=0.16 hypercorn=0.18)
+    podman=5 runc=1 hypercorn=0.18)
 
 # Prints the tools that are not on PATH, each after a space.
 missing_deploy_tools() {
@@ -38,6 +37,24 @@ install_deploy_tools() {
         echo "${deploy_tools[*]} ${deploy_tool_packages[*]}" >"$root/installed"
     fi
     export PATH=$root/bin:$PATH
+}
+
+# Installs ruff into build/tools/ruff, from conda-forge if micromamba is available and otherwise from PyPI. The version
+# is fixed because each one reports different findings.
+install_ruff() {
+    local version=0.16.9 prefix=$PWD/build/tools/ruff
+    if [ "$("$prefix/bin/ruff" --version 2>/dev/null)" = "ruff $version" ]; then return 0; fi
+    say "Installing ruff $version into build/tools"
+    rm -rf "$prefix"
+    if command -v micromamba >/dev/null; then
+        # The package depends on Python, which the program does not use.
+        micromamba create -y -q -p "$prefix" --no-deps --override-channels -c conda-forge "ruff=$version" </dev/null ||
+            fail "micromamba could not install ruff=$version."
+    else
+        install_missing python3-pip
+        /usr/bin/python3 -m pip install -q --only-binary :all: --target "$prefix" "ruff==$version" </dev/null ||
+            fail "pip could not install ruff==$version. With micromamba on PATH, this script uses conda-forge instead."
+    fi
 }
 
 # Installs version $2 of the conda-forge package $1 into build/tools/$1-$2. It stays off PATH, so the other tests use

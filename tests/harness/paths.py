@@ -32,6 +32,16 @@ def project_files(root=ROOT):
                   for path in _files_below(root / name))
 
 
+def working_files(root=ROOT):
+    """Returns the sorted paths of the project's own files and of the files that Git does not track yet.
+
+    The untracked files exclude the build directories, logs, hidden files and environments."""
+    entries = [entry for entry in root.iterdir()
+               if entry.name in (".ci", ".github") or not re.fullmatch(f"build(-.*)?|{FOREIGN_NAME.pattern}", entry.name)]
+    found = (path.relative_to(root).as_posix() for entry in entries for path in _files_below(entry))
+    return sorted({*project_files(root), *found})
+
+
 def _files_below(path):
     if path.is_file():
         yield path

@@ -1,5 +1,7 @@
 """File access and the Finding type for the lint checks."""
 
+import pathlib
+import re
 from typing import Iterator, NamedTuple
 
 from tests.harness.paths import ROOT, project_files
@@ -28,6 +30,12 @@ def read_text(path: str) -> str:
         return (ROOT / path).read_text(encoding="utf-8")
     except UnicodeDecodeError:
         return ""
+
+
+def is_shell_script(path: pathlib.Path) -> bool:
+    """Returns whether the file ends in .sh or its first line names a shell."""
+    with path.open("rb") as file:
+        return path.suffix == ".sh" or bool(re.match(rb"#!.*\b(ba)?sh\b", file.readline()))
 
 
 def report(findings: list[Finding]) -> str:

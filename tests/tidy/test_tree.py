@@ -6,17 +6,14 @@ import re
 import subprocess
 import unittest
 
-import pytest
-
 from tests.harness.paths import ROOT, TOP_LEVEL
-from tests.tidy.source_tree import files, read_text
+from tests.tidy.source_tree import files, is_shell_script, read_text
 
 VAGUE = re.compile(r"(^|[/_])(utils?|common|helpers?|misc)([/_.]|$)")
 
 
 def shell_scripts() -> list[str]:
-    """Returns the files that end in .sh or whose first line names a shell."""
-    return [path for path in files() if path.endswith(".sh") or re.match(r"#!.*\b(ba)?sh\b", read_text(path))]
+    return [path for path in files() if is_shell_script(ROOT / path)]
 
 
 class Tree(unittest.TestCase):
@@ -44,12 +41,6 @@ class Tree(unittest.TestCase):
         for path in shell_scripts():
             result = subprocess.run(["bash", "-n", str(ROOT / path)], capture_output=True, text=True, check=False)
             self.assertEqual(result.returncode, 0, result.stderr)
-
-    @pytest.mark.needs("shellcheck")
-    def test_scripts_pass_shellcheck(self):
-        result = subprocess.run(["shellcheck", "-x", *shell_scripts()], cwd=ROOT, capture_output=True, text=True,
-                                check=False)
-        self.assertEqual(result.returncode, 0, result.stdout)
 
     def test_no_file_has_a_generic_name(self):
         self.assertTrue(VAGUE.search("src/core/string_utils.hpp"))
