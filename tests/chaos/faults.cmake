@@ -10,6 +10,9 @@ function(oncegate_with_faults target)
     string(REGEX MATCH "__wrap_(_Z[A-Za-z0-9_]+)" wrapped "${line}")
     target_link_options(${target} PRIVATE "LINKER:--wrap=${CMAKE_MATCH_1}")
   endforeach()
+  if(ONCEGATE_SANITIZE)
+    target_link_options(${target} PRIVATE -fuse-ld=bfd)  # See simulation/simulation.cmake.
+  endif()
   target_sources(${target} PRIVATE ${faults})
 endfunction()
 

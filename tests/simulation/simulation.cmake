@@ -9,6 +9,10 @@ foreach(file edges.cpp faults.cpp scheduler.cpp)
   list(TRANSFORM symbols REPLACE "^[^\"]*\"(__wrap_)?" "LINKER:--wrap=")
   target_link_options(simulation_tests PRIVATE ${symbols})
 endforeach()
+if(ONCEGATE_SANITIZE)
+  # Unlike GNU ld, lld would also replace the calls within the object file that defines a function.
+  target_link_options(simulation_tests PRIVATE -fuse-ld=bfd)
+endif()
 
 # Unoptimized and emulated builds are much slower, so they run fewer fixed seeds.
 set(seeds 40)
@@ -32,6 +36,8 @@ foreach(first RANGE 1 ${seeds} ${part_size})
   set(name "simulation_tests: seeds ${first} to ${last} satisfy the invariants")
   if(first GREATER 40)
     set(tier CONFIGURATIONS ci)
+  elseif(first GREATER 20 AND ONCEGATE_SANITIZE)  # A seed takes seconds here, and CI runs it on the release build.
+    set(tier CONFIGURATIONS full)
   endif()
   add_test(NAME ${name} ${tier} COMMAND simulation_tests fixed-seeds)
   set_tests_properties(${name} PROPERTIES
