@@ -11,7 +11,7 @@
 namespace oncegate::store {
 namespace {
 
-constexpr const char* versions_sql =
+constexpr const char* create_versions_sql =
     "CREATE TABLE IF NOT EXISTS schema_migrations (\n"
     "    version    INTEGER NOT NULL PRIMARY KEY,\n"
     "    name       TEXT    NOT NULL,\n"
@@ -85,7 +85,7 @@ StoreResult<void> run_migrations(SqliteConnection& connection, const std::string
     const auto found = read_schema(connection);
     if (!found) return found.error();
     if (!needs_migration(*found, sqlite_migrations())) return check_sqlite_version(*found, path);
-    if (const int code = connection.run(versions_sql); code != SQLITE_OK) return connection.error(code);
+    if (const int code = connection.run(create_versions_sql); code != SQLITE_OK) return connection.error(code);
     for (const auto& migration : sqlite_migrations()) {
         if (migration.version <= found->version) continue;
         const auto sql = std::string(migration.sql) + record_migration_sql(migration);
@@ -97,7 +97,7 @@ StoreResult<void> run_migrations(SqliteConnection& connection, const std::string
 }
 
 std::string sqlite_migration_sql() {
-    std::string sql = "BEGIN IMMEDIATE;\n" + std::string(versions_sql) + "\n";
+    std::string sql = "BEGIN IMMEDIATE;\n" + std::string(create_versions_sql) + "\n";
     for (const auto& migration : sqlite_migrations())
         sql.append(migration.sql).append(record_migration_sql(migration)).append("\n");
     return sql + "COMMIT;\n";
