@@ -64,9 +64,7 @@ class CrowdedEntity(SystemCase):
         self.assertEqual(upstream.wait_for(2).key, "b0")
         gate.set()
         wait_until(lambda: upstream.hits("b39"), "the newest event is delivered")
-        # Events that return to the store in the same millisecond have no order there, so one can supersede another.
-        versions = [int(request.key.removeprefix("b")) for request in upstream.requests[1:]]
-        self.assertEqual(versions, sorted(set(versions)))
+        self.assertEqual([request.key for request in upstream.requests[1:]], [f"b{n}" for n in range(40)])
 
 
 @pytest.mark.ci
