@@ -202,7 +202,6 @@ class ChangeOfLeader(CountsCase):
     @pytest.mark.full
     @unittest.skipUnless(PREVIOUS, "ONCEGATE_TEST_PREVIOUS_BIN is not set")
     def test_leader_of_the_previous_release(self):
-        """Version 1.1.0 holds the lease without publishing counts."""
         self.leader = self.instance(program=os.path.abspath(PREVIOUS))
         fleet = [self.follower(), self.follower()]
         self.assert_gauges_follow(self.leader, *fleet)

@@ -1,5 +1,5 @@
--- Stores the result of a count for the other instances. Any instance may do so, because version 1.1.0 publishes nothing
--- while it holds the lease.
+-- Stores the result of a count for the other instances. Any instance may do so, because it counts for itself if the
+-- leader's counts are stale.
 --   $1 the duration of the count   $2 to $11 the members of RecordCounts; $3 is null if the exact count timed out
 UPDATE maintenance_leader
 SET counted_ms = now_ms() - $1, in_flight = $2, unknown = $3, with_receipts = $4, completed = $5, not_replayable = $6,
