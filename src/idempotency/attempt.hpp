@@ -83,11 +83,6 @@ class Attempt {
     /// After this call, a lease that has expired once stays invalid, even if it is renewed. Ordered delivery needs
     /// this, because the lock on the message's entity is valid only while the lease is.
     void require_continuous_lease() { needs_continuous_lease_ = true; }
-    /// Like require_continuous_lease(), but only for the time after this call. has_valid_lease() must be true.
-    void require_continuous_lease_from_now() {
-        lease_.ignore_earlier_expiry();
-        require_continuous_lease();
-    }
     /// Returns true if no other attempt can own the key. The caller must not suspend between this check and the write
     /// that sends the request.
     bool has_valid_lease() const { return needs_continuous_lease_ ? lease_.never_expired() : lease_.is_valid(); }

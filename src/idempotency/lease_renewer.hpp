@@ -36,9 +36,6 @@ class LeaseRenewer {
         /// stronger check, because a newer message for the same entity can be delivered while the lease is expired.
         bool never_expired() const { return is_valid() && !renewer_->entries_.at(id()).may_have_expired; }
 
-        /// Makes never_expired() ignore the time before this call. The lease must be valid.
-        void ignore_earlier_expiry() { renewer_->entries_.at(id()).may_have_expired = false; }
-
         /// Renews the lease now, even if it has expired. The result is stale if another attempt has taken over the key.
         /// The guard must not have been dropped.
         Task<store::StoreResult<store::WriteResult>> renew() { return renewer_->renew(id()); }

@@ -156,24 +156,9 @@ struct Target {
     bool maybe_executed = false;
 };
 
-/// Checks that a claimed record's stored request has not been queued or dead-lettered since the record was read.
-/// Only version 1.1.0 and earlier can do that without changing the record, in which case the takeover succeeds.
-Task<Result<void, AuditResult>> check_delivery_state(store::Store& store, const Target& target) {
-    Result<void, AuditResult> result;
-    // A record in this state has no stored request.
-    if (target.state == to_string(State::unknown)) co_return result;
-    const auto details = co_await load_details(store, target.record, Detail::summary);
-    if (details.has_error()) co_return failed(details.error(), StoreAccess::read);
-    if (display_state(target.record, *details) != target.state) co_return superseded();
-    co_return result;
-}
-
-const idempotency::Ending give_back = idempotency::GiveBack();
-
 /// Claims the key of an `unknown` record on behalf of an operator, so that neither a client's retry nor a late upstream
 /// response can modify the record during the operator's change. Fails if the record has changed since it was read.
-Task<Result<idempotency::Claim, AuditResult>> take_over(store::Store& store, const Target& target) {
-    const auto& record = target.record;
+Task<Result<idempotency::Claim, AuditResult>> take_over(store::Store& store, const Record& record) {
     store::TryClaim operation;
     operation.lease = change_lease;
     operation.reject_tombstone = true;
@@ -181,11 +166,7 @@ Task<Result<idempotency::Claim, AuditResult>> take_over(store::Store& store, con
     if (outcome.has_error()) co_return failed(outcome.error(), StoreAccess::write);
     if (const auto* existing = std::get_if<idempotency::RecordPtr>(&*outcome))
         co_return *existing ? state_conflict((*existing)->state) : not_found();
-    auto& claim = std::get<idempotency::Claim>(*outcome);
-    const auto unchanged = co_await check_delivery_state(store, target);
-    if (unchanged.has_value()) co_return std::move(claim);
-    co_await claim.end(give_back);
-    co_return unchanged.error();
+    co_return std::get<idempotency::Claim>(std::move(*outcome));
 }
 
 /// Reads the record and checks the precondition. Each write must then be conditional on the record that was read.
@@ -250,7 +231,7 @@ Task<AuditResult> try_release(const Services& services, const Target& target, co
         const auto deleted = co_await idempotency::delete_with_guard(services.store, deletion, record);
         co_return audit_result(deleted, target, "released");
     }
-    const auto claim = co_await take_over(services.store, target);
+    const auto claim = co_await take_over(services.store, record);
     if (claim.has_error()) co_return claim.error();
     const idempotency::Ending release = idempotency::Release();
     const auto outcome = co_await claim->end(release);
@@ -262,12 +243,13 @@ Task<AuditResult> try_resolve(const Services& services, const Target& target, co
     auto& store = services.store;
     const auto& record = target.record;
     if (record.state != State::unknown) co_return state_conflict(record.state);
-    const auto claim = co_await take_over(store, target);
+    const auto claim = co_await take_over(store, record);
     if (claim.has_error()) co_return claim.error();
     const idempotency::Ending completion =
         idempotency::Completion{supplied, {.kind = core::Cause::Kind::resolved, .note = event.reason}};
     const auto outcome = co_await claim->end(completion);
     // This has no effect if the completion was applied despite the error.
+    const idempotency::Ending give_back = idempotency::GiveBack();
     if (outcome.has_error()) co_await claim->end(give_back);
     co_return audit_result(outcome, target, "completed");
 }

@@ -247,10 +247,9 @@ Task<bool> DeliveryJob::mark_sending() {
         previous_sequence_ = store::AdvanceSequence{advance.entity, advanced->previous, policy_.ttl, advanced->version};
     }
     if (!core::sends_once(policy_, message_.attempt.fingerprint())) co_return true;
-    // While the lease is expired, a redelivery by version 1.1.0 can remove the mark without replacing this attempt.
+    // An attempt that cannot send must not leave a dead letter after a crash.
     if (!message_.attempt.has_valid_lease()) co_await message_.attempt.renew_lease(request_);
     if (!message_.attempt.has_valid_lease()) co_return false;
-    message_.attempt.require_continuous_lease_from_now();
     // This route must never execute a request twice. Mark the request as a dead letter before sending it, so that no
     // instance resends it if this process crashes during the attempt.
     store::Reschedule command{

@@ -262,12 +262,11 @@ void PgBatch::add_queries(Job& job, std::vector<PgQuery>& queries) const {
     }
 }
 
+/// Appends the statements that delete the record as the call has read it.
 void PgBatch::add_delete_queries(std::size_t index, std::vector<PgQuery>& queries) const {
-    const auto& operation = std::get<Delete>((*batch_)[index]);
     const auto& progress = progress_[index];
-    queries.push_back(make_query(Sql::delete_record, operation.id, progress.found_owner, progress.found_expires_ms,
-                                 operation.unless_delivery_pending));
-    add_cleanup(operation.id, queries);
+    queries.push_back(make_query(Sql::delete_record, id(index), progress.found_owner, progress.found_expires_ms));
+    add_cleanup(id(index), queries);
 }
 
 /// Appends the statements of a claim that needs more than an insert. Returns the offset of the one that claims the key.
@@ -275,11 +274,7 @@ std::size_t PgBatch::add_claim_queries(std::size_t index, std::vector<PgQuery>& 
     const auto& claim = std::get<TryClaim>((*batch_)[index]);
     const auto& progress = progress_[index];
     const auto start = queries.size();
-    if (progress.step == Step::replace_expired) {
-        queries.push_back(
-            make_query(Sql::delete_record, claim.id, progress.found_owner, progress.found_expires_ms, false));
-        add_cleanup(claim.id, queries);
-    }
+    if (progress.step == Step::replace_expired) add_delete_queries(index, queries);
     const auto offset = queries.size() - start;
     if (progress.step == Step::take_over) {
         queries.push_back(make_query(Sql::take_over, claim.id, progress.found_owner, claim.owner,

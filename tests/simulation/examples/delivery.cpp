@@ -116,8 +116,8 @@ void delayed_writes() {
 }
 
 /// The lease expires at 1 s, and the operator redelivers the unmarked event at 1.2 s. The mark commits at 1.5 s, and
-/// the redelivery arrives at 1.6 s. The owner must not send the event at 1.8 s, because a redelivery by version 1.1.0
-/// would have removed the mark, and another instance would then send the event again after the owner's crash.
+/// the redelivery arrives at 1.6 s. It must not remove the mark, because the owner sends the event at 1.8 s, and
+/// another instance would send it again after the owner's crash.
 void redelivery_during_mark() {
     begin({async_policy + "hold\nlease: 1s"});
     auto* owner = select_only_instance(2s);
@@ -129,7 +129,7 @@ void redelivery_during_mark() {
     check(change_record("redeliver") == 503);
     owner->pause(600ms);
     wait(1s);
-    check(has_logged("lease expired before forwarding"));
+    check_received(1);
     owner->crash();
     wait(10s);
     check_received(1);

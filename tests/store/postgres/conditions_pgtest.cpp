@@ -206,7 +206,7 @@ std::vector<Write> record_writes() {
              applied(set_record("lease_until_ms = 1700")).concurrently(),
              Case{"", "update chunks, return"}.with(4, 0),
          })},
-        {make_query(Sql::delete_record, key, owner, 6500, false),
+        {make_query(Sql::delete_record, key, owner, 6500),
          all_responses,
          "delete records, delete responses, return",
          {
@@ -216,13 +216,6 @@ std::vector<Write> record_writes() {
              rejected_after_waiting(set_record("expires_ms = 6501")),
              rejected_after_waiting(set_state("completed")),
              applied(set_state("completed")),
-             // $4 keeps the record only if its request is queued.
-             rejected().with(4, true),
-             rejected(set_state("unknown")).with(4, true),
-             applied(no_request).with(4, true),
-             applied(dead_letter).with(4, true),
-             applied(earlier_request).with(4, true),
-             applied(set_state("completed")).with(4, true),
          }},
         {make_query(Sql::delete_orphaned_chunks, key),
          "DELETE FROM records WHERE id <> 'later'",

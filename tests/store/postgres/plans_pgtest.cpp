@@ -48,7 +48,7 @@ const std::map<Sql, Expectation> expectations = {
     {Sql::extend_block, {"bytea, bytea, int8, int8"}},
     {Sql::put_chunk, {"bytea, bytea, int8, int8, bytea"}},
     {Sql::get_chunk, {"bytea, int8, int8, int8"}},
-    {Sql::delete_record, {"bytea, bytea, int8, bool"}},
+    {Sql::delete_record, {"bytea, bytea, int8"}},
     {Sql::delete_orphaned_chunks, {"bytea"}},
     {Sql::insert_marker, {"bytea"}},
     {Sql::delete_marker, {"bytea"}},

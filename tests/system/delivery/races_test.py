@@ -206,7 +206,7 @@ class Races(DeliveryRaceCase):
         self.assert_sent_once()
         self.assertEqual(slower.result(), 404)
 
-    # --- An operator's takeover after the event was queued. Version 1.1.0 queues it without changing the record.
+    # --- An operator's takeover after the event was queued
 
     def check_redelivery_before_takeover(self, action):
         record = self.start_with_dead_letter()
@@ -225,16 +225,6 @@ class Races(DeliveryRaceCase):
     @race
     def test_resolution_is_rejected_after_a_redelivery(self):
         self.check_redelivery_before_takeover("resolve")
-
-    def test_release_is_rejected_after_a_redelivery_that_left_the_record_unchanged(self):
-        """Covers the check for version 1.1.0 in runs that do not have its program."""
-        record = self.start_with_dead_letter()
-        takeover = self.first.link.pause("take_over")
-        release = self.start_change(self.first, record, "release", takeover)
-        self.sql("UPDATE requests SET dead_letter = false")
-        takeover.resume()
-        self.assertEqual(release.result(), 409)
-        self.assert_sent_once()
 
     def check_resend_around_takeover(self, action, statement):
         """Both instances read the dead letter, and the operator's takeover precedes that of the resend."""
