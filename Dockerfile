@@ -46,7 +46,7 @@ RUN bash -euc 'source /tmp/debian.sh; install_missing ca-certificates $(cat /tmp
 COPY --from=build /src/oncegate /usr/local/bin/oncegate
 COPY config/*.yaml /etc/oncegate/
 
-ARG VERSION=1.4.0
+ARG VERSION=1.5.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Oncegate" \
       org.opencontainers.image.description="An HTTP reverse proxy that makes retries safe" \
