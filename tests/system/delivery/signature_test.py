@@ -180,6 +180,22 @@ class Verification(SignatureCase):
             self.assert_executed(self.send("hmac", sign("hmac", body=""), "", "GET"))
         self.assertEqual(self.receiver.hits(), 16)
 
+    def test_captured_message_cannot_avoid_the_policy_with_a_safe_method(self):
+        """The method is not signed, and a policy does not apply to GET."""
+        self.start()
+        self.assert_problem(self.send("hmac", sign("hmac"), method="GET"), "bad-request")
+        self.assertEqual(self.receiver.hits(), 0)
+        for policy in (None, {"mode": "observe"}):
+            self.use_new_store()
+            self.start(policy)
+            self.assert_executed(self.send("hmac", sign("hmac"), method="GET"))
+
+    def test_message_above_the_body_limit_is_not_forwarded(self):
+        self.start(server={"limits": {"request_body": "1KiB"}})
+        body = json.dumps({"id": "x" * 1024})
+        self.assert_problem(self.send("hmac", sign("hmac", body=body), body), "body-too-large")
+        self.assertEqual(self.receiver.hits(), 0)
+
     def test_variant_of_a_signed_route_does_not_reach_an_unsigned_route(self):
         self.start()
         config = self.configure()

@@ -42,6 +42,11 @@ class AuthorizationRequest(RecordsCase):
         self.assert_describes(self.service.wait_for(1), "192.0.2.7", "https", "a", "/admin/users")
         self.assertEqual(self.service.wait_for(1).all("CF-Connecting-IP"), ["192.0.2.7"])
 
+    def test_trusted_proxy_cannot_pass_on_another_spelling_of_an_address_header(self):
+        """That proxy replaces only the usual spelling, so its client has chosen this value."""
+        self.start(trusted_proxies=["127.0.0.1"]).request("GET", "/", [("CF_Connecting_IP", "10.0.0.1")])
+        self.assertNotIn(b"10.0.0.1", self.service.wait_for(1).raw)
+
     def test_application_receives_only_the_host_that_was_authorized(self):
         self.start().request("GET", "/", FORGED_ADDRESS)
         self.assertEqual(self.app.wait_for(1).all("Forwarded"), ["for=127.0.0.1;host=api.example.com;proto=http"])

@@ -1,5 +1,6 @@
 """Tests open connections whose certificates expire or lose their trust."""
 
+import contextlib
 import pathlib
 import shutil
 import ssl
@@ -122,6 +123,20 @@ class OpenConnections(TlsCase):
             listener["tls"] = self.tls
             self.reload()
             self.assertTrue(connection.closed_by_peer())
+
+    def test_listener_stops_using_tls(self):
+        """Nothing verifies a certificate any longer, so only the connection without one remains usable."""
+        self.start("optional")
+        anonymous, verified = (self.http1(self.context(identity)) for identity in (None, self.identity))
+        for listener in self.settings["server"]["listeners"]:
+            listener.pop("tls", None)
+        self.reload()
+        with contextlib.suppress(OSError):  # The proxy may already have closed the connection.
+            verified.send(request_bytes("POST", "/pay", keyed("later"), b"{}"))
+        refused = verified.receive()
+        self.assertIn(refused and refused.status, (None, 421))
+        self.assertEqual(self.app.hits("later"), 0)
+        self.assertEqual(anonymous.request("GET", "/").status, 201)
 
     def issue_through_intermediate(self):
         """Returns an identity whose file also has an intermediate CA, which expires a day before the others."""

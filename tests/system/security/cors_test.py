@@ -439,6 +439,19 @@ class WithoutCorsSection(CorsCase):
             self.assertEqual(unknown.status, 502)
             self.assert_allows(unknown, None)
 
+    def test_last_preflight_response_applies_while_the_application_is_overloaded(self):
+        upstream, proxy = self.setup_pair(application())
+        self.preflight(proxy)
+        for status in (429, 503):
+            upstream.respond_with(response_bytes(status))
+            self.assert_allows(self.preflight(proxy, headers="idempotency-key"), SHOP)
+            self.assert_allows(self.preflight(proxy, BACK_OFFICE), None)
+
+    def test_origin_is_refused_in_a_preflight_that_lists_only_the_key(self):
+        upstream, proxy = self.setup_pair(application())
+        self.assert_allows(self.preflight(proxy, EVIL, "idempotency-key"), None)
+        self.assertEqual(upstream.hits(), 1)
+
     def test_responses_to_the_same_origin_or_without_a_key_are_unchanged(self):
         _, proxy = self.setup_pair(application(), policy={"key": {"required": False}})
         self.preflight(proxy)

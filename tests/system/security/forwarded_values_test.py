@@ -71,6 +71,15 @@ class ForwardedValues(SystemCase):
         self.assert_replay_of(self.send(b'{"sub":"a"}'),
                               self.send(gzip.compress(b'{"sub":"a"}'), [("Content-Encoding", "gzip")]))
 
+    def test_body_with_an_unknown_coding_refuses_the_request(self):
+        self.start()
+        self.assert_problem(self.send(b'{"sub":"a"}', [("Content-Encoding", "unknown")]), "principal-missing")
+
+    def test_mapping_of_only_headers_needs_no_json(self):
+        self.start({"X-User": "header:X-Subject"})
+        self.assertEqual(self.send(b"<html>", [("X-Subject", "alice")]).status, 201)
+        self.assertEqual(self.app.requests[0].all("X-User"), ["alice"])
+
     def test_revoked_token_fails_at_once(self):
         self.start()
         self.assertEqual([self.send(b'{"sub":"a"}', status=status).status for status in (200, 401)], [201, 401])

@@ -12,6 +12,7 @@ from tests.harness.client import Connection
 from tests.harness.http import response_bytes
 from tests.harness.programs import NodeServer
 from tests.harness.proxy import run_command
+from tests.harness.tls_case import TlsCase
 from tests.harness.tokens import HmacSigner, RsaSigner, bearer, make_token
 from tests.harness.upstream import Gate
 from tests.harness.waiting import wait_until
@@ -48,6 +49,60 @@ class StaticKeySet(SystemCase):
         first, refreshed = (signer.token(sub="alice", aud="payments", jti=number) for number in "12")
         self.assert_replay_of(pay(proxy, first), pay(proxy, refreshed))
         self.assert_problem(pay(proxy, first[:-20] + refreshed[-20:]), "unauthorized")
+
+
+class Discovery(TlsCase):
+    def setUp(self):
+        super().setUp()
+        self.signer = RsaSigner(self.directory)
+
+    def start(self, issuer, **jwt):
+        self.use_new_store()
+        config = self.config(self.upstream(), {"scope": ["jwt:sub"]})
+        config["routes"][0]["jwt"] = {"issuer": issuer, "audience": "payments", **jwt}
+        return self.proxy(config)
+
+    def status(self, proxy, issuer):
+        return pay(proxy, self.signer.token(iss=issuer, sub="alice", aud="payments")).status
+
+    def document(self, issuer, **members):
+        """Returns a response that is both the discovery document and the JWK Set. None omits a member."""
+        members = {"issuer": issuer, "jwks_uri": issuer, "keys": [self.signer.jwk()], **members}
+        return json.dumps({name: value for name, value in members.items() if value is not None}).encode()
+
+    def test_trailing_slash_of_the_issuer_is_not_repeated(self):
+        """OpenID Connect Discovery 1.0, section 4.1 requires this."""
+        provider = self.upstream()
+        issuer = f"http://127.0.0.1:{provider.port}/tenant/"
+        provider.respond_with(response_bytes(200, self.document(issuer)))
+        self.assertEqual(self.status(self.start(issuer), issuer), 201)
+        self.assertEqual(provider.requests[0].target, "/tenant/.well-known/openid-configuration")
+
+    def test_invalid_responses_verify_no_token(self):
+        provider, html = self.upstream(), self.upstream(response_bytes(200, b"<html>"))
+        issuer = f"http://127.0.0.1:{provider.port}"
+        for status, body, message in (
+                (404, self.document(issuer), "returned status 404"),
+                (200, b"<html>", "not a JSON object"),
+                (200, self.document(issuer, jwks_uri=None), "has no jwks_uri"),
+                (200, self.document(issuer, jwks_uri=f"http://127.0.0.1:{html.port}/"), "not a JWK Set"),
+                (200, self.document(issuer, keys=self.signer.jwk()), "not a JWK Set"),
+                (200, self.document(issuer, keys=[]), "no usable public key")):
+            with self.subTest(body):
+                provider.respond_with(response_bytes(status, body))
+                proxy = self.start(issuer)
+                self.assertEqual(self.status(proxy, issuer), 503)
+                proxy.assert_logged(message)
+
+    def test_https_issuer_cannot_name_a_plain_http_url_on_this_host(self):
+        provider, _, port = self.tls_pair()
+        issuer = f"https://localhost:{port}"
+        local = self.upstream(response_bytes(200, self.document(issuer)))
+        provider.respond_with(response_bytes(200, self.document(issuer, jwks_uri=f"http://127.0.0.1:{local.port}/")))
+        proxy = self.start(issuer, ca=self.authority.certificate)
+        self.assertEqual(self.status(proxy, issuer), 503)
+        proxy.assert_logged("jwks_uri must use https")
+        self.assertEqual(local.hits(), 0)
 
 
 @pytest.mark.needs("node")

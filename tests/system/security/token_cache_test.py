@@ -49,6 +49,12 @@ class TokenCache(SystemCase):
         for index, other in enumerate(others):
             self.assert_problem(pay(proxy, ".".join([*parts[:index], other, *parts[index + 1:]])), "unauthorized")
 
+    def test_request_without_the_configured_header_has_no_caller(self):
+        proxy = self.proxy(self.jwt_config(header="X-Token"))
+        token = self.token()
+        self.assertEqual(proxy.post('"k"', fields=[("X-Token", token)]).status, 201)
+        self.assert_problem(pay(proxy, token), "principal-missing")
+
     def test_another_route_applies_its_own_rules(self):
         config = self.jwt_config()
         billing = copy.deepcopy(config["routes"][0])

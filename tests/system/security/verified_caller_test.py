@@ -393,6 +393,20 @@ class SharedStore(OnPostgres, VerifiedCase):
         self.sql_in_partitions("DELETE FROM guards")  # The record is now as if its instance had never taken the guard.
         self.assert_replay_of(pay(proxy, "alice-1"), pay(proxy, "alice-2"))
 
+    def test_request_that_cannot_claim_gets_no_replay_unless_the_guard_names_its_own_record(self):
+        proxy = self.start(max_in_flight_per_scope=1)
+        self.assertEqual(pay(proxy, "alice-old", "deleted").status, 201)
+        self.sql_in_partitions("DELETE FROM records")
+        self.assertEqual((pay(proxy, "bob-1", "foreign").status, self.guards()), (201, 2))
+        with concurrent.futures.ThreadPoolExecutor(1) as clients:
+            _, gate = self.start_first(clients, proxy, unique_response())
+            for key in ("foreign", "deleted"):
+                self.assert_problem(pay(proxy, "alice-1", key), "overloaded", 429)
+            self.sql_in_partitions("ALTER TABLE guards RENAME holder TO renamed")
+            self.assert_problem(pay(proxy, "alice-1", "foreign"), "store-unavailable")
+            self.sql_in_partitions("ALTER TABLE guards RENAME renamed TO holder")
+            gate.set()
+
     def test_migration_from_another_store(self):
         self.app = self.upstream(unique_response())
         source = f"sqlite:{self.directory}/source.db"
