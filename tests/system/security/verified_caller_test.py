@@ -395,12 +395,15 @@ class SharedStore(OnPostgres, VerifiedCase):
 
     def test_request_that_cannot_claim_gets_no_replay_unless_the_guard_names_its_own_record(self):
         proxy = self.start(max_in_flight_per_scope=1)
-        self.assertEqual(pay(proxy, "alice-old", "deleted").status, 201)
+        for token, key in (("alice-old", "deleted"), ("alice-old", "reused"), ("alice-1", "own")):
+            pay(proxy, token, key)
         self.sql_in_partitions("DELETE FROM records")
-        self.assertEqual((pay(proxy, "bob-1", "foreign").status, self.guards()), (201, 2))
+        proxy = self.peer(proxy)  # This instance has no cached response.
+        self.assertEqual(pay(proxy, "alice-old", "reused", b"{}").status, 201)
+        self.assertEqual((pay(proxy, "bob-1", "foreign").status, self.guards()), (201, 5))
         with concurrent.futures.ThreadPoolExecutor(1) as clients:
             _, gate = self.start_first(clients, proxy, unique_response())
-            for key in ("foreign", "deleted"):
+            for key in ("foreign", "deleted", "reused", "own"):
                 self.assert_problem(pay(proxy, "alice-1", key), "overloaded", 429)
             self.sql_in_partitions("ALTER TABLE guards RENAME holder TO renamed")
             self.assert_problem(pay(proxy, "alice-1", "foreign"), "store-unavailable")
