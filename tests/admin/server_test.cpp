@@ -81,6 +81,20 @@ TEST_CASE("the admin token is required except for health and readiness") {
               .status == 200);
 }
 
+TEST_CASE("the admin token does not allow a change from another origin") {
+    AdminFixture fixture;
+    fixture.config.admin.token = "secret";
+    fixture.peer_user = admin::PeerUser::other;
+    const http::Fields fields{
+        {"Host", "127.0.0.1"}, {"Origin", "https://a.example"}, {"Authorization", "Bearer secret"}};
+    CHECK(fixture.send("POST", "/v1/records/erase", R"({"route":"pay","reason":"r"})", fields).status == 403);
+}
+
+TEST_CASE("without a token, a Host with an unclosed bracket is not an IP address") {
+    AdminFixture fixture;
+    CHECK(fixture.send("GET", "/v1/records", {}, {{"Host", "[::1x"}}).status == 403);
+}
+
 TEST_CASE("an unsupported method returns 405 and an unknown path returns 404") {
     AdminFixture fixture;
     const auto rejected = fixture.send("POST", "/metrics");

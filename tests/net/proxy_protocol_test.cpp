@@ -74,7 +74,8 @@ TEST_CASE("parse_proxy_header extracts the client address from valid headers") {
         {version_2('\x21', '\x31', std::string(216, 'p')), ""},                                  // unix
         {version_2('\x21', '\x00', ""), ""},                                                     // unspecified
         {version_2('\x21', '\x00', "anything"), ""},
-        {version_2('\x20', '\x00', ""), ""},  // LOCAL
+        {version_2('\x21', '\x10', ipv4), ""},  // unspecified transport
+        {version_2('\x20', '\x00', ""), ""},    // LOCAL
         {version_2('\x20', '\x11', ipv4), ""},
         {version_2('\x20', '\x11', "x"), ""},
         {version_2('\x21', '\x11', ipv4 + "\x04\x0f\xf1"s + std::string(4081, 'x')), "203.0.113.7"}};
@@ -115,6 +116,7 @@ TEST_CASE("an invalid PROXY header is reported as malformed rather than incomple
         "PROXY TCP4 1.1.1.01 1.1.1.1 1 1\r\n",
         "PROXY TCP4 1.1.1 1.1.1.1 1 1\r\n",
         "PROXY TCP4 1.1.1.256 1.1.1.1 1 1\r\n",
+        "PROXY TCP4 1.1.1.1 1.1.1.256 1 1\r\n",
         "PROXY TCP4 1.1.1.1\0 1.1.1.1 1 1\r\n"s,
         "PROXY TCP4 2001:db8::5 2001:db8::6 1 1\r\n",
         "PROXY TCP6 1.1.1.1 1.1.1.1 1 1\r\n",
@@ -142,6 +144,14 @@ TEST_CASE("an invalid PROXY header is reported as malformed rather than incomple
         CAPTURE(bytes);
         // Further input must not make the header valid.
         CHECK(parse_incrementally(bytes + std::string(200, '\n')).second.status == Status::malformed);
+    }
+}
+
+TEST_CASE("an invalid PROXY header is also rejected if the parser receives all of it at once") {
+    for (const auto& bytes : {"PROXY \r\n"s, "PROXY UNKNOWN \n"s, "PROXY UNKNOWN " + std::string(92, 'x') + "\r\n",
+                              version_2('\x21', '\x11', ipv4) + "\x04\x00\x00"s}) {
+        CAPTURE(bytes);
+        CHECK(parse_proxy_header(bytes).status == Status::malformed);
     }
 }
 

@@ -39,6 +39,9 @@ TEST_CASE("a PEM file may contain several public keys") {
 TEST_CASE("a PEM file may contain a certificate or a PKCS1 RSA public key") {
     CHECK(types(Signer("ES256").certificate_pem()) == std::vector{Type::p256});
     CHECK(types(Signer("RS256").rsa_pem() + Signer("ES512").public_pem()) == std::vector{Type::rsa, Type::p521});
+    auto historical = Signer("ES256").certificate_pem();  // RFC 7468, section 5.1 mentions this label.
+    historical.insert(historical.rfind("CERTIFICATE-----"), "X509 ").insert(historical.find("CERTIFICATE"), "X509 ");
+    CHECK(types(historical) == std::vector{Type::p256});
     CHECK(parse_status("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n") != "ok");
 }
 
@@ -69,6 +72,7 @@ TEST_CASE("a file without a usable key is rejected with a specific error") {
     CHECK(parse_status(R"({"keys":[],"keys":[]})") == "file contains invalid JSON or a duplicate member name");
     CHECK(parse_status(R"({"keys":{}})") == "'keys' must be an array");
     CHECK(parse_status(R"({"keys":[7]})") == "each element of 'keys' must be a JSON object");
+    CHECK(parse_status("{}") == "file contains no supported signature verification key");
     CHECK(parse_status(R"({"keys":[]})") == "file contains no supported signature verification key");
     CHECK(parse_status(R"({"keys":[{"kty":"oct","k":"c2hvcnQ"}]})") == "HMAC secret must be at least 32 bytes long");
     CHECK(parse_status(R"({"keys":[{"kty":"oct","k":"="}]})") == "HMAC secret 'k' is missing or not valid base64url");
@@ -81,6 +85,34 @@ TEST_CASE("a file without a usable key is rejected with a specific error") {
     CHECK(parse_status("-----BEGIN PUBLIC KEY-----\nAAAA\n") == "file contains malformed PEM data");
     CHECK(parse_status("-----BEGIN DH PARAMETERS-----\nAAAA\n-----END DH PARAMETERS-----\n") ==
           "file contains no public key or certificate");
+}
+
+TEST_CASE("a JWK needs every parameter of its key type, with a valid length") {
+    const auto member = [](const std::string& name, std::size_t bytes) {
+        return ",\"" + name + "\":\"" + token_test::base64url(std::string(bytes, '\xff')) + "\"";
+    };
+    const std::string rsa = R"({"kty":"RSA")";
+    const std::string ec = R"({"kty":"EC","crv":"P-256")";
+    const std::string ed25519 = R"({"kty":"OKP","crv":"Ed25519")";
+    for (const auto& key : {rsa + member("e", 3), rsa + member("n", 2'049) + member("e", 3),
+                            rsa + member("n", 256) + member("e", 2'049), ec + member("y", 32), ec + member("x", 32),
+                            ec + member("x", 32) + member("y", 31), ed25519, ed25519 + member("x", 31)}) {
+        CAPTURE(key);
+        CHECK(parse_status(key + "}") == "JWK has missing or invalid key parameters");
+    }
+}
+
+TEST_CASE("a PEM key of an unsupported type is rejected") {
+    const std::string secp256k1 =
+        "MFYwEAYHKoZIzj0CAQYFK4EEAAoDQgAEHX6gNWrIN8KOG9vVLPIBLoIFRmODC2Kx\n"
+        "RGTyaMK5QoJgrTONBR3XzuL/bDV+jCi3OgLBiIwDcfe9UAL+tgRbnQ==\n";
+    const std::string ed448 =
+        "MEMwBQYDK2VxAzoAzSY4K4Sbin+RuR1iYEIjHxxULTJSq6pvkpEf28mWUrFpa3So\n"
+        "O4nehe0OcXj/LjFMtpqoNbEDmz4A\n";
+    for (const auto& key : {secp256k1, ed448}) {
+        CHECK(parse_status("-----BEGIN PUBLIC KEY-----\n" + key + "-----END PUBLIC KEY-----\n") ==
+              "unsupported key type; use RSA, P-256, P-384, P-521 or Ed25519");
+    }
 }
 
 TEST_CASE("an EC key whose point is not on the curve is rejected") {

@@ -177,6 +177,7 @@ TEST_CASE("malformed and ambiguous tokens are rejected") {
     CHECK(is_rejected("", rules));
     CHECK(is_rejected("..", rules));
     CHECK(is_rejected(valid + std::string(max_token_bytes, 'A'), rules));
+    CHECK(is_rejected(signer.sign("{\"a\":" + std::string(100, '[') + std::string(100, ']') + "}"), rules));
     std::string deep(2'000, '[');
     CHECK(is_rejected(signer.sign("{\"a\":" + deep + "}"), rules));
 }
@@ -208,6 +209,8 @@ TEST_CASE("nbf and exp are enforced with 60 seconds of leeway") {
     CHECK(verify(signer.sign(R"({"exp":null})"), rules, 0) == "The token is malformed");
     CHECK(verify(signer.sign(R"({"exp":-1})"), rules) == "The token has expired");
     CHECK(verify(signer.sign(R"({"exp":1e400})"), rules) == "The token is malformed");
+    CHECK(verify(signer.sign(R"({"nbf":"1000000"})"), rules) == "The token is malformed");
+    CHECK(verify(signer.sign(R"({"nbf":18446744073709551615})"), rules) == "The token is not valid yet");
 }
 
 TEST_CASE("issuer and audience are checked when configured") {
@@ -227,6 +230,7 @@ TEST_CASE("issuer and audience are checked when configured") {
     CHECK(verify_claims(R"({"iss":"https://a.example","aud":[]})") == "The token's audience is missing or not allowed");
     CHECK(verify_claims(R"({"iss":"https://a.example","aud":[7]})") ==
           "The token's audience is missing or not allowed");
+    CHECK(verify_claims(R"({"iss":"https://a.example","aud":7})") == "The token's audience is missing or not allowed");
     CHECK(verify_claims(R"({"iss":"https://a.example"})") == "The token's audience is missing or not allowed");
 }
 
@@ -240,6 +244,8 @@ TEST_CASE("a JWT's kid header selects the verification key, and all compatible k
     CHECK(verify(sign_with_kid(first, "one"), rules) == "ok");
     CHECK(verify(sign_with_kid(second, "two"), rules) == "ok");
     CHECK(is_rejected(sign_with_kid(first, "two"), rules));
+    // The key is known, so fetching the keys again would not help.
+    CHECK_FALSE(verify_token(sign_with_kid(second, "one"), rules, now).error().unknown_key);
     CHECK(is_rejected(sign_with_kid(first, "three"), rules));
     CHECK(verify(second.sign("{}"), rules) == "ok");
     CHECK(verify(sign_with_kid(second, "whatever"), make_rules(second.public_pem())) == "ok");
@@ -293,6 +299,12 @@ TEST_CASE("the claimed issuer is read without verification, and is empty if it i
     }
     CHECK(claimed_issuer(rfc_payload).empty());
     CHECK(claimed_issuer(forged(rfc_payload) + std::string(max_token_bytes, 'A')).empty());
+}
+
+TEST_CASE("a secret that is shorter than the hash verifies no token") {
+    const auto rules = make_rules(jwks({R"({"kty":"oct","k":")" + base64url(std::string(63, 's')) + "\"}"}));
+    CHECK(is_compatible(rules.keys.front(), *find_jwt_algorithm("HS384")));
+    CHECK_FALSE(is_compatible(rules.keys.front(), *find_jwt_algorithm("HS512")));  // RFC 7518, section 3.2
 }
 
 TEST_CASE("the supported algorithms are those that the manual lists") {

@@ -147,6 +147,13 @@ TEST_CASE("a cookie also matches the value that the recorded response set") {
     CHECK(retry("session=new; messages=x") == "cookie:messages");
 }
 
+TEST_CASE("a long cookie matches the long value that replaced it") {
+    const auto renewed = "session=" + std::string(32, 'b');
+    CHECK(difference(cookies("session=" + std::string(32, 'a')), cookies(renewed), CredentialSet::all, {},
+                     {{"Set-Cookie", renewed}})
+              .empty());
+}
+
 TEST_CASE("a cookie that the response deleted matches only with its original value") {
     const std::string deletion =
         GENERATE("=; Path=/", R"(="")", "=deleted; Max-Age=0", "=deleted; max-age=-1",
@@ -360,6 +367,10 @@ TEST_CASE("the instances of a workload are one caller, although each has its own
     const auto first = certificate("Hash=1;URI=spiffe://mesh/a");
     CHECK(same(first, certificate("Hash=2;URI=spiffe://mesh/a")));
     CHECK_FALSE(same(first, certificate("Hash=1;URI=spiffe://mesh/b")));
+    // A backslash escapes the next character only inside quotes.
+    for (const std::string subject : {R"(Subject="a\",b";)", R"(Subject=a\;)"})
+        CHECK(same(certificate(subject + "Hash=1;URI=spiffe://mesh/a"),
+                   certificate(subject + "Hash=2;URI=spiffe://mesh/a")));
     CHECK_FALSE(same(first, post({})));
     CHECK_FALSE(same(post({}), first));
     CHECK_FALSE(same(certificate("Hash=1;URI=https://a"), certificate("Hash=2;URI=https://a")));
@@ -414,6 +425,9 @@ TEST_CASE("adding a header to the fingerprint does not give its sender the earli
     const auto later = record_of({changed, other, uuid}, CredentialSet::all);
     REQUIRE(later.fingerprint.credentials == earlier.fingerprint.credentials);
     CHECK(differing_credential({changed, other, uuid}, earlier, now));
+    const auto match = match_other_record({{}, {changed, other, uuid}, later.fingerprint, true, now},
+                                          std::make_shared<Record>(earlier));
+    CHECK(std::get<Mismatch>(match).kind == ProblemKind::credentials_mismatch);
     CHECK_FALSE(has_same_caller(uuid, earlier, later, now));
 }
 
@@ -429,6 +443,34 @@ TEST_CASE("two records have the same caller if they differ only in a cookie that
     CHECK_FALSE(has_caller("session=c"));
     CHECK_FALSE(has_caller("session=a; user=b"));
     CHECK_FALSE(has_caller(""));
+}
+
+TEST_CASE("two records do not have the same caller if they compare different values") {
+    const Policy policy;
+    const auto record = [&](char value, CredentialSet set = CredentialSet::all) {
+        // The name is too long to be stored.
+        return record_of({policy, cookies(std::string(100, 'n') + "=" + value), uuid}, set);
+    };
+    CHECK_FALSE(has_same_caller(uuid, record('a'), record('a', CredentialSet::recognized), now));
+    const auto supplemented = record('a', CredentialSet::recognized);
+    CHECK(has_same_caller(uuid, supplemented, supplemented, now));
+    CHECK_FALSE(has_same_caller(uuid, supplemented, record('b', CredentialSet::recognized), now));
+}
+
+TEST_CASE("a record with a corrupt binding belongs to no caller") {
+    const Policy policy;
+    const auto head = header("Authorization", "Bearer a");
+    const auto intact = record_of({policy, head, uuid}, CredentialSet::all);
+    const auto& bytes = intact.fingerprint.credentials;
+    // The bindings are empty, are truncated, have an unknown set and have an unknown kind of credential.
+    for (const auto& binding : {std::string(), bytes.substr(0, 2), bytes.substr(0, bytes.size() - 1),
+                                "\x0f" + bytes.substr(1), bytes.substr(0, 1) + "\x0f" + bytes.substr(2)}) {
+        auto corrupt = intact;
+        corrupt.fingerprint.credentials = binding;
+        CHECK(differing_credential({policy, head, uuid}, corrupt, now).has_value());
+        CHECK_FALSE(has_same_caller(uuid, corrupt, intact, now));
+        CHECK_FALSE(has_same_caller(uuid, intact, corrupt, now));
+    }
 }
 
 TEST_CASE("the record of a random key is selected without an unverified caller") {
@@ -464,6 +506,7 @@ TEST_CASE("the owner of a record is the scope that created it, even if the recor
 }
 
 TEST_CASE("the host in Forwarded is a credential, and the client address is not") {
+    CHECK_FALSE(same(header("Forwarded", "host=a;host=c"), header("Forwarded", "host=b;host=c")));
     const auto first = header("Forwarded", "for=192.0.2.1;host=a.example");
     CHECK(same(first, header("Forwarded", "for=192.0.2.2;host=a.example")));
     CHECK_FALSE(same(first, header("Forwarded", "for=192.0.2.1;host=b.example")));

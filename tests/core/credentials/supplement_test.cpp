@@ -136,6 +136,16 @@ TEST_CASE("a record without a supplement keeps its replays") {
     CHECK_FALSE(has_same_caller(uuid, record_of(lines), record_without_supplement(), 0));
 }
 
+TEST_CASE("a record without a supplement compares its selected values, unless they are now ignored") {
+    CHECK(difference(record_without_supplement(), {api_key}) == "header:x-api-key");
+    auto record = record_of({api_key});
+    record.fingerprint.credentials.resize(record.fingerprint.credentials.size() - 18);  // Removes the empty supplement.
+    CHECK(difference(record, {}) == "header:x-api-key");
+    Policy policy;
+    policy.credentials.ignore = {{CredentialKind::header, "X-Api-Key"}};
+    CHECK(difference(record, {}, policy).empty());
+}
+
 TEST_CASE("an addition to credentials.ignore repairs a record, and is valid for any scope") {
     Policy policy;
     policy.credentials.ignore = {{CredentialKind::header, "X-Sandbox"}, {CredentialKind::header, "Signature"}};
@@ -154,6 +164,8 @@ TEST_CASE("a supplement has a bounded size, compares every value and names no to
         changed[position].second = "b";
         CHECK_FALSE(difference(many, changed).empty());
     }
+    const Lines full(many.begin(), many.begin() + 64);  // These values fill the binding and leave no excess.
+    CHECK(difference(full, many).empty());
     for (const auto& cookie : {std::string(70, 'n') + "=a", std::string("c2VjcmV0IHRva2VuIHZhbHVl=")}) {
         CHECK(difference({{"Cookie", cookie}}, {}) == "cookie:*");
         CHECK(difference({{"Cookie", cookie}}, {{"Cookie", cookie + "; theme=1"}}).empty());

@@ -2,6 +2,8 @@
 
 #include "core/credentials/verified_caller.hpp"
 
+#include <boost/json/object.hpp>
+
 #include "base/text/encoding.hpp"
 #include "core/credentials/binding.hpp"
 #include "core/record/match.hpp"
@@ -157,6 +159,43 @@ TEST_CASE("only a verified caller continues with the unfinished record of anothe
     CHECK(std::holds_alternative<OwnRecord>(refreshed.match(match_continued_record, record)));
     CHECK(std::get<Mismatch>(stranger.match(match_other_record, record)).kind == ProblemKind::credentials_mismatch);
     CHECK(std::holds_alternative<OwnRecord>(refreshed.match(match_other_record, Request().record(State::completed))));
+}
+
+TEST_CASE("an unverified caller is refused while its record under another ID is unfinished") {
+    const Request unverified{.verified = {}};
+    const auto error = [&](State state) {
+        return std::get<Mismatch>(unverified.match(match_other_record, unverified.record(state))).kind;
+    };
+    CHECK(error(State::in_flight) == ProblemKind::in_flight);
+    CHECK(error(State::unknown) == ProblemKind::outcome_unknown);
+}
+
+TEST_CASE("equal digests do not grant a record whose fingerprint has other settings") {
+    auto record = std::make_shared<Record>(*Request().record(State::completed));
+    record->fingerprint.spec = "\xff unreadable";
+    CHECK(std::holds_alternative<Mismatch>(Request().match(match_other_record, record)));
+}
+
+TEST_CASE("the issuer of a token does not identify a verified caller") {
+    Policy policy;
+    policy.credentials.verified_by = {{Kind::jwt, "iss", false}};
+    const auto head = Request().head();
+    const boost::json::object claims{{"iss", "https://login.example"}};
+    ScopeSource source{.route = "pay", .head = head};
+    source.claims = &claims;
+    CHECK_FALSE(caller_digest(policy, source, "k").value().has_value());
+}
+
+TEST_CASE("a verified caller must keep an included cookie that the supplement stores without its name") {
+    const auto with = [](std::string token, const std::string& value) {
+        Request request{.token = std::move(token)};
+        request.fields.add("Cookie", std::string(100, 'n') + "=" + value);
+        request.policy.credentials.include = {{CredentialKind::cookie, "cart"}};
+        return request;
+    };
+    const auto record = with("Bearer a", "1").record(State::completed, CredentialSet::recognized);
+    CHECK(with("Bearer b", "1").difference(record).empty());
+    CHECK_FALSE(with("Bearer b", "2").difference(record).empty());
 }
 
 TEST_CASE("a request returns to its own ID if the record of the other token has been replaced") {

@@ -112,6 +112,8 @@ TEST_CASE("a redirect is replayed with the cookie of its target only if both hav
     CHECK(key.replayed(post("/a")) == 307);
     CHECK(key.replayed(post("/a", "session=new")) == 307);
     CHECK(key.error(post("/a", "session=other")) == ProblemKind::credentials_mismatch);
+    key.add(target_id, post("/b"), State::completed, 201, {{"Set-Cookie", "session=new"}}).state = State::tombstone;
+    CHECK(key.error(post("/a", "session=new")) == ProblemKind::credentials_mismatch);
     key.add(target_id, post("/b", "session=other"), State::completed);
     CHECK(key.error(post("/a", "session=other")) == ProblemKind::credentials_mismatch);
 }
@@ -137,6 +139,8 @@ TEST_CASE("an attempt does not own the record of another request or caller") {
     Key key;
     const auto claimed = key.add(key_id, post("/a"), State::completed).fingerprint;
     CHECK(match_claim(claimed, key.stored[key_id]).has_value());
+    key.add(key_id, post("/a"), State::tombstone);
+    CHECK_FALSE(match_claim(claimed, key.stored[key_id]).has_value());
     key.add(key_id, GENERATE(post("/b"), post("/a", "session=other")), State::completed);
     CHECK_FALSE(match_claim(claimed, key.stored[key_id]).has_value());
 }

@@ -138,6 +138,7 @@ TEST_CASE("keys can be scoped by a scalar JWT claim") {
     CHECK(value("sub") == "alice");
     CHECK(value("tenant") == "42");
     CHECK(value("root") == "true");
+    CHECK(value("ratio").has_value());
     for (const auto* absent : {"empty", "none", "Sub", "missing"}) {
         CAPTURE(absent);
         CHECK_FALSE(value(absent).has_value());

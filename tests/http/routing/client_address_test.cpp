@@ -66,6 +66,8 @@ TEST_CASE("the rightmost untrusted address in X-Forwarded-For is the client") {
         {"198.51.100.1, 10.0.0.2:123456", "10.0.0.1"},
         {"198.51.100.1, localhost", "10.0.0.1"},
         {"198.51.100.1, 10.2", "10.0.0.1"},
+        {"198.51.100.1, 0000:0000:0000:0000:0000:ffff:0010.0000.0000.0002", "10.0.0.1"},
+        {"198.51.100.1, ::ff00:a00:2", "::ff00:a00:2"},  // This is not the IPv4-mapped form of 10.0.0.2.
     }));
     INFO(row.list);
     CHECK(address({{"X-Forwarded-For", row.list}}) == row.client);
@@ -89,6 +91,7 @@ TEST_CASE("Forwarded is used if X-Forwarded-For is absent") {
         {"for=\"[2001:db8:cafe::17]:4711\" , for=10.0.0.2", "2001:db8:cafe::17"},
         {"for=203.0.113.9, for=198.51.100.1;host=\"a,b;c\", for=10.0.0.2", "198.51.100.1"},
         {"for=\"198.51.100\\.1\"", "198.51.100.1"},  // quoted-pair
+        {"for=10.0.0.9, for=10.0.0.2", "10.0.0.9"},
         {"for=198.51.100.1, for=unknown", "10.0.0.1"},
         {"for=198.51.100.1, for=_gazonk", "10.0.0.1"},
         {"for=198.51.100.1, for=_gazonk, for=10.0.0.2", "10.0.0.2"},
@@ -103,11 +106,19 @@ TEST_CASE("Forwarded is used if X-Forwarded-For is absent") {
         {"198.51.100.1", "10.0.0.1"},
         {"for=[2001:db8::1]", "10.0.0.1"},  // an IPv6 address must be quoted
         {"for=", "10.0.0.1"},
+        {"for=198.51.100.1;proto=\"\"", "10.0.0.1"},
         {"for=198.51.100.1\\", "10.0.0.1"},
         {"for=\"a\\", "10.0.0.1"},
     }));
     INFO(row.value);
     CHECK(address({{"Forwarded", row.value}}) == row.client);
+}
+
+TEST_CASE("a Forwarded header with more than 1,000 elements is ignored") {
+    std::string value = "for=198.51.100.1";
+    for (int count = 1; count < 1'000; ++count) value += ",for=10.0.0.2";
+    CHECK(address({{"Forwarded", value}}) == "198.51.100.1");
+    CHECK(address({{"Forwarded", value + ",for=10.0.0.2"}}) == "10.0.0.1");
 }
 
 TEST_CASE("random forwarding headers always produce a valid address and scheme") {
@@ -144,6 +155,7 @@ TEST_CASE("the client scheme is determined by the listener or a trusted proxy") 
     CHECK(scheme({{"Forwarded", "for=203.0.113.1;proto=https, for=198.51.100.1;proto=http"}}) == "http");
     CHECK(scheme({{"Forwarded", "proto=https"}}) == "https");
     CHECK(scheme({{"Forwarded", "proto=\"https"}}) == "http");
+    CHECK(scheme({{"X-Forwarded-Ssl", "on"}}) == "https");
     CHECK(scheme({}) == "http");
 }
 

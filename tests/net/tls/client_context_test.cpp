@@ -180,6 +180,14 @@ TEST_CASE("an empty server name is an error instead of disabling the name check"
     }
 }
 
+TEST_CASE("a server name that is too long for SNI is an error") {
+    asio::io_context io;
+    const TestAuthority authority;
+    const std::string name(256, 'a');  // A host name has at most 255 bytes (RFC 1035, section 2.3.4).
+    const auto server = server_with(authority.issue(with_names({"DNS:" + name})));
+    CHECK(handshake(io, *load(options_with_ca(authority)), server, name).error == asio::error::invalid_argument);
+}
+
 TEST_CASE("the system trust store rejects a certificate from a private CA") {
     asio::io_context io;
     const TestAuthority authority;

@@ -68,6 +68,21 @@ void write(asio::io_context& io, net::Stream& stream, const std::string& text) {
     if (result.error) throw std::runtime_error(result.error.message());
 }
 
+/// Connects twice, and returns the second connection, whose client has offered the session of the first.
+std::unique_ptr<Handshake> resume(asio::io_context& io, const TlsServer& server, TlsPeer::Options client) {
+    auto first = handshake(io, server, client);
+    REQUIRE(first.stream);
+    write(io, *first.stream, "x");  // The client receives the session tickets when it reads this byte.
+    first.peer.read(1);
+    client.session = first.peer.session();
+    std::unique_ptr<Handshake> second(new Handshake(handshake(io, server, client)));
+    SSL_SESSION_free(client.session);
+    REQUIRE(second->stream);
+    return second;
+}
+
+std::chrono::sys_seconds current_second() { return std::chrono::floor<std::chrono::seconds>(base::SystemClock::now()); }
+
 std::string load_error(const TlsServerOptions& options) {
     auto loaded = TlsServer::load(options);
     return loaded ? "loaded" : loaded.error().message;
@@ -138,7 +153,8 @@ TEST_CASE("the server certificate is selected by SNI") {
         {"www.shop.example", "wildcard"},       {"WWW.SHOP.example", "wildcard"},
         {"shop.example", "wildcard"},           {"a.b.shop.example", "default.example"},
         {"old.example", "old.example"},         {"unknown.example", "default.example"},
-        {"wildcard", "default.example"},        {"", "default.example"}};
+        {"wildcard", "default.example"},        {"", "default.example"},
+        {".shop.example", "default.example"}};
     for (const auto& [requested_name, expected_name] : expected) {
         CAPTURE(requested_name);
         TlsPeer::Options options;
@@ -195,6 +211,9 @@ TEST_CASE("ALPN prefers h2, and rejects a client that offers no protocol of the 
     CHECK(handshake(io, *server, options).peer.alpn_protocol() == "h2");
     options.alpn = {"h2", "http/1.1"};
     CHECK(handshake(io, *server, options, http1_only).peer.alpn_protocol() == "http/1.1");
+
+    options.alpn = {"http/1.1"};
+    CHECK_FALSE(handshake(io, *server, options, {.http1 = false}).stream);
 
     options.alpn = {};
     const auto no_alpn = handshake(io, *server, options);
@@ -322,6 +341,73 @@ TEST_CASE("a resumed session keeps the client's identity") {
     }
 }
 
+TEST_CASE("a client without a certificate can resume its session if authentication is optional") {
+    asio::io_context io;
+    const TestAuthority authority;
+    auto options = options_with({authority.issue(spec_for("a.example"))});
+    options.client_ca = authority.certificate();
+    options.client_auth = Auth::optional;
+    const auto server = load(options);
+    const auto resumed = resume(io, *server, {});
+    CHECK(resumed->peer.resumed());
+    CHECK(resumed->stream->peer_certificate() == nullptr);
+}
+
+TEST_CASE("a ticket omits a certificate that does not fit, and keeps the rest of the chain") {
+    asio::io_context io;
+    const TestAuthority authority;
+    auto options = options_with({authority.issue(spec_for("a.example"))});
+    options.client_ca = authority.certificate();
+    options.client_auth = Auth::required;
+    const auto server = load(options);
+    auto large = spec_for("unrelated");
+    large.names = {"URI:https://a.example/" + std::string(9'000, 'x')};
+    TlsPeer::Options client;
+    client.credentials = authority.issue_with_intermediate(spec_for("alice"));
+    client.credentials.certificate = authority.write_file(test::read_pem_file(client.credentials.certificate) +
+                                                          test::read_pem_file(authority.issue(large).certificate));
+    const auto resumed = resume(io, *server, client);
+    CHECK(resumed->peer.resumed());
+    CHECK(server->accepts_until(*resumed->stream, current_second()).has_value());
+}
+
+TEST_CASE("a verified client is no longer accepted after client authentication is disabled") {
+    asio::io_context io;
+    const TestAuthority authority;
+    auto options = options_with({authority.issue(spec_for("a.example"))});
+    const auto without_auth = load(options);
+    options.client_ca = authority.certificate();
+    options.client_auth = Auth::optional;
+    const auto server = load(options);
+    TlsPeer::Options client;
+    client.credentials = authority.issue(spec_for("alice"));
+    const auto pair = handshake(io, *server, client);
+    REQUIRE(pair.stream);
+    CHECK(server->accepts_until(*pair.stream, current_second()).has_value());
+    CHECK_FALSE(without_auth->accepts_until(*pair.stream, current_second()).has_value());
+}
+
+TEST_CASE("the identity of a client omits names that are ambiguous or of an unsupported type") {
+    asio::io_context io;
+    const TestAuthority authority;
+    auto options = options_with({authority.issue(spec_for("a.example"))});
+    options.client_ca = authority.certificate();
+    options.client_auth = Auth::required;
+    auto alice = spec_for("alice");
+    using Names = std::vector<std::string>;
+    const auto [sent, expected] = GENERATE(table<Names, Names>({
+        {Names{"URI:spiffe://example/a b", "RID:1.2.3.4", "IP:2001:db8::7"}, Names{"ip:2001:db8::7"}},
+        {Names{"DER:30:05:87:03:c0:00:02"}, Names{}},  // This IP address has three bytes.
+    }));
+    alice.names = sent;
+    TlsPeer::Options client;
+    client.credentials = authority.issue(alice);
+    const auto pair = handshake(io, *load(options), client);
+    REQUIRE(pair.stream);
+    REQUIRE(pair.stream->peer_certificate() != nullptr);
+    CHECK(pair.stream->peer_certificate()->names == expected);
+}
+
 TEST_CASE("a session cannot be resumed on a different listener") {
     asio::io_context io;
     const TestAuthority authority;
@@ -424,6 +510,12 @@ TEST_CASE("TlsServer load errors name the file and the problem") {
           good.private_key + ": the private key does not match the certificate in " + other.certificate);
     CHECK(load_error(options_with({{good.certificate, encrypted}})) ==
           encrypted + ": the private key is encrypted; provide a key without a password");
+
+    const auto damaged = authority.write_file("-----BEGIN PRIVATE KEY-----\nMAMCAQA=\n-----END PRIVATE KEY-----\n");
+    CHECK(load_error(options_with({{good.certificate, damaged}})).starts_with(damaged + ": "));
+    const auto weak = authority.issue({.common_name = "weak", .key = CertificateSpec::Key::weak_rsa});
+    CHECK(load_error(options_with({weak})).starts_with(weak.certificate + ": cannot use the certificate"));
+    CHECK(load_error(options_with({authority.issue({})})) == "loaded");  // This certificate has no host name.
 
     auto options = options_with({good});
     options.client_auth = Auth::required;

@@ -32,6 +32,7 @@ void require_success(bool ok, const char* subject) {
 
 EVP_PKEY* make_key(CertificateSpec::Key kind) {
     if (kind == CertificateSpec::Key::rsa) return EVP_RSA_gen(2048);
+    if (kind == CertificateSpec::Key::weak_rsa) return EVP_RSA_gen(512);
     if (kind == CertificateSpec::Key::ed25519) return EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519");
     return EVP_EC_gen("P-256");
 }

@@ -19,7 +19,7 @@ struct CertificateFiles {
 
 /// The properties of a certificate to generate.
 struct CertificateSpec {
-    enum class Key { ecdsa, rsa, ed25519 };
+    enum class Key { ecdsa, rsa, weak_rsa, ed25519 };
     std::string common_name;
     std::vector<std::string> names{};  ///< "DNS:a.example", "IP:127.0.0.1", "URI:spiffe://x/y", "email:a@b.example"
     Key key = Key::ecdsa;
