@@ -39,6 +39,8 @@ target_link_libraries(oncegate_http PRIVATE PkgConfig::decompression)
 oncegate_layer(core LINK oncegate_http)
 # RE2 is private because its compile flags would invalidate the precompiled header in the other layers.
 target_link_libraries(oncegate_core PRIVATE PkgConfig::re2)
+# Each keyed body is converted to lower case, and GCC does not vectorize that loop at -O2.
+target_compile_options(oncegate_core PRIVATE -ftree-vectorize)
 oncegate_layer(config LINK oncegate_core yaml-cpp::yaml-cpp)
 oncegate_layer(routing LINK oncegate_config)
 oncegate_layer(async PCH LINK oncegate_base)

@@ -14,7 +14,9 @@ namespace {
 constexpr std::size_t max_copied_bytes = 4096;
 
 /// Appends `parts` and a line ending. Without parts, it appends the empty line that ends a field section.
-void append_line(std::string& out, const auto&... parts) { (out.append(parts), ..., out.append("\r\n")); }
+void append_line(std::string& out, const auto&... parts) {
+    (out.append(std::string_view(parts)), ..., out.append("\r\n", 2));
+}
 
 /// Formats a message head. `start` holds the three parts of the request line or status line.
 std::string format_head(const std::array<std::string_view, 3>& start, const http::Fields& fields,
