@@ -59,9 +59,9 @@ ROUTES = {
 }
 
 
-def saved_request(target, key, body=b'{"order":"A-1"}', caller="alice", fields=()):
-    """Returns the bytes of a request. Its record has the key in the label `name`, so that a test can find it."""
-    headers = [("Authorization", f"Bearer {caller}"), ("X-Name", key.strip('"')), *fields]
+def saved_request(target, key, body=b'{"order":"A-1"}', caller="alice", fields=(), name=None):
+    """Returns the bytes of a request. Its record has `name` or the key in the label `name`, so that a test finds it."""
+    headers = [("Authorization", f"Bearer {caller}"), ("X-Name", name or key.strip('"')), *fields]
     return request_bytes("POST", target, keyed(key, headers), body, "shop.example")
 
 

@@ -8,11 +8,14 @@ import os
 
 from tests.harness.client import Response
 from tests.harness.http import response_bytes
-from tests.harness.saved_stores import STORES, SavedCitusCase, SavedPostgresCase, SavedSqliteCase, saved_request, send
+from tests.harness.responses import HEAD, chunked
+from tests.harness.saved_stores import (POLICY, STORES, SavedCitusCase, SavedPostgresCase, SavedSqliteCase,
+                                        saved_request, send)
 from tests.harness.upstream import CLOSE, Gate
 from tests.harness.waiting import wait_until
 
 CONVERTED = "0.5.0-converted"  # A store of 0.5.0 after `oncegate migrate` of 1.0.0.
+BEFORE_1_5 = {CONVERTED, "1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0"}
 
 FIELDS = [("Date", "Mon, 01 Jan 2024 00:00:00 GMT"), ("X-Tag", "a"), ("location", "/pay/1"), ("X-Tag", b"\xe9")]
 RESPONSES = {"binary": response_bytes(201, bytes(range(256)), FIELDS),
@@ -22,6 +25,8 @@ RESPONSES = {"binary": response_bytes(201, bytes(range(256)), FIELDS),
 CREATED = response_bytes(201, b"saved")
 WITH_RECEIPT = response_bytes(201, b"new", [("Idempotency-Receipt", "committed")])
 PAY = "/pay?currency=EUR"
+SUPPLEMENT_KEY = "c41d7a52-9b3e-4f08-a6d1-5e27b8f0c964"
+TRAILER = b"X-Export-Status: complete"
 OPERATOR_NOTE = "in the bank's log; see C:\\Zürich: 100%"
 LISTED_MEMBERS = ("id", "route", "state", "attempt", "created_at", "expires_at", "request", "labels")
 
@@ -32,6 +37,12 @@ def certificate(digest, workload="shop"):
 
 def event(entity, version):
     return b'{"id":"%s","version":%d}' % (entity.encode(), version)
+
+
+def name_user(request):
+    """Responds as an authorization service, for a token of the form USER-VERSION."""
+    user = request.get("Authorization").removeprefix("Bearer ").partition("-")[0]
+    return response_bytes(200, b"", [("X-User", user)])
 
 
 # The additional headers for each key on the route with receipts.
@@ -48,6 +59,15 @@ OPERATIONS_AFTER_0_5_0 = {
 class Saving:
     """Writes records in every state."""
 
+    def saved_config(self, app, **options):
+        """Adds a route that verifies its callers. Other tests run the inherited routes on 1.4.0, which rejects it."""
+        config = super().saved_config(app, **options)
+        config["routes"].insert(0, {
+            "name": "verified", "match": {"methods": ["POST"], "path": "/verified"}, "upstream": "app",
+            "authorize": {"url": f"http://127.0.0.1:{self.upstream(name_user).port}/", "forward": ["X-User"]},
+            "idempotency": {**POLICY, "credentials": {"identity": ["auth:X-User"]}}})
+        return config
+
     def fill_store(self):
         """Fills a new store, and returns what the upstream and the operator have observed."""
         self.set_time(0)
@@ -56,6 +76,7 @@ class Saving:
         self.app = self.upstream(response_bytes(503))
         self.gate = self.start(self.app, key=None)
         self.write_finished_records()
+        self.write_values_of_1_5()
         self.write_unknown_outcomes()
         self.write_events()
         wait_until(lambda: self.query("SELECT state FROM records WHERE route = 'brief'") == "tombstone",
@@ -106,6 +127,12 @@ class Saving:
         self.write(CLOSE, PAY, "resolved")
         self.change(self.gate, self.record("resolved"), "resolve", status=201, body_text="found", reason=OPERATOR_NOTE)
 
+    def write_values_of_1_5(self):
+        self.write(CREATED, "/verified", "verified", caller="alice-1")
+        self.write(CREATED, PAY, SUPPLEMENT_KEY, caller="shop", fields=[("X-Member-Id", "17")])
+        self.write(chunked(HEAD, b"rows", trailers=TRAILER + b"\r\n"), PAY, "trailers")
+        self.write(CREATED, PAY, "digest", name="found-by-key")
+
     def write_unknown_outcomes(self):
         self.write(CLOSE, PAY, "held")
         self.write(response_bytes(504), PAY, "held-504")
@@ -134,7 +161,7 @@ class SavedStores(Saving):
             self.save(version, self.fill_store())
         suffix = f".{self.backend}.sql.gz"
         versions = {path.name.removesuffix(suffix) for path in STORES.glob("*" + suffix)}
-        self.assertLessEqual({CONVERTED, "1.0.0", "1.1.0", "1.2.0", "1.3.0", "1.4.0"}, versions)
+        self.assertLessEqual({*BEFORE_1_5, "1.5.0"}, versions)
         for version in sorted(versions):
             with self.subTest(version):
                 observed = self.restore(version)
@@ -151,7 +178,11 @@ class SavedStores(Saving):
         if version == CONVERTED:  # An upstream transaction of 0.5.0 stored this response.
             self.assert_replayed(send(self.gate, "/committed", "committed"), 201, b"saved")
         self.check_refusals()
+        if version not in BEFORE_1_5:
+            self.check_values_of_1_5()
         self.assertEqual(self.app.requests, [])
+        # The guard of a newer record refuses an equal request with another token.
+        self.execute(PAY, "binary", caller="bob", **({} if version in BEFORE_1_5 else {"body": b"{}"}))
         self.check_further_attempts()
         self.check_events()
         saved = observed["operations"]
@@ -210,6 +241,19 @@ class SavedStores(Saving):
         self.assert_problem(send(self.gate, PAY, "binary", b"{}"), "key-reused")
         self.assert_problem(send(self.gate, PAY, "mesh", fields=certificate("aa", "bank")), "credentials-mismatch")
 
+    def check_values_of_1_5(self):
+        """Checks a guard, the digests of a verified caller and of a key, a supplement, and trailers."""
+        self.assert_problem(send(self.gate, PAY, "binary", caller="bob"), "credentials-mismatch")
+        self.assert_replayed(send(self.gate, "/verified", "verified", caller="alice-2"), 201, b"saved")
+        self.assert_problem(send(self.gate, "/verified", "verified", caller="bob-1"), "credentials-mismatch")
+        self.assertEqual(self.single_record(self.gate, search="digest")["labels"]["name"], "found-by-key")
+        owner, other = (send(self.gate, PAY, SUPPLEMENT_KEY, caller="shop", fields=[("X-Member-Id", member)])
+                        for member in ("17", "18"))
+        self.assert_replayed(owner, 201, b"saved")
+        self.assert_problem(other, "credentials-mismatch")
+        replay = send(self.gate, PAY, "trailers")
+        self.assertEqual((replay.body, replay.trailers, replay.replayed), (b"rows", [TRAILER], True))
+
     def execute(self, target, key, **options):
         """Asserts that a request is executed once and then replayed. Returns it as the upstream has received it."""
         count = self.app.hits(key)
@@ -228,7 +272,6 @@ class SavedStores(Saving):
             return response_bytes(200, b"found") if is_known else response_bytes(404)
 
         self.app.respond_with(respond)
-        self.execute(PAY, "binary", caller="bob")
         for key in ("retried", "killed-retry"):
             self.assertEqual(self.execute("/retry", key).get("Idempotency-Attempt"), "2")
         for key in ("quoted", "encrypted-probe"):  # Only the record shows that the first attempt had quotes.
