@@ -126,7 +126,7 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"hold-overlaps-entity", Kind::ordered, "was being delivered", has_only_upstream_faults},
     {"hold-overlaps-entity", Kind::examples, "received 1 requests, not 0"},
     {"mark-keeps-record", Kind::async, "created a dead letter without changing"},
-    {"mark-keeps-record", Kind::examples, "the condition is false"},
+    {"mark-keeps-record", Kind::examples, "received 0 requests, not 1"},
     {"redelivery-keeps-record", Kind::async, "queued a dead letter without changing", has_failures},
     {"redelivery-keeps-record", Kind::examples, "received 1 requests, not 2"},
     {"resend-ignores-release", Kind::async, "its message was not queued", has_busy_operator},
