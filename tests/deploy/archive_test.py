@@ -78,6 +78,20 @@ class Contents(ArchiveCase):
     def test_relative_path_and_example_configuration(self):
         run("env", "-C", self.installed, "./oncegate", "check", "-c", "config/quickstart.yaml")
 
+    def test_files_that_git_ignores_are_omitted(self):
+        checkout = f"{self.directory}/checkout"
+        for folder in ("config", "deploy"):
+            shutil.copytree(repo_path(folder), f"{checkout}/{folder}", ignore=shutil.ignore_patterns("node_modules"))
+        run("cp", *map(repo_path, (".gitignore", "README.md", "CHANGELOG.md", "LICENSE")), checkout)
+        ignored = {"config/oncegate.db", "deploy/examples/receipts/express/node_modules/express/index.js",
+                   "deploy/examples/receipts/spring/target/application.jar"}
+        for path in ignored:
+            run("install", "-D", os.devnull, f"{checkout}/{path}")
+        result = run(f"{checkout}/deploy/package/archive.sh", binary(), self.directory).decode().strip()
+        paths = {path.partition("/")[2] for path in run("tar", "-tzf", result).decode().splitlines()}
+        self.assertEqual(paths & ignored, set())
+        self.assertIn("deploy/examples/receipts/express/package.json", paths)
+
 
 class ChrootedProxy(Oncegate):
     """Runs `oncegate serve` in `root` as an unprivileged user, through a symbolic link on PATH."""
