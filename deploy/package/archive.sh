@@ -87,9 +87,9 @@ add_program
 add_certificates
 add_licenses
 # The paths are those of the repository, so that the README's links to the manual work.
-# Running an example leaves packages and stores in these folders. Git is not asked, because a build host may lack it.
-tar -C "$repository" --exclude-from=<(sed 's,^/,,; s,/$,,' "$repository/.gitignore") \
-    -c README.md CHANGELOG.md config deploy | tar -x -C "$root"
+# Running an example leaves packages and stores in these folders. tar applies .gitignore, because Git may be missing.
+sed 's,^/,,; s,/$,,' "$repository/.gitignore" |
+    tar -C "$repository" --exclude-from=- -c README.md CHANGELOG.md config deploy | tar -x -C "$root"
 
 # A minimal Debian system has gzip, but not xz or zstd.
 tar -C "$staging" --sort=name --owner=0 --group=0 --numeric-owner --mode=u+w,go-w,a+rX \

@@ -92,6 +92,12 @@ class Contents(ArchiveCase):
         self.assertEqual(paths & ignored, set())
         self.assertIn("deploy/examples/receipts/express/package.json", paths)
 
+        os.remove(f"{checkout}/.gitignore")
+        failure = subprocess.run([f"{checkout}/deploy/package/archive.sh", binary(), self.directory],
+                                 capture_output=True, text=True, check=False)
+        self.assertNotEqual(failure.returncode, 0)
+        self.assertIn(".gitignore", failure.stderr)
+
 
 class ChrootedProxy(Oncegate):
     """Runs `oncegate serve` in `root` as an unprivileged user, through a symbolic link on PATH."""
