@@ -139,6 +139,17 @@ void apply_event_id_defaults(const SignatureRule& rule, ResolvedPolicy& resolved
     if (!resolved.is_explicit("key.required")) key.required = !(receives_events && rule.signs_timestamp());
 }
 
+/// A sender redelivers a failed event under the same ID, so a recorded error would lose it. The statuses with which a
+/// gateway can follow the effect keep their rules, because the file has not accepted a repetition as a preset does.
+void release_errors_of_receiver(ResolvedPolicy& resolved) {
+    if (resolved.policy.delivery != core::Delivery::sync) return;
+    for (const auto* path : {"preset", "unknown_outcome", "record.free_statuses", "record.unknown_statuses"}) {
+        if (resolved.is_explicit(path)) return;
+    }
+    auto& record = resolved.policy.record;
+    record.free_statuses = core::StatusSet().add(300, 599).remove(record.unknown_statuses).merge(record.free_statuses);
+}
+
 bool allows_missing_key(const core::KeyRule& key) { return !key.required && !core::uses_signed_content(key); }
 
 bool requires_certificate(const Listener& listener) {
@@ -174,6 +185,7 @@ void apply_sender_defaults(const Route& route, ResolvedPolicy& resolved) {
     }
     if (receives_signed_webhooks(route, policy)) ignore_credentials_and_host(resolved);
     if (route.signature) apply_event_id_defaults(*route.signature, resolved);
+    if (route.signature && !route.signature->is_custom()) release_errors_of_receiver(resolved);
     // Paddle resends an event after any status other than 200.
     const bool sets_status =
         resolved.is_explicit("accepted") && resolved.node_for("accepted").find("status") != nullptr;

@@ -253,6 +253,7 @@ std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const Nam
         if (layer->preset.empty()) continue;
         preset_name = layer->preset;
         origins["preset"] = format_origin(*layer, *layer->preset_node);
+        out.nodes["preset"] = layer->preset_node;
     }
     const core::Policy base = adapt_preset(*chain, core::preset(preset_name).value_or(defaults));
     out.policy = base;

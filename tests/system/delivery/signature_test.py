@@ -409,6 +409,52 @@ class Resends(SignatureCase):
             self.assert_problem(self.send_as(scheme, "bob"), "credentials-mismatch")
 
 
+@on_both_stores
+class NamedSchemeWithoutPreset(SignatureCase):
+    def start_route(self, **policy):
+        self.use_new_store()
+        self.write_secrets(OLD)
+        self.receiver = self.upstream(OK)
+        route = {"name": "hook", "match": {"path": "/hook"}, "upstream": "app", "idempotency": {"ttl": "1h", **policy},
+                 "signature": {"scheme": "github", "secret_file": f"{self.directory}/secrets"}}
+        self.gate = self.proxy({**self.config(self.receiver), "routes": [route]})
+
+    def deliver(self, event):
+        mac = hmac.new(OLD.encode(), BODY.encode(), "sha256").hexdigest()
+        return self.send("hook", {"X-GitHub-Delivery": event, "X-Hub-Signature-256": f"sha256={mac}"})
+
+    def redeliver_after(self, status, *fields):
+        """Returns the response to the redelivery of an event whose first attempt received `status`."""
+        self.receiver.respond_once(response_bytes(status, b"", fields))
+        self.assertEqual(self.deliver(f"e{status}").status, status)
+        return self.deliver(f"e{status}")
+
+    def test_redelivery_is_forwarded_after_an_error_of_the_receiver(self):
+        self.start_route()
+        for status in (500, 400, 404, 503):
+            with self.subTest(status):
+                response = self.redeliver_after(status, ("Retry-After", "0"))
+                self.assert_executed(response)
+                self.assert_replay_of(response, self.deliver(f"e{status}"))
+        self.assertNotIn("the event is lost", self.gate.stderr_text())
+
+    def test_gateway_error_remains_an_unknown_outcome(self):
+        self.start_route()
+        for status in (502, 504, 520, 524, 503):
+            with self.subTest(status):
+                self.assert_problem(self.redeliver_after(status, ("Server", "Varnish")), "outcome-unknown")
+
+    @pytest.mark.ci
+    def test_policy_with_its_own_rules_keeps_the_replay_and_the_warning(self):
+        for policy in ({"preset": "default"}, {"unknown_outcome": "hold"}, {"record": {"free_statuses": ["add 402"]}},
+                       {"record": {"unknown_statuses": [502]}}):
+            with self.subTest(policy):
+                self.start_route(**policy)
+                response = self.redeliver_after(500)
+                self.assertEqual((response.status, response.replayed), (500, True))
+                self.gate.assert_logged("the event is lost")
+
+
 class Check(SignatureCase):
     def check(self, policy=(), signature=(), secret=OLD):
         self.write_secrets(secret)

@@ -116,7 +116,7 @@ class Policies(WarningCase):
         authorize = {"url": "http://127.0.0.1:1/", "forward": ["X-User"]}
         record = {"free_statuses": ["remove 502", "remove 504"], "unknown_statuses": [502, 504]}
         for pattern, config, remedy in (
-                ("use preset: webhook", self.with_routes(self.signed_route({})), EVENTS),
+                ("use preset: webhook", self.with_routes(self.signed_route({"preset": "default"})), EVENTS),
                 ("set ask.post", self.config(self.app, ask), {"ask": ask["ask"] | {"post": "/pay"}}),
                 ("502 or 504 releases", self.config(self.app, {"record": {"free_statuses": ["add 502"]}}),
                  {"record": record}),
@@ -220,7 +220,8 @@ class Remedies(WarningCase):
         optional = EVENTS | {"key": {"from": "header:webhook-id", "required": False}}
         required = EVENTS | {"key": {"from": "header:webhook-id", "required": True}}
         for pattern, before, after in (
-                (r"preset: webhook with scope: \S+caller\?", {}, {"preset": "webhook", "scope": ["caller?"]}),
+                (r"preset: webhook with scope: \S+caller\?", {"preset": "default"},
+                 {"preset": "webhook", "scope": ["caller?"]}),
                 ("use preset: webhook.*execute again", EVENTS | {"preset": "lenient"}, EVENTS),
                 ("key.required: true if the sender always sends", optional, required),
                 ("a signed event ID.*execute again", optional, EVENTS | BODY_ID),
