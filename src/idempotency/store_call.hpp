@@ -38,6 +38,11 @@ inline auto end_claim(const proxy::RouteContext& request, const Claim& claim, co
     return timed(request, std::visit(OperationName(), ending), claim.end(ending));
 }
 
+/// Returns null for a missing record.
+inline RecordPtr share(std::optional<core::Record>&& record) {
+    return record ? std::make_shared<const core::Record>(std::move(*record)) : nullptr;
+}
+
 inline auto lookup(const proxy::RouteContext& request, store::Store& store, const core::RecordId& id) {
     return call_store(request, store, store::Lookup{.id = id, .client = request.client_id()});
 }

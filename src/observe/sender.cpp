@@ -48,7 +48,7 @@ bool is_placeholder(std::string_view value) {
     return false;
 }
 
-/// core::classify_name() accepts many more names, because comparing too much is safe.
+/// core::traits_of() accepts many more names, because comparing too much is safe.
 bool is_session_cookie(std::string_view name, std::string_view value) {
     const auto letters = base::letters_of(name);
     if (letters == "session" || letters == "sessionid" || letters == "sid") return true;

@@ -134,14 +134,14 @@ WRAP("_ZN8oncegate4core13decide_resendERKNS0_6PolicyERKNS0_6RecordENS0_10StoredC
     return real_decide_resend(policy, record, copy);
 }
 
-WRAP("_ZN8oncegate4core20differing_credentialB5cxx11ERKNS0_16CredentialSourceERKNS0_6RecordEl",
+WRAP("_ZN8oncegate4core20differing_credentialB5cxx11ERKNS0_16CredentialSourceERKNS0_6RecordElNS0_11CallerProofE",
      std::optional<std::string>, differing_credential, const CredentialSource& source, const Record& record,
-     std::int64_t now_seconds) {
+     std::int64_t now_seconds, CallerProof proof) {
     if (active_fault == "credentials-ignored") return std::nullopt;
     // The function is called only if the digests of the unchanged headers differ.
     if (active_fault == "mesh-certificate-compared" && source.head.fields.contains("X-Forwarded-Client-Cert"))
         return "header:x-forwarded-client-cert";
-    return real_differing_credential(source, record, now_seconds);
+    return real_differing_credential(source, record, now_seconds, proof);
 }
 
 using ScopeValues = Result<std::vector<ScopeValue>, Error>;

@@ -36,6 +36,8 @@ bool ends_with_any(std::string_view word, std::initializer_list<std::string_view
 }
 
 /// Returns true for a name such as `X-Tenant-Id` or `Stripe-Account`.
+/// These words are narrower than core::tenant_headers, because a matching header enters the scope. There, a secret such
+/// as `X-Customer-Token` would make a retry with a new token execute again.
 bool selects_tenant(std::string_view name) {
     const auto letters = base::letters_of(name);
     std::string_view word = letters;

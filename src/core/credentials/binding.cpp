@@ -7,9 +7,8 @@
 
 #include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
-#include "core/credentials/names.hpp"
+#include "core/credentials/mesh_identity.hpp"
 #include "core/credentials/supplement.hpp"
-#include "core/credentials/verified_caller.hpp"
 #include "core/policy/enum_names.hpp"
 #include "http/cookie.hpp"
 
@@ -22,7 +21,7 @@ namespace {
 // its name, the name and the digest.
 //
 // The selected values come first. The supplement follows: an entry with the name `supplement_start`, and then its
-// values. In place of a digest, that entry has the SupplementRule in one byte and an excess_digest(). Version 1.4.0
+// values. In place of a digest, that entry has the SupplementRule in one byte and a combined_digest(). Version 1.4.0
 // writes no supplement, and skips its entries as it does any value that it does not select.
 constexpr char owner_flag = 0x10;
 constexpr char workload_flag = 0x20;
@@ -38,57 +37,20 @@ constexpr char unknown_values_flag = 0x02;
 /// it.
 constexpr std::size_t min_long_value_bytes = 24;
 
-/// The header in which Envoy reports the client's certificate.
 const CredentialName forwarded_certificate{CredentialKind::header, "x-forwarded-client-cert"};
 /// The label under which a workload's identity is hashed. Stored digests and operation IDs depend on it.
 const CredentialName workload_label{CredentialKind::header, "spiffe-client-ip"};
 /// No header has an empty name.
 const CredentialName supplement_start{CredentialKind::header, ""};
-/// The result of excess_digest() without values.
-constexpr std::string_view no_excess{"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0", value_digest_bytes - 1};
-
-/// Removes and returns the text up to the next `separator` outside quotes, and also removes the separator.
-std::string_view take_unquoted(std::string_view& text, char separator) {
-    std::size_t end = 0;
-    for (bool is_quoted = false; end < text.size() && (is_quoted || text[end] != separator); ++end) {
-        if (text[end] == '"') is_quoted = !is_quoted;
-        if (text[end] == '\\' && is_quoted) ++end;
-    }
-    const auto taken = text.substr(0, end);
-    text.remove_prefix(std::min(end + 1, text.size()));
-    return taken;
-}
-
-/// Returns the values of X-Forwarded-Client-Cert without the certificate of each element that has a SPIFFE URI. All
-/// instances of a workload have that URI, but each has its own certificate.
-std::vector<std::string> mesh_identity(std::span<const std::string> values) {
-    std::vector<std::string> result;
-    for (std::string_view rest : values) {
-        while (!rest.empty()) {
-            std::string all, stable;
-            bool has_spiffe_uri = false;
-            for (auto element = take_unquoted(rest, ','); !element.empty();) {
-                const auto pair = take_unquoted(element, ';');
-                const auto name = pair.substr(0, pair.find('='));
-                has_spiffe_uri = has_spiffe_uri || pair.starts_with("URI=spiffe://");
-                all.append(pair).append(";");
-                // With an open quote, a client could hide the element that its proxy appends inside an ignored value.
-                const bool is_ignored =
-                    (name == "Hash" || name == "Cert" || name == "Chain") && pair.find(',') == pair.npos;
-                if (!is_ignored) stable.append(pair).append(";");
-            }
-            result.push_back(has_spiffe_uri ? stable : all);
-        }
-    }
-    return result;
-}
+/// The result of combined_digest() without values.
+constexpr std::string_view none_combined{"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0", value_digest_bytes - 1};
 
 bool is_storable_name(std::string_view name) {
     return name.size() <= max_bound_name_bytes && name.find('\0') == name.npos && name != combined_credentials;
 }
 
 /// Limits the size of a record by combining the values that have a long name or come last.
-void combine_excess(CredentialValues& values) {
+void combine_unstorable(CredentialValues& values) {
     std::size_t count = 0;
     for (auto item = values.begin(); item != values.end();) {
         const auto& [kind, name] = item->first;
@@ -117,12 +79,12 @@ std::string workload_digest(std::string_view key, std::span<const std::string> v
 }
 
 /// Hashes the values of a supplement that a binding cannot store by name.
-std::string excess_digest(std::string_view key, const CredentialValues& excess) {
-    if (excess.empty()) return std::string(no_excess);
+std::string combined_digest(std::string_view key, const CredentialValues& combined) {
+    if (combined.empty()) return std::string(none_combined);
     std::vector<std::string> digests;
-    for (const auto& [name, values] : excess)
+    for (const auto& [name, values] : combined)
         digests.push_back(static_cast<char>(name.first) + value_digest(key, name.second, values));
-    return value_digest(key, combined_credentials, digests).substr(0, no_excess.size());
+    return value_digest(key, combined_credentials, digests).substr(0, none_combined.size());
 }
 
 struct CredentialBinding {
@@ -132,7 +94,7 @@ struct CredentialBinding {
     std::map<CredentialName, std::string_view> digests;
     std::set<CredentialName> long_values;
     std::optional<SupplementRule> supplement;  ///< Absent in a record of version 1.4.0 or earlier.
-    std::string_view excess = no_excess;
+    std::string_view combined = none_combined;
 };
 
 /// Returns the part of a binding that precedes its supplement.
@@ -173,7 +135,7 @@ std::optional<CredentialBinding> parse_binding(std::string_view bytes) {
         const auto digest = take(value_digest_bytes);
         if (flags == 0 && name.empty() && is_complete) {
             binding.supplement = {(digest[0] & signatures_flag) != 0, (digest[0] & unknown_values_flag) != 0};
-            binding.excess = digest.substr(1);
+            binding.combined = digest.substr(1);
             continue;
         }
         binding.digests.emplace(CredentialName(kind, name), digest);
@@ -205,7 +167,7 @@ void append_supplement(std::string& out, std::size_t count, std::string_view key
     });
     const int flags =
         (rule.compares_signatures ? signatures_flag : 0) | (rule.compares_unknown ? unknown_values_flag : 0);
-    append_bound_value(out, supplement_start, false, static_cast<char>(flags) + excess_digest(key, values));
+    append_bound_value(out, supplement_start, false, static_cast<char>(flags) + combined_digest(key, values));
     out.append(entries);
 }
 
@@ -247,75 +209,69 @@ std::string printable_name(const CredentialName& credential) {
 /// Compares the values of a request with those that a record is bound to.
 class CredentialComparison {
  public:
-    CredentialComparison(std::string_view key, const CredentialBinding& bound, std::vector<http::SetCookie> set_cookies)
-        : key_(key), bound_(bound), set_cookies_(std::move(set_cookies)) {}
+    CredentialComparison(const CredentialSource& source, const CredentialFilter& filter, const CredentialBinding& bound,
+                         std::vector<http::SetCookie> set_cookies)
+        : source_(source), filter_(filter), bound_(bound), set_cookies_(std::move(set_cookies)) {}
 
     /// Returns the name of a value that is different, additional or missing. A header that affects the response is
     /// returned only if the caller is the same, because the client's error names such a header.
-    std::optional<CredentialName> find_difference(const CredentialSource& source, const CredentialFilter& filter,
-                                                  bool is_verified) const {
-        auto presented = read_credentials(source, filter);
-        combine_excess(presented);
-        if (bound_.supplement && !add_supplement(presented, source, filter) &&
-            (!is_verified || may_have_tenant_in_excess(filter.policy)))
+    std::optional<CredentialName> find_difference(CallerProof proof) const {
+        auto presented = read_credentials(source_, filter_);
+        combine_unstorable(presented);
+        if (bound_.supplement && !add_supplement(presented) &&
+            (proof != CallerProof::verified || may_have_combined_tenant()))
             return CredentialName(CredentialKind::cookie, combined_credentials);
 
         std::optional<CredentialName> found;
         const auto is_final = [&](const CredentialName& name) {
-            if (bound_.supplement && is_tolerated(filter.policy, name)) return false;
-            if (is_verified && !binds_verified_caller(filter.policy, name)) return false;
+            // The current settings decide, so that an addition to `credentials.ignore` repairs earlier records too.
+            if (!is_compared(filter_, name)) return false;
+            if (proof == CallerProof::verified && !use_of(filter_, name.first, name.second).binds_verified_caller)
+                return false;
             found = name;
-            return name.first != CredentialKind::header || !affects_response(header_role(name.second));
+            return !affects_response(traits_of(name.first, name.second).role);
         };
         for (const auto& [name, values] : presented) {
             if (!has_original_value(name, values) && !has_new_value(name, values) && is_final(name)) return found;
         }
         for (const auto& [name, digest] : bound_.digests) {
-            if (!presented.contains(name) && is_still_compared(name, filter) && is_final(name)) return found;
+            if (!presented.contains(name) && is_final(name)) return found;
         }
         return found;
     }
 
  private:
-    /// The settings may have changed, so that an addition to `credentials.ignore` repairs earlier records too.
-    bool is_still_compared(const CredentialName& name, const CredentialFilter& filter) const {
-        return name.second == combined_credentials || filter.compares(name.first, name.second) ||
-               (bound_.supplement &&
-                supplemented(filter, *bound_.supplement, name.first, name.second) != Supplemented::no);
-    }
-
-    /// Returns true if the excess of the supplement may have a value that a verified caller must keep. While the
-    /// binding has room, the excess has only values without a storable name, which in practice are cookies.
-    bool may_have_tenant_in_excess(const Policy& policy) const {
+    /// Returns true if the combined values of the supplement may include one such as X-Account-Id. While the binding
+    /// has room, it combines only values without a storable name, which in practice are cookies.
+    bool may_have_combined_tenant() const {
         return bound_.digests.size() >= max_bound_values ||
-               binds_verified_caller(policy, {CredentialKind::cookie, std::string(combined_credentials)});
+               use_of(filter_, CredentialKind::cookie, combined_credentials).binds_verified_caller;
     }
 
-    /// Adds the values of the supplement that are compared by name. Returns false if the others differ.
-    bool add_supplement(CredentialValues& presented, const CredentialSource& source,
-                        const CredentialFilter& filter) const {
-        const auto rule = *bound_.supplement;
-        const bool has_excess = bound_.excess != no_excess;
+    /// Adds the values of the supplement that are compared by name. Returns false if the combined ones differ.
+    bool add_supplement(CredentialValues& presented) const {
+        const bool has_combined = bound_.combined != none_combined;
         const bool is_full = bound_.digests.size() >= max_bound_values;
-        CredentialValues excess;
-        for (auto& [name, values] : read_supplement(source, filter, rule)) {
+        CredentialValues combined;
+        for (auto& [name, values] : read_supplement(source_, filter_)) {
             const bool is_storable = is_storable_name(name.second);
             const bool is_bound = is_storable && bound_.digests.contains(name);
-            const bool is_excess = !is_bound && (!is_storable || (is_full && has_excess));
+            const bool is_combined = !is_bound && (!is_storable || (is_full && has_combined));
+            const auto use = use_of(filter_, name.first, name.second);
             const bool may_be_added =
-                rule.compares_unknown && supplemented(filter, rule, name.first, name.second) != Supplemented::always;
-            if (is_bound || !may_be_added || (is_excess && has_excess))
-                (is_excess ? excess : presented).emplace(name, std::move(values));
+                bound_.supplement->compares_unknown && (!use.in_supplement || use.compared == Compared::if_sent_first);
+            if (is_bound || !may_be_added || (is_combined && has_combined))
+                (is_combined ? combined : presented).emplace(name, std::move(values));
         }
-        return base::equal_in_constant_time(bound_.excess, excess_digest(key_, excess));
+        return base::equal_in_constant_time(bound_.combined, combined_digest(source_.key, combined));
     }
 
     bool has_original_value(const CredentialName& name, std::span<const std::string> values) const {
         const auto found = bound_.digests.find(name);
         if (found == bound_.digests.end()) return false;
-        return base::equal_in_constant_time(found->second, value_digest(key_, name.second, values)) ||
+        return base::equal_in_constant_time(found->second, value_digest(source_.key, name.second, values)) ||
                (name == forwarded_certificate &&
-                base::equal_in_constant_time(bound_.workload, workload_digest(key_, values)));
+                base::equal_in_constant_time(bound_.workload, workload_digest(source_.key, values)));
     }
 
     bool has_new_value(const CredentialName& name, std::span<const std::string> values) const {
@@ -329,24 +285,11 @@ class CredentialComparison {
         });
     }
 
-    std::string_view key_;
+    const CredentialSource& source_;
+    const CredentialFilter& filter_;
     const CredentialBinding& bound_;
     std::vector<http::SetCookie> set_cookies_;
 };
-
-std::optional<std::string> compare_with_binding(const CredentialSource& source, const Record& record,
-                                                std::int64_t now_seconds, bool is_verified) {
-    const auto bound = parse_binding(record.fingerprint.credentials);
-    if (!bound) return "unreadable record";
-    // The fingerprint is compared with the record's settings, which may differ from the route's.
-    const auto fingerprint = parse_fingerprint_spec(record.fingerprint.spec);
-    const auto& rule = fingerprint ? *fingerprint : source.policy.fingerprint;
-    const CredentialFilter filter{
-        .policy = source.policy, .set = bound->set, .fingerprint = rule, .includes_fingerprinted = true};
-    const CredentialComparison comparison(source.key, *bound, recorded_cookies(record, *bound, now_seconds));
-    const auto name = comparison.find_difference(source, filter, is_verified);
-    return name ? std::optional(printable_name(*name)) : std::nullopt;
-}
 
 }  // namespace
 
@@ -361,7 +304,7 @@ std::string bind_credentials(const CredentialSource& source, CredentialValues cr
     const auto rule = supplement_rule(source, set, credentials);
     std::string out(1, static_cast<char>(static_cast<char>(set) | (owner ? owner_flag : 0)));
     if (owner) out.append(owner->begin(), owner->end());
-    combine_excess(credentials);
+    combine_unstorable(credentials);
     if (const auto found = credentials.find(forwarded_certificate); found != credentials.end()) {
         out.front() |= workload_flag;
         if (is_long(mesh_identity(found->second))) out.front() |= long_workload_flag;
@@ -370,16 +313,17 @@ std::string bind_credentials(const CredentialSource& source, CredentialValues cr
     for (const auto& [name, values] : credentials)
         append_bound_value(out, name, is_long(values), value_digest(key, name.second, values));
     append_supplement(out, credentials.size(), key, rule,
-                      read_supplement(source, binding_filter(source.policy, set), rule));
+                      read_supplement(source, binding_filter(source.policy, set, rule)));
     return out;
 }
 
 std::string compared_digests(const Policy& policy, std::string_view binding) {
     const auto bound = parse_binding(binding);
     if (!bound) return std::string(binding);
-    auto out = std::string(bound->owner).append(bound->excess);
+    auto out = std::string(bound->owner).append(bound->combined);
+    const auto filter = binding_filter(policy, bound->set, bound->supplement);
     for (const auto& [name, digest] : bound->digests) {
-        if (!is_tolerated(policy, name)) out.append(name == forwarded_certificate ? bound->workload : digest);
+        if (is_compared(filter, name)) out.append(name == forwarded_certificate ? bound->workload : digest);
     }
     return out;
 }
@@ -401,20 +345,23 @@ std::string operation_id(const Fingerprint& fingerprint) {
 }
 
 std::optional<std::string> differing_credential(const CredentialSource& source, const Record& record,
-                                                std::int64_t now_seconds) {
-    return compare_with_binding(source, record, now_seconds, /*is_verified=*/false);
-}
-
-std::optional<std::string> differing_tenant(const CredentialSource& source, const Record& record,
-                                            std::int64_t now_seconds) {
-    return compare_with_binding(source, record, now_seconds, /*is_verified=*/true);
+                                                std::int64_t now_seconds, CallerProof proof) {
+    const auto bound = parse_binding(record.fingerprint.credentials);
+    if (!bound) return "unreadable record";
+    // The fingerprint is compared with the record's settings, which may differ from the route's.
+    const auto fingerprint = parse_fingerprint_spec(record.fingerprint.spec);
+    const auto& rule = fingerprint ? *fingerprint : source.policy.fingerprint;
+    const CredentialFilter filter{source.policy, bound->set, rule, true, bound->supplement};
+    const CredentialComparison comparison(source, filter, *bound, recorded_cookies(record, *bound, now_seconds));
+    const auto name = comparison.find_difference(proof);
+    return name ? std::optional(printable_name(*name)) : std::nullopt;
 }
 
 bool has_same_caller(std::string_view key, const Record& earlier, const Record& later, std::int64_t now_seconds) {
     const auto before = parse_binding(earlier.fingerprint.credentials);
     const std::string_view binding = later.fingerprint.credentials;
     const auto after = parse_binding(before && before->supplement ? binding : selected_part(binding));
-    if (!before || !after || before->set != after->set || before->excess != after->excess) return false;
+    if (!before || !after || before->set != after->set || before->combined != after->combined) return false;
     // The settings of a fingerprint decide which values its binding omits.
     if (earlier.fingerprint.spec != later.fingerprint.spec) return false;
     const auto cookies = recorded_cookies(earlier, *before, now_seconds);

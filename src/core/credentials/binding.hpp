@@ -1,6 +1,6 @@
 #pragma once
-// Stores the credentials of a request in its record, and compares those of a retry with them.
-// core/credentials/selection and core/credentials/supplement select the values.
+// Stores the credentials of a request in its record, and compares those of a retry with them. The stored form is called
+// the binding; ARCHITECTURE.md has an example under "Callers".
 
 #include <cstdint>
 #include <optional>
@@ -35,17 +35,19 @@ void add_operation_id(const RecordId& id, Fingerprint& fingerprint);
 /// Returns the operation ID as 32 hexadecimal digits, or an empty string if the record was created without receipts.
 std::string operation_id(const Fingerprint& fingerprint);
 
+/// What shows, apart from its credentials, that a request has the caller of a record.
+enum class CallerProof : std::uint8_t {
+    none,
+    verified,  ///< Both have the same caller_digest(), so only the values with NameUse::binds_verified_caller count.
+};
+
 /// Returns nullopt if the request may use `record`. Otherwise it returns the name of a value that differs, such as
 /// "cookie:session", which is printable and is meant only for the operator.
 ///
 /// A cookie also matches the value that the recorded response set, unless that value deletes the cookie or has expired
 /// at the Unix time `now_seconds`.
 std::optional<std::string> differing_credential(const CredentialSource& source, const Record& record,
-                                                std::int64_t now_seconds);
-/// The same for a request that has the verified caller of `record`. It compares only the values for which
-/// binds_verified_caller() is true.
-std::optional<std::string> differing_tenant(const CredentialSource& source, const Record& record,
-                                            std::int64_t now_seconds);
+                                                std::int64_t now_seconds, CallerProof proof = CallerProof::none);
 
 /// Returns true if the request of `later` had the credentials of the request of `earlier`, apart from cookies that the
 /// response of `earlier` set. Both records must belong to `key`.

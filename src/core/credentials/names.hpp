@@ -1,6 +1,5 @@
 #pragma once
-// Classifies headers, cookies and query parameters by name. A name is only a hint, so core/credentials/selection also
-// compares the values with unknown names if the key can be guessed and the caller is not verified.
+// Says what the name of a header, cookie or query parameter suggests. core/credentials/name_use decides what follows.
 
 #include <cstdint>
 #include <string_view>
@@ -16,22 +15,7 @@ enum class NameClass : std::uint8_t {
     secret,      ///< A password, token or session.
 };
 
-/// Classifies a name. A query parameter is `varying` unless its name suggests a credential, because the fingerprint
-/// decides whether the query may change.
-NameClass classify_name(CredentialKind kind, std::string_view name);
-
-/// Returns true if a header may select the account for which an authenticated caller acts.
-bool is_tenant_header(std::string_view name);
-
-/// Returns true for a tenant header that keeps its value in a retry with a new token. That excludes secrets,
-/// signatures, incidental values and the headers that declare a preview.
-bool is_stable_tenant_header(std::string_view name);
-
-/// Returns true if a value is known to change between retries and identifies no caller, whatever classify_name() says.
-/// Examples are the location that a CDN reports and the cookie of an analytics service.
-bool is_incidental(CredentialKind kind, std::string_view name);
-
-/// The reason for which core/credentials/supplement may compare a header.
+/// A reason to compare a header whose NameClass does not call for it.
 enum class HeaderRole : std::uint8_t {
     none,
     preview,          ///< Asks for the response without the effect. In Prefer, only the preference `tx` does.
@@ -40,7 +24,18 @@ enum class HeaderRole : std::uint8_t {
     signature,
 };
 
-HeaderRole header_role(std::string_view name);
+struct NameTraits {
+    /// A query parameter is `varying` unless its name suggests a credential, because the fingerprint has the query.
+    NameClass name_class = NameClass::unknown;
+    HeaderRole role = HeaderRole::none;
+    /// Known to change between retries and identifies no caller, whatever `name_class` says. An example is Cf-IPCity.
+    bool is_incidental = false;
+    bool is_tenant = false;  ///< A header that may select the account for which a caller acts.
+    /// A tenant header that keeps its value when a token is refreshed: X-Account-Id, but not X-Account-Token.
+    bool is_stable_tenant = false;
+};
+
+NameTraits traits_of(CredentialKind kind, std::string_view name);
 
 /// Returns true if a header with `role` selects another response for the same caller.
 constexpr bool affects_response(HeaderRole role) {
@@ -50,6 +45,8 @@ constexpr bool affects_response(HeaderRole role) {
 /// Returns true if `entry` of `credentials.include` or `credentials.ignore` matches the name. Except in cookie names,
 /// case is ignored and "_" equals "-", because many servers do not distinguish them.
 bool entry_matches(const CredentialPart& entry, CredentialKind kind, std::string_view name);
+/// The same for any of `entries`.
+bool has_entry(const std::vector<CredentialPart>& entries, CredentialKind kind, std::string_view name);
 
 /// Returns true if `rule` reads the idempotency key from this location.
 bool is_key_location(const KeyRule& rule, KeyLocation::Kind kind, std::string_view name);

@@ -1,14 +1,13 @@
 #pragma once
-// Decides who may use a record. A replay bypasses the upstream's authentication, so a record stores digests of the
-// values that may identify its caller, and only a request with the same values may use it. The less is known about the
-// caller, the more values are compared:
+// Reads the values that may identify the caller of a request. A replay bypasses the upstream's authentication, so only
+// a request with the same values may use a record. The less is known about the caller, the more values are compared:
 //
 //   The request has       Its record is selected by       A retry must have the same
 //   a verified identity   the scope and the key           CredentialSet::tenant
 //   a random key          the same, without `caller`      CredentialSet::recognized
 //   any other key         the scope and the key           CredentialSet::all
 //
-// core/credentials/supplement adds values to these sets, and exempts some of their values.
+// core/credentials/name_use says which names are in each set, and adds and exempts some.
 
 #include <map>
 #include <optional>
@@ -17,14 +16,11 @@
 #include <utility>
 #include <vector>
 
+#include "core/credentials/name_use.hpp"
 #include "core/key/randomness.hpp"
-#include "core/policy/policy.hpp"
 #include "core/record/scope.hpp"
 
 namespace oncegate::core {
-
-/// Returns true if the value of `part` identifies a caller, and the client cannot choose it.
-bool is_verified_part(const ScopePart& part);
 
 /// Returns the values that a retry must share with a request. `scope` must be the result of read_scope() for `policy`.
 CredentialSet credential_set(const Policy& policy, const std::vector<ScopeValue>& scope, KeyClass key_class);
@@ -46,27 +42,6 @@ struct CredentialSource {
     std::string_view client_cert = {};  ///< The result of http::certificate_identity(), or empty.
 };
 
-/// Decides which values are compared for one record.
-struct CredentialFilter {
-    const Policy& policy;
-    CredentialSet set;
-    const FingerprintRule& fingerprint = policy.fingerprint;
-    /// Also selects the tenant headers that `fingerprint` compares. The report of repeated writes omits them.
-    /// Recognized credentials and `credentials.include` never depend on the fingerprint.
-    bool includes_fingerprinted = false;
-
-    bool compares(CredentialKind kind, std::string_view name) const;
-    /// Returns whether the policy's settings include or exempt a value, or nullopt if its name decides.
-    std::optional<bool> setting_for(CredentialKind kind, std::string_view name) const;
-    bool is_fingerprinted(CredentialKind kind, std::string_view name) const;
-};
-
-/// Returns the filter for the credentials that a new record stores.
-CredentialFilter binding_filter(const Policy& policy, CredentialSet set);
-
-/// The name of a value that stands for several, such as a query with too many parameters to read.
-inline constexpr std::string_view combined_credentials = "*";
-
 /// The number of headers or query parameters of a request whose names are classified, which takes time. All
 /// further ones are compared as one value, because any of them may be a credential. server/dispatcher limits the
 /// number of cookies.
@@ -85,7 +60,12 @@ using CredentialName = std::pair<CredentialKind, std::string>;
 /// Values with the same name keep their order, because the order decides which one the upstream uses.
 using CredentialValues = std::map<CredentialName, std::vector<std::string>>;
 
-/// Returns the values of a request that `filter` compares.
+/// Returns true if a retry must keep a value that a record stores under `name`.
+inline bool is_compared(const CredentialFilter& filter, const CredentialName& name) {
+    return name.second == combined_credentials || use_of(filter, name.first, name.second).compared != Compared::never;
+}
+
+/// Returns the values of a request that have NameUse::in_operation_id.
 CredentialValues read_credentials(const CredentialSource& source, const CredentialFilter& filter);
 
 /// Returns true if read_credentials() replaces an AWS signature of the request with its access key ID.

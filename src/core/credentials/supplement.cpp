@@ -4,7 +4,6 @@
 #include <array>
 
 #include "base/text/ascii.hpp"
-#include "core/credentials/names.hpp"
 #include "http/cookie.hpp"
 #include "http/field_values.hpp"
 
@@ -29,9 +28,9 @@ bool is_selected_secret(const CredentialSource& source, const CredentialValues::
     if (kind == CredentialKind::client_cert) return true;
     if (std::ranges::none_of(item.second, [&](const auto& value) { return may_be_secret(source, kind, value); }))
         return false;
-    const auto includes = [&](const CredentialPart& entry) { return entry_matches(entry, kind, name); };
-    return std::ranges::any_of(source.policy.credentials.include, includes) ||
-           (classify_name(kind, name) == NameClass::secret && !is_incidental(kind, name));
+    const auto traits = traits_of(kind, name);
+    return has_entry(source.policy.credentials.include, kind, name) ||
+           (traits.name_class == NameClass::secret && !traits.is_incidental);
 }
 
 bool has_secret_in_scope(const CredentialSource& source) {
@@ -53,16 +52,15 @@ void add_transaction_preferences(CredentialValues& out, std::string_view prefer)
     });
 }
 
-void add_supplement_cookies(CredentialValues& out, const CredentialFilter& filter, SupplementRule rule,
-                            const http::Fields& fields) {
+void add_supplement_cookies(CredentialValues& out, const CredentialFilter& filter, const http::Fields& fields) {
     constexpr auto kind = CredentialKind::cookie;
     for (const auto& [name, value] : http::read_cookies(fields)) {
-        const bool is_compared = rule.compares_unknown && supplemented(filter, rule, kind, name) != Supplemented::no;
-        const bool may_hide_cookie = may_contain_cookie(value) && filter.compares(kind, name) &&
-                                     is_tolerated(filter.policy, {kind, std::string(name)});
-        if (is_compared && !is_nameless_token(name, value)) {
+        const auto use = use_of(filter, kind, name);
+        const bool may_hide_cookie =
+            use.in_operation_id && use.compared == Compared::never && may_contain_cookie(value);
+        if (use.in_supplement && !is_nameless_token(name, value)) {
             out[{kind, std::string(name)}].emplace_back(value);
-        } else if (is_compared || may_hide_cookie) {
+        } else if (use.in_supplement || may_hide_cookie) {
             out[{kind, std::string(combined_credentials)}].push_back(std::string(name).append("=").append(value));
         }
     }
@@ -81,22 +79,7 @@ SupplementRule supplement_rule(const CredentialSource& source, CredentialSet set
     return {.compares_signatures = token.empty(), .compares_unknown = !has_secret};
 }
 
-Supplemented supplemented(const CredentialFilter& filter, SupplementRule rule, CredentialKind kind,
-                          std::string_view name) {
-    const auto role = kind == CredentialKind::header ? header_role(name) : HeaderRole::none;
-    const bool is_required = affects_response(role) ||
-                             (role == HeaderRole::identifier && filter.set != CredentialSet::tenant) ||
-                             (role == HeaderRole::signature && rule.compares_signatures);
-    if (!is_required && !rule.compares_unknown) return Supplemented::no;
-    if (!affects_response(role) && (classify_name(kind, name) == NameClass::varying || is_incidental(kind, name)))
-        return Supplemented::no;
-    if (filter.setting_for(kind, name).has_value() || filter.is_fingerprinted(kind, name) ||
-        filter.compares(kind, name))
-        return Supplemented::no;
-    return is_required ? Supplemented::always : Supplemented::if_bound;
-}
-
-CredentialValues read_supplement(const CredentialSource& source, const CredentialFilter& filter, SupplementRule rule) {
+CredentialValues read_supplement(const CredentialSource& source, const CredentialFilter& filter) {
     constexpr auto kind = CredentialKind::header;
     CredentialValues values;
     for (std::size_t count = 0, empty_count = 0; const auto field : source.head.fields) {
@@ -104,32 +87,30 @@ CredentialValues read_supplement(const CredentialSource& source, const Credentia
         bool is_skipped_by_selection = false;
         if (field.value.empty()) {
             // A service may take the mere presence of a header as the request for a preview.
-            if (header_role(field.name) != HeaderRole::preview || ++empty_count > max_classified_names) continue;
-            is_skipped_by_selection = filter.compares(kind, field.name) && source.head.fields.count(field.name) == 1;
+            if (traits_of(kind, field.name).role != HeaderRole::preview || ++empty_count > max_classified_names)
+                continue;
+            is_skipped_by_selection =
+                use_of(filter, kind, field.name).in_operation_id && source.head.fields.count(field.name) == 1;
         } else if (++count > max_classified_names) {
             break;  // The selection has all further headers.
         }
-        if (!is_skipped_by_selection && supplemented(filter, rule, kind, field.name) == Supplemented::no) continue;
+        if (!is_skipped_by_selection && !use_of(filter, kind, field.name).in_supplement) continue;
         if (base::iequals(field.name, "Prefer")) {
             add_transaction_preferences(values, field.value);
         } else {
             values[{kind, base::to_lower(field.name)}].emplace_back(field.value);
         }
     }
-    if (filter.set != CredentialSet::tenant) add_supplement_cookies(values, filter, rule, source.head.fields);
+    if (filter.set != CredentialSet::tenant) add_supplement_cookies(values, filter, source.head.fields);
     return values;
 }
 
-bool is_tolerated(const Policy& policy, const CredentialName& name) {
-    const auto includes = [&](const CredentialPart& entry) { return entry_matches(entry, name.first, name.second); };
-    return is_incidental(name.first, name.second) && std::ranges::none_of(policy.credentials.include, includes);
-}
-
 CredentialValues compared_credentials(const CredentialSource& source, CredentialSet set) {
-    const auto filter = binding_filter(source.policy, set);
+    auto filter = binding_filter(source.policy, set);
     auto values = read_credentials(source, filter);
-    values.merge(read_supplement(source, filter, supplement_rule(source, set, values)));
-    std::erase_if(values, [&](const auto& item) { return is_tolerated(source.policy, item.first); });
+    filter.supplement = supplement_rule(source, set, values);
+    values.merge(read_supplement(source, filter));
+    std::erase_if(values, [&](const auto& item) { return !is_compared(filter, item.first); });
     return values;
 }
 
@@ -149,12 +130,12 @@ std::optional<std::string_view> why_ignore_has_no_effect(const Policy& policy, s
         });
     };
     const auto compared_by = [&](const Policy& variant, std::string_view name) {
-        return binding_filter(variant, set).compares(entry.kind, name);
+        return use_of(binding_filter(variant, set), entry.kind, name).in_operation_id;
     };
     auto earlier = policy;
     earlier.credentials.ignore.resize(index);
     const auto supplemented_by = [&](const Policy& variant, std::string_view name) {
-        return supplemented(binding_filter(variant, set), {}, entry.kind, name) != Supplemented::no;
+        return use_of(binding_filter(variant, set, SupplementRule()), entry.kind, name).in_supplement;
     };
     if (any_name([&](const auto& name) { return compared_by(earlier, name) && !compared_by(policy, name); }) ||
         any_name([&](const auto& name) { return supplemented_by(earlier, name) && !supplemented_by(policy, name); }))
@@ -168,8 +149,8 @@ std::optional<std::string_view> why_ignore_has_no_effect(const Policy& policy, s
     }
     earlier.credentials.ignore.clear();
     if (any_name([&](const auto& name) { return compared_by(earlier, name); })) return "an earlier entry covers it";
-    // The lists of varying names grow, and an upgrade must not invalidate a file that already ignores such a name.
-    if (entry.kind != CredentialKind::query && classify_name(entry.kind, entry.name) == NameClass::varying)
+    // Such an entry only states what Oncegate already assumes, so it is no mistake.
+    if (entry.kind != CredentialKind::query && traits_of(entry.kind, entry.name).name_class == NameClass::varying)
         return std::nullopt;
     return "this route does not compare it as a credential";
 }

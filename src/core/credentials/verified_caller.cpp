@@ -5,7 +5,6 @@
 
 #include "base/crypto/hash.hpp"
 #include "base/text/ascii.hpp"
-#include "core/credentials/names.hpp"
 
 namespace oncegate::core {
 
@@ -36,16 +35,6 @@ Result<std::optional<CallerDigest>, Error> caller_digest(const Policy& policy, c
     }
     std::copy_n(hash.finish().begin(), sizeof(CallerDigest), digest.emplace().begin());
     return digest;
-}
-
-bool binds_verified_caller(const Policy& policy, const CredentialName& name) {
-    const auto& included = policy.credentials.include;
-    const bool is_header = name.first == CredentialKind::header;
-    // The names of combined values are unknown, so any of them may be one that is compared.
-    if (name.second == combined_credentials) return is_header || has_kind(included, name.first);
-    const auto includes = [&](const CredentialPart& entry) { return entry_matches(entry, name.first, name.second); };
-    return std::ranges::any_of(included, includes) ||
-           (is_header && (is_tenant_header(name.second) || affects_response(header_role(name.second))));
 }
 
 }  // namespace oncegate::core

@@ -18,8 +18,4 @@ namespace oncegate::core {
 Result<std::optional<CallerDigest>, Error> caller_digest(const Policy& policy, const ScopeSource& source,
                                                          std::string_view salt);
 
-/// Returns true if a retry must keep the value `name` although it has the verified caller of the record. These are the
-/// values that a verified scope compares: tenant headers, `credentials.include` and headers that select a response.
-bool binds_verified_caller(const Policy& policy, const CredentialName& name);
-
 }  // namespace oncegate::core

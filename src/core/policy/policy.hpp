@@ -162,7 +162,7 @@ enum class CallerIdentity : std::uint8_t {
     static_token,  ///< A caller's token never changes, so two tokens belong to two callers.
 };
 
-/// Adjusts the rules in core/credentials/selection. Only presets and `signature` set the members after `verified_by`.
+/// Adjusts the rules in core/credentials/name_use. Only presets and `signature` set the members after `verified_by`.
 struct CredentialRule {
     std::vector<CredentialPart> include;  ///< Takes precedence over `ignore`.
     std::vector<CredentialPart> ignore;

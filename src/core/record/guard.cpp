@@ -1,20 +1,10 @@
 #include "core/record/guard.hpp"
 
 #include "base/crypto/hash.hpp"
-#include "core/credentials/names.hpp"
 #include "core/record/decide.hpp"
 #include "core/record/retry_schedule.hpp"
 
 namespace oncegate::core {
-
-namespace {
-
-/// A value that may change together with the token, such as a secret, cannot show that two callers differ.
-bool names_tenant(const CredentialName& credential) {
-    return credential.first == CredentialKind::header && is_stable_tenant_header(credential.second);
-}
-
-}  // namespace
 
 bool uses_guards(const Policy& policy) { return policy.credentials.identity != CallerIdentity::static_token; }
 
@@ -44,8 +34,9 @@ GuardId make_guard_id(const CredentialSource& source, const std::vector<ScopeVal
     hash.update(make_record_id(without_caller(source.policy, scope), source.key));
     hash.update_prefixed(fingerprint.spec);
     hash.update(fingerprint.digest);
-    for (const auto& [name, values] : read_credentials(source, binding_filter(source.policy, CredentialSet::tenant))) {
-        if (!names_tenant(name)) continue;
+    const auto filter = binding_filter(source.policy, CredentialSet::tenant);
+    for (const auto& [name, values] : read_credentials(source, filter)) {
+        if (!use_of(filter, name.first, name.second).in_guard) continue;
         for (const auto& value : values) {
             hash.update_prefixed(name.second);
             hash.update_prefixed(value);

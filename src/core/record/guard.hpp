@@ -1,7 +1,7 @@
 #pragma once
 // The rule that keeps a retry with a new token from executing again. A token that names no user is part of the record
 // ID, so such a retry does not find its record. Before each attempt, a request therefore takes a *guard*, whose ID
-// covers the key and the request but not the token. Of the records with one guard, only its holder may send.
+// covers the key and the request but not the token. Only the record that has taken a guard, its holder, may send.
 
 #include <vector>
 

@@ -76,8 +76,8 @@ class Matcher {
         if (!own.credentials.empty() && own.credentials == record.fingerprint.credentials &&
             own.spec == record.fingerprint.spec)
             return std::nullopt;
-        if (has_verified_caller(record)) return differing_tenant(request_.source, record, request_.now_seconds);
-        return differing_credential(request_.source, record, request_.now_seconds);
+        const auto proof = has_verified_caller(record) ? CallerProof::verified : CallerProof::none;
+        return differing_credential(request_.source, record, request_.now_seconds, proof);
     }
 
     /// Returns true if the request has the credentials of `later`, and both records have the same caller.

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/result.hpp"
+#include "core/credentials/claimed_caller.hpp"
 #include "core/policy/policy.hpp"
 #include "core/record/record.hpp"
 #include "http/message.hpp"
@@ -36,8 +37,14 @@ struct ScopeValue {
 /// Returns the scope values in policy order. The error message is the name of the first missing required part.
 Result<std::vector<ScopeValue>, Error> read_scope(const std::vector<ScopePart>& parts, const ScopeSource& source);
 
-/// Returns the values in `scope` that a client cannot choose: those from a JWT, a client certificate or the
-/// authorization service. Returns an empty string if there are none. `scope` must come from read_scope() with `parts`.
+/// Returns true if the value of `part` identifies a caller, and the client cannot choose it.
+bool is_verified_part(const ScopePart& part);
+
+/// Returns true if `scope`, the result of read_scope() for `policy`, has the value of such a part.
+bool has_verified_identity(const Policy& policy, const std::vector<ScopeValue>& scope);
+
+/// Returns the name under which a request is charged to the budget: the values in `scope` that a client cannot choose,
+/// even if many users share them, as they do `jwt:iss`. `scope` must come from read_scope() with `parts`.
 std::string verified_identity(const std::vector<ScopePart>& parts, const std::vector<ScopeValue>& scope);
 
 /// Returns true if the `auth:` values in `scope` are unchanged in a later response from the authorization service.
@@ -59,32 +66,14 @@ ScopePrefix scope_prefix(const std::vector<ScopeValue>& scope);
 /// bytes are unique even without the prefix.
 RecordId make_record_id(const std::vector<ScopeValue>& scope, std::string_view key);
 
-/// Returns the `caller` scope part of an Authorization header. It stays the same when a client refreshes its JWT or
-/// signs a request again:
-/// - "jwt:ISSUER#SUBJECT" for a JWT (RFC 7519). A claim that is missing or encrypted is empty.
-/// - "SCHEME:ID" for a signed request, such as AWS SigV4, Digest or "SharedKey ID:SIGNATURE". The ID is empty if it
-///   cannot be found. Such callers then share their keys, which can reject a request but cannot execute one twice.
-/// - `authorization` itself in all other cases, including a result of this function.
-///
-/// Nothing is verified, so any client can produce any result. The result may only select a record. Access to that
-/// record depends on core/credentials/selection.
-std::string claimed_caller(std::string_view authorization);
-
-/// Returns true if a result of claimed_caller() names no user, so that many users may share it. This is the case for a
-/// JWT whose subject is missing, null or encrypted, and for a signed request whose ID cannot be found.
-bool is_shared_caller(std::string_view caller);
-
-/// Returns true if `scope`, the result of read_scope() for `policy`, has such a caller and nothing else to tell its
-/// users apart.
+/// Returns true if `scope`, the result of read_scope() for `policy`, has an is_shared_caller() and nothing else to tell
+/// its users apart.
 bool mixes_users(const Policy& policy, const std::vector<ScopeValue>& scope);
 
 /// Explains the result of mixes_users() to an operator.
 inline constexpr std::string_view mixed_users_advice =
     "Authorization names no user, as in a JWT without sub, so these users cannot be told apart and share their keys; "
     "use a verified scope, such as [jwt:CLAIM] or [auth:NAME]";
-
-/// Returns true if `caller`, a result of claimed_caller(), was read from a JWT.
-inline bool is_jwt_caller(std::string_view caller) { return caller.starts_with("jwt:"); }
 
 /// Returns `scope`, the result of read_scope() for `policy`, with no value for the part `caller`.
 std::vector<ScopeValue> without_caller(const Policy& policy, std::vector<ScopeValue> scope);

@@ -36,7 +36,7 @@ void add_limited_credentials(std::vector<ScopeValue>& group, const Caller& calle
     const CredentialFilter filter{source.policy, credential_set(source.policy, caller.scope, KeyClass::random)};
     const auto counts = [&](const auto& item) {
         const auto& [kind, name] = item.first;
-        return name != combined_credentials && filter.compares(kind, name);
+        return name != combined_credentials && use_of(filter, kind, name).in_operation_id;
     };
     if (std::ranges::all_of(caller.credentials, counts) && !omits_signature(source, caller.set))
         return add_to_group(group, caller.credentials);

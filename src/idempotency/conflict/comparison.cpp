@@ -14,8 +14,8 @@ constexpr std::string_view header_prefix = "header:";
 
 /// `name` is a result of core::differing_credential().
 core::HeaderRole role_of_credential(std::string_view name) {
-    return name.starts_with(header_prefix) ? core::header_role(name.substr(header_prefix.size()))
-                                           : core::HeaderRole::none;
+    if (!name.starts_with(header_prefix)) return core::HeaderRole::none;
+    return core::traits_of(core::CredentialKind::header, name.substr(header_prefix.size())).role;
 }
 
 /// Returns the explanation for a request that has the caller of a record but asks for another response.
@@ -79,18 +79,6 @@ core::Presented Comparison::presented() const {
     const auto& identity = keyed_.identity;
     return {identity.id,    identity.credentials(keyed_.request), fingerprint(),
             is_comparable_, base::unix_time_ms() / 1000,          keyed_.fingerprint.caller};
-}
-
-core::Match Comparison::match(const RecordPtr& record, const core::RelatedRecords& related) const {
-    return core::match_record(presented(), record, related);
-}
-
-core::Match Comparison::match_other(const RecordPtr& record) const {
-    return core::match_other_record(presented(), record);
-}
-
-core::Match Comparison::match_continued(const RecordPtr& record) const {
-    return core::match_continued_record(presented(), record);
 }
 
 proxy::Rejection Comparison::rejection(const core::Mismatch& mismatch, const core::Record& record) const {

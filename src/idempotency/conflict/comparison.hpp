@@ -15,19 +15,13 @@ class Comparison {
     /// Computes fingerprint() with the settings saved in `stored`, so that a retry still matches after the route's
     /// `fingerprint` settings change.
     Task<Result<void, proxy::Rejection>> adopt_spec(const core::Fingerprint& stored);
-    /// Calls core::match_record(). fingerprint() must have the settings of `record`.
-    core::Match match(const RecordPtr& record, const core::RelatedRecords& related) const;
-    /// Calls core::match_other_record(), with the same precondition.
-    core::Match match_other(const RecordPtr& record) const;
-    /// Calls core::match_continued_record(), with the same precondition.
-    core::Match match_continued(const RecordPtr& record) const;
+    /// Returns the argument of core::match_record() for a record whose settings fingerprint() has.
+    core::Presented presented() const;
     /// Returns the error for `mismatch`, and explains how the request differs from `record`. Logs a credential that
     /// differs.
     proxy::Rejection rejection(const core::Mismatch& mismatch, const core::Record& record) const;
 
  private:
-    core::Presented presented() const;
-
     const KeyedRequest& keyed_;
     std::optional<core::Fingerprint> recomputed_;
     bool is_comparable_ = true;

@@ -204,4 +204,15 @@ TEST_CASE("a verified identity consists of the scope values that a client cannot
     }
 }
 
+TEST_CASE("the audience of a token does not tell its users apart") {
+    const auto mixes = [](const std::string& claim) {
+        Policy policy;
+        policy.scope = {{Kind::caller, {}, true}, {Kind::jwt, claim, false}};
+        return mixes_users(policy, {{"caller", "jwt:issuer#"}, {"jwt:" + claim, "value"}});
+    };
+    CHECK(mixes("aud"));
+    CHECK(mixes("iss"));
+    CHECK_FALSE(mixes("email"));
+}
+
 }  // namespace record_scope_test

@@ -1,0 +1,104 @@
+// Compares a request with an existing record, and replays or refuses it.
+
+#include "core/credentials/binding.hpp"
+#include "idempotency/acquisition/steps.hpp"
+#include "idempotency/conflict/blocked_key.hpp"
+#include "idempotency/store_call.hpp"
+
+namespace oncegate::idempotency::acquisition {
+
+namespace {
+
+Task<Step> act_on_match(Progress& progress, const core::Match& match, const RecordPtr& record);
+
+using acquisition::perform;
+
+Task<Step> perform(Progress&, core::Replay, const core::OwnRecord& record) {
+    base::require(record->response != nullptr, "a completed record has no response");
+    return ready(Replayed{record});
+}
+
+Task<Step> perform_action(Progress& progress, const core::OwnRecord& own) {
+    const bool may_wait = own->state == core::State::in_flight && remaining_wait(progress).count() > 0;
+    return std::visit([&](auto action) { return perform(progress, action, own); },
+                      core::decide(progress.policy, own, may_wait));
+}
+
+Task<Step> refuse_mismatch(Progress& progress, core::Mismatch mismatch, RecordPtr record) {
+    if (record->is_local || record->id == progress.keyed.identity.id) {
+        // The new token may have used the key for another request, such as the target of a replayed redirect.
+        auto step = co_await act_on_own_holder(progress);
+        if (step) co_return std::move(*step);
+    }
+    if (core::is_resolved_by_retry(*record))
+        report_refused_retry(progress.request, "differs from the first request in its credentials, target or content");
+    co_return progress.comparison.rejection(mismatch, *record);
+}
+
+Task<Step> read_related(Progress& progress, core::Match match, RecordPtr record) {
+    core::RelatedRecords related;
+    while (std::holds_alternative<core::ReadRelated>(match)) {
+        const auto id = std::get<core::ReadRelated>(match).id;
+        auto found = co_await lookup(progress.request, progress.engine.store, id);
+        if (!found) co_return progress.store_unavailable();
+        related[id] = share(std::move(*found));
+        match = core::match_record(progress.comparison.presented(), record, related);
+    }
+    co_return co_await act_on_match(progress, match, record);
+}
+
+Task<Step> act_on_match(Progress& progress, const core::Match& match, const RecordPtr& record) {
+    if (const auto* own = std::get_if<core::OwnRecord>(&match)) return perform_action(progress, *own);
+    if (const auto* mismatch = std::get_if<core::Mismatch>(&match)) return refuse_mismatch(progress, *mismatch, record);
+    if (const auto* outdated = std::get_if<core::Outdated>(&match)) return ready(DecideAgain{outdated->current});
+    if (const auto* next = std::get_if<core::FollowsRedirect>(&match)) return ready(*next);
+    if (const auto* next = std::get_if<core::ContinueAt>(&match)) return ready(continue_at(progress, next->id));
+    return read_related(progress, match, record);
+}
+
+/// The request's fingerprint must have the settings of `record`.
+Task<Step> compare_and_act(Progress& progress, const RecordPtr& record, bool has_other_id) {
+    const auto presented = progress.comparison.presented();
+    const auto match = has_other_id                   ? core::match_other_record(presented, record)
+                       : progress.is_at_other_token() ? core::match_continued_record(presented, record)
+                                                      : core::match_record(presented, record, {});
+    // In these cases, the request keeps the response while it waits for the store or the upstream.
+    const bool keeps_response = std::holds_alternative<core::ReadRelated>(match) ||
+                                progress.policy.replay.mode == core::ReplayRule::Content::refresh;
+    if (keeps_response && record->response &&
+        !progress.request.client.account().try_add(async::Resource::memory, record->response->body.size()))
+        return ready(progress.request.refuse(async::Resource::memory));
+    return act_on_match(progress, match, record);
+}
+
+Task<Step> recompute_and_act(Progress& progress, RecordPtr record, bool has_other_id) {
+    const auto adopted = co_await progress.comparison.adopt_spec(record->fingerprint);
+    if (!adopted) co_return adopted.error();
+    co_return co_await compare_and_act(progress, record, has_other_id);
+}
+
+}  // namespace
+
+Task<Step> act_on(Progress& progress, const RecordPtr& record) {
+    progress.has_seen_record = true;
+    const bool has_same_spec = progress.comparison.fingerprint().spec == record->fingerprint.spec;
+    return has_same_spec ? compare_and_act(progress, record, false) : recompute_and_act(progress, record, false);
+}
+
+Task<Step> act_on_other(Progress& progress, RecordPtr record) {
+    progress.has_seen_record = true;
+    progress.request.info.key_hash = progress.request.process.log_ids.encode_record(record->id);
+    return recompute_and_act(progress, std::move(record), true);
+}
+
+Task<Step> perform(Progress& progress, core::Reject action, core::OwnRecord record) {
+    if (!progress.is_at_other_token() && !is_finished(*record) && !record->is_local) {
+        // The record may be a claim that another instance is about to undo, or could not undo before it crashed.
+        auto step = co_await act_on_own_holder(progress);
+        if (step) co_return std::move(*step);
+    }
+    if (action.kind != core::ProblemKind::outcome_unknown) co_return progress.keyed.rejection(action.kind, &*record);
+    co_return co_await refuse_blocked_key(progress.engine.store, progress.keyed, record);
+}
+
+}  // namespace oncegate::idempotency::acquisition

@@ -1,0 +1,45 @@
+// Leads a verified caller to the record of its earlier token. See "Verified callers" in ../README.md.
+
+#include "core/record/guard.hpp"
+#include "idempotency/acquisition/steps.hpp"
+#include "idempotency/store_call.hpp"
+
+namespace oncegate::idempotency::acquisition {
+
+DecideAgain continue_at(Progress& progress, const core::RecordId& id) {
+    progress.id = id;
+    progress.request.info.key_hash = progress.request.process.log_ids.encode_record(id);
+    return {};
+}
+
+Task<Step> read_other_token(Progress& progress) {
+    auto found = co_await lookup(progress.request, progress.engine.store, progress.id);
+    if (!found) std::get<SingleFlight::Leader>(progress.role).leave(SingleFlight::StoreFailed());
+    if (!found) co_return progress.store_unavailable();
+    if (!*found) co_return continue_at(progress, progress.keyed.identity.id);
+    co_return DecideAgain{share(std::move(*found))};
+}
+
+Task<std::optional<Step>> act_on_own_holder(Progress& progress) {
+    const auto& keyed = progress.keyed;
+    if (!keyed.fingerprint.caller || !keyed.identity.needs_guard) co_return std::nullopt;
+    auto id = co_await identify_guard(keyed);
+    if (!id) co_return Step(std::move(id).error());
+    const store::FindGuard find{*id};
+    const auto guard = co_await call_store(progress.request, progress.engine.store, find);
+    if (!guard) co_return Step(progress.store_unavailable());
+    if (!*guard || (*guard)->holder == keyed.identity.id) co_return std::nullopt;
+
+    auto found = co_await lookup(progress.request, progress.engine.store, (*guard)->holder);
+    if (!found) co_return Step(progress.store_unavailable());
+    if (!*found || !core::keeps_guard(progress.policy, *id, **found)) co_return std::nullopt;
+    auto holder = share(std::move(*found));
+    Comparison comparison(keyed);
+    const auto adopted = co_await comparison.adopt_spec(holder->fingerprint);
+    if (!adopted) co_return Step(adopted.error());
+    const auto match = core::match_other_record(comparison.presented(), holder);
+    if (std::holds_alternative<core::Mismatch>(match)) co_return std::nullopt;
+    co_return co_await act_on_other(progress, std::move(holder));
+}
+
+}  // namespace oncegate::idempotency::acquisition
