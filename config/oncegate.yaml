@@ -96,7 +96,7 @@ routes:                                        # required; the first matching ro
       exact: false                             # false | host | path | true (both)
     upstream: payments                         # required
     host: preserve                             # Host header for the upstream: preserve | upstream | a host name
-    forwarding_headers: true                   # false adds no Via, Forwarded, X-Forwarded-* or traceparent
+    forwarding_headers: true                   # true appends the peer's address | replace | false adds no headers
     # rewrite: { prefix: /v1, to: /api }       # forwards /v1/payments as /api/payments
     # timeouts: { response: 2m, body_idle: 1h }  # body_idle defaults to 5m with a policy, and to 1h without
     # limits: { request_body: 1MiB }           # overrides server.limits.request_body

@@ -219,13 +219,20 @@ struct Cors {
     bool allow_credentials = false;
 };
 
+/// How a route sets Via, Forwarded, X-Forwarded-* and the trace headers.
+enum class ForwardingHeaders : std::uint8_t {
+    append,   ///< The peer's address is appended to those that the request already has.
+    replace,  ///< Like `append`, but the client's address is the only one.
+    off,      ///< The headers pass unchanged.
+};
+
 struct Route {
     std::string name;
     std::string explicit_id;  ///< The `id` setting, or empty.
     http::RouteMatch match;
     std::size_t upstream = 0;  ///< Index into Config::upstreams.
     HostRule host;
-    bool forwarding_headers = true;  ///< See http::ForwardingRule.
+    ForwardingHeaders forwarding_headers = ForwardingHeaders::append;
     /// Changes the path that is sent to the upstream. Keys, scopes and fingerprints use the client's path.
     http::PrefixRewrite rewrite;
     std::optional<milliseconds> response_timeout;     ///< Overrides the upstream's `timeouts.response`.
@@ -260,6 +267,7 @@ struct Route {
             return value.key == key && value.origin != "default" && !value.origin.starts_with("preset ");
         });
     }
+    bool sets_forwarding_headers() const { return forwarding_headers != ForwardingHeaders::off; }
     /// Returns true if the route prevents duplicates of `method` requests, which excludes `mode: observe`.
     bool deduplicates(std::string_view method) const {
         return policy && policy->mode == core::Mode::enforce && std::ranges::count(enforced_methods, method) > 0;

@@ -76,6 +76,11 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
     options.warn = [&log, topic = "upstream " + upstream.name](std::string_view message) {
         log.warn_throttled(topic, message);
     };
+    options.on_ntlm = [&log, topic = "login to upstream " + upstream.name] {
+        log.warn_throttled(topic,
+                           "Oncegate does not support NTLM, because it authenticates a connection that other clients "
+                           "would share; use Kerberos or a token");
+    };
     options.max_connections = per_worker_limit(pool_limit(upstream), worker.index, worker.workers);
     return options;
 }

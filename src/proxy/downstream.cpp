@@ -78,7 +78,7 @@ void Downstream::start_response(http::ResponseHead head, codec::BodyLength lengt
     if (cors_ && cors_->is_inherited() && !is_own_response_) cors_->allow_origin.clear();
     if (cors_ && status_ != 101) cors_->apply(head.fields);
     if (trailers.empty()) return stream_.start_response(std::move(head), length);
-    stream_.start_response(std::move(head), std::nullopt);
+    stream_.start_response(std::move(head), accepts_trailers() ? std::nullopt : length);
     set_trailers(std::move(trailers));
 }
 

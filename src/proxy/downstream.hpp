@@ -59,7 +59,10 @@ class Downstream final : public async::Consumer {
     Task<void> reject(Rejection rejection, const config::Route* route);
     /// Returns false if the budget has no room for a response body of `bytes`. Writes are otherwise counted unchecked.
     bool reserve_response(std::uint64_t bytes) { return response_memory_.try_resize(bytes); }
-    /// Sets the response head. With `trailers`, the length is not declared, so that HTTP/1.1 can carry them.
+    /// Returns false for an HTTP/1.0 client, whose protocol has no trailers.
+    bool accepts_trailers() const { return request_.version != http::HttpVersion::http10; }
+    /// Sets the response head. With `trailers` that the client accepts, the length is not declared, so that HTTP/1.1
+    /// can carry them.
     void start_response(http::ResponseHead head, codec::BodyLength length, http::Fields trailers = http::Fields());
     /// Sets the trailers of a response that has started.
     void set_trailers(http::Fields trailers);

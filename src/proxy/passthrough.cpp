@@ -1,10 +1,9 @@
 #include "proxy/passthrough.hpp"
 
-#include <boost/asio/experimental/awaitable_operators.hpp>
-
 #include "async/child_task.hpp"
 #include "async/counters.hpp"
 #include "async/event.hpp"
+#include "async/parallel.hpp"
 #include "core/policy/grpc.hpp"
 #include "http/field_values.hpp"
 #include "http/routing/rewrite.hpp"
@@ -134,18 +133,18 @@ Task<void> wait_call_idle(const RequestContext& request, const UpstreamRequest& 
 }
 
 Task<void> cancel_abandoned_call(RequestContext& request, UpstreamRequest& upstream, async::OneShot<bool>& done) {
-    using namespace asio::experimental::awaitable_operators;
-    co_await (request.client.stream().wait_disconnect(std::nullopt) || wait_call_idle(request, upstream, done));
+    auto disconnect = request.client.stream().wait_disconnect(std::nullopt);
+    co_await async::first_of(std::move(disconnect), wait_call_idle(request, upstream, done));
     if (done.is_set()) co_return;
     upstream.cancel(
         rejection(core::ProblemKind::bad_request,
                   "The call was idle or too slow. A long-lived stream needs timeouts.body_idle on its route.", 408));
 }
 
-Task<Result<void, core::Failure>> signal_when_done(Task<Result<void, core::Failure>> work, async::OneShot<bool>& done) {
-    const auto result = co_await std::move(work);
+Task<void> signal_when_done(Task<Result<void, core::Failure>> work, Result<void, core::Failure>& result,
+                            async::OneShot<bool>& done) {
+    result = co_await std::move(work);
     done.set(true);
-    co_return result;
 }
 
 /// Returns true if the request is a gRPC call that can stream in both directions.
@@ -158,11 +157,13 @@ bool is_streamed_call(const RequestContext& request) {
 /// call, or if the request is still open and neither side has sent data for `timeouts.body_idle`.
 Task<Result<void, core::Failure>> watch_call(RequestContext& request, UpstreamRequest& upstream,
                                              Task<Result<void, core::Failure>> work) {
-    using namespace asio::experimental::awaitable_operators;
     request.client.disable_read_timeout();
     const auto executor = co_await asio::this_coro::executor;
     async::OneShot<bool> done(executor);
-    co_return co_await (signal_when_done(std::move(work), done) && cancel_abandoned_call(request, upstream, done));
+    Result<void, core::Failure> result;
+    co_await async::both_of(signal_when_done(std::move(work), result, done),
+                            cancel_abandoned_call(request, upstream, done));
+    co_return result;
 }
 
 /// Like UpstreamRequest::read(), but does not time out while the request is still open. Use it inside watch_call().

@@ -51,17 +51,33 @@ void strip_managed_headers(const config::Route& route, http::Fields& fields) {
     for (const auto& [name, value] : route.request_headers.set) strip(name, fields);
 }
 
-/// Removes the further hosts that a client may have chosen, because the authorization service has seen only one.
-void keep_authorized_host(const Downstream& client, http::Fields& fields) {
-    const auto hosts = fields.find("X-Forwarded-Host");
-    if (hosts && (base::contains(*hosts, ",") || fields.count("X-Forwarded-Host") > 1))
-        fields.set("X-Forwarded-Host", client.host());
-    if (client.peer().trust >= http::Peer::Trust::host) return;
-    const auto elements = http::parse_forwarded(client.request().fields);
-    if (!elements || std::ranges::all_of(*elements, [](const auto& each) { return each.host.empty(); })) return;
+/// Replaces Forwarded with one element, which describes the client.
+void set_forwarded(const Downstream& client, std::string_view host, http::Fields& fields) {
     std::string element;
-    http::append_forwarded(element, client.address(), client.host(), client.scheme());
+    http::append_forwarded(element, client.address(), host, client.scheme());
     fields.set("Forwarded", element);
+}
+
+/// Removes every host except the one that the authorization service has seen. A client may have chosen the others, even
+/// behind a trusted proxy, because many proxies pass on Forwarded without reading it.
+void keep_authorized_host(const Downstream& client, http::Fields& fields) {
+    const auto host = client.host();
+    if (!host.empty() && (fields.find("X-Forwarded-Host") != host || fields.count("X-Forwarded-Host") > 1))
+        fields.set("X-Forwarded-Host", host);
+    if (client.request().fields.contains("Forwarded") && http::forwards_other_host(fields, host))
+        set_forwarded(client, host, fields);
+}
+
+/// Makes the client's address the only one, for a service that reads the first entry of a list.
+void keep_client_address(const RequestContext& request, http::Fields& fields) {
+    const auto address = request.client.address();
+    fields.set("X-Forwarded-For", address.empty() ? std::string_view("unknown") : address);
+    if (!fields.contains("Forwarded")) return;
+    // X-Forwarded-Host is absent if a proxy in front reports the host only in Forwarded.
+    std::string host;
+    if (!fields.contains("X-Forwarded-Host"))
+        host = http::forwarded_host(request.head().fields, request.server().trusted_proxies);
+    set_forwarded(request.client, host.empty() ? request.client.host() : host, fields);
 }
 
 }  // namespace
@@ -120,7 +136,7 @@ void RouteContext::mark_if_private(http::Fields& fields) const {
 http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Origin origin) const {
     http::ForwardingRule rule;
     rule.upgrade = upgrade;
-    rule.forwarding_headers = route.forwarding_headers;
+    rule.forwarding_headers = route.sets_forwarding_headers();
     switch (route.host.kind) {
         case config::HostRule::Kind::preserve: break;
         case config::HostRule::Kind::upstream: rule.host = std::string_view(); break;
@@ -128,9 +144,10 @@ http::RequestHead RequestContext::upstream_head(http::Upgrade upgrade, Origin or
     }
     auto out = http::for_upstream(head(), client.peer(), process.pseudonym, rule);
     rewrite_target(out.target);
-    if (route.authorize && route.forwarding_headers) keep_authorized_host(client, out.fields);
+    if (route.authorize && rule.forwarding_headers) keep_authorized_host(client, out.fields);
+    if (route.forwarding_headers == config::ForwardingHeaders::replace) keep_client_address(*this, out.fields);
     if (route.policy) restore_key_fields(out.fields, head().fields, route.policy->key);
-    if (route.forwarding_headers)
+    if (rule.forwarding_headers)
         inject_trace(info.tracing, child_number(telemetry::Dependency::upstream, info.upstream.count()), out.fields);
     if (origin == Origin::subrequest) {
         for (const auto& other : config().routes) strip_auth_headers(other, out.fields);

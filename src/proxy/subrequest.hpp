@@ -18,9 +18,11 @@ http::RequestHead make_subrequest(const RequestContext& request, std::string tar
 /// Returns nullopt if the client would be rejected, or if routing::accepts_subrequest() is false for the route.
 std::optional<RequestContext> route_subrequest(const RequestContext& request, const std::string& target);
 
-/// Sends `head` to the upstream with index `upstream` and adds the call to `timings`.
+/// Sends `head` to the upstream with index `upstream` and adds the call to `timings`. See upstream::fetch() for
+/// `restart_wait`.
 Task<SubrequestResult> subrequest(const RequestContext& request, std::size_t upstream, http::RequestHead head,
-                                  codec::FetchLimits limits, telemetry::Timings& timings);
+                                  codec::FetchLimits limits, telemetry::Timings& timings,
+                                  codec::Timeout restart_wait = {});
 /// Sends `head` to the route's upstream with the route's timeouts.
 Task<SubrequestResult> subrequest(const RequestContext& request, http::RequestHead head);
 

@@ -1,8 +1,8 @@
 #include "proxy/upstream_request.hpp"
 
 #include <fmt/format.h>
-#include <boost/asio/experimental/awaitable_operators.hpp>
 
+#include "async/parallel.hpp"
 #include "base/clock.hpp"
 #include "http/field_values.hpp"
 #include "http/routing/rewrite.hpp"
@@ -119,7 +119,7 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
             connection_->server().is_https() ? "set protocol: auto" : "use an h2c:// URL or set protocol: http2";
         const auto hint = may_be_http2 ? fmt::format("; if it accepts only HTTP/2, {}", remedy) : "";
         connection_.reset();
-        const bool retry = co_await back_off();
+        const bool retry = co_await restart_.back_off();
         if (!retry) co_return fail_unsent(fmt::format("{}: the server {}{}", server, reason, hint));
         reuse = upstream::Reuse::none;  // The other idle connections probably lead to the same process.
     }
@@ -134,9 +134,8 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
             timer_.reset();
             co_return report_full_pool(request_, "the connection pool is full");
         }
-        // During a long outage, fail immediately. Waiting requests would use up the limits that all routes share.
-        bool retry = on_refused == OnRefused::retry && acquired.error().may_be_restart() && !pool.is_unreachable();
-        if (retry) retry = co_await back_off();
+        bool retry = on_refused == OnRefused::retry;
+        if (retry) retry = co_await restart_.back_off_after(pool, acquired.error());
         if (!retry) co_return fail_unsent(acquired.error().text);
     }
     if (request_.downstream != nullptr) request_.downstream->hold_permit(&pool.permits());
@@ -145,7 +144,7 @@ Task<Result<void, core::Failure>> UpstreamRequest::connect(OnRefused on_refused)
     if (!has_host_) head_.fields.set("Host", server.authority);
     if (request_.head().version == http::HttpVersion::http2 && !connection_->is_http2() && http::is_grpc(head_.fields))
         request_.warn("gRPC call on route", grpc_protocol_hint(server));
-    stream().start_request(head_, length_);
+    connection_->request_for(head_).start_request(head_, length_);
     if (handoff_ == http::Handoff::reuse || connection_->is_http2()) co_return Result<void, core::Failure>();
 
     const upstream::HandoffTimeouts timeouts{request_.response_timeout(), handoff_wait};
@@ -163,19 +162,6 @@ bool UpstreamRequest::needs_new_connection() {
     if (handoff_result_ == HandoffResult::unconfirmed)
         request_.warn("handoff on route", "cannot confirm that the upstream is reading; sending the request anyway");
     return false;
-}
-
-/// Waits before the next connection attempt. Returns false if the connect timeout has passed since the first failure.
-Task<bool> UpstreamRequest::back_off() {
-    using namespace std::chrono_literals;
-    const auto now = base::SteadyClock::now();
-    if (!first_retry_) first_retry_ = now;
-    const auto elapsed = now - *first_retry_;
-    if (elapsed >= request_.upstream().timeouts.connect) co_return false;
-    const auto executor = co_await asio::this_coro::executor;
-    Timer timer(executor, std::clamp<std::chrono::nanoseconds>(elapsed, 2ms, 100ms));
-    co_await timer.async_wait(use_task);
-    co_return true;
 }
 
 core::Failure UpstreamRequest::fail_unsent(std::string_view message) {
@@ -229,10 +215,10 @@ Task<Result<http::ResponseHead, core::Failure>> UpstreamRequest::send(RequestBod
 }
 
 Task<codec::HeadResult> UpstreamRequest::read_head_or_cancel() {
-    using namespace asio::experimental::awaitable_operators;
     auto& client = request_.downstream->stream();
-    auto first = co_await (stream().read_head(request_.response_timeout()) || client.wait_disconnect(std::nullopt));
-    if (first.index() == 0) co_return std::get<0>(std::move(first));
+    auto reading = stream().read_head(request_.response_timeout());
+    auto head = co_await async::with_interruption(std::move(reading), client.wait_disconnect(std::nullopt));
+    if (head) co_return std::move(*head);
     is_abandoned_ = true;
     client.reset();
     co_return codec::StreamError();
@@ -368,14 +354,14 @@ Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read(codec::Timeou
 }
 
 Task<Result<codec::BodyPart, core::Failure>> UpstreamRequest::read_or_cancel() {
-    using namespace asio::experimental::awaitable_operators;
     if (reads_client_) co_return co_await read();  // pump_body() detects the disconnect.
     const auto prompt = co_await read(watch_client_after);
     if (!prompt || !prompt->data.empty() || prompt->last) co_return prompt;
     auto& client = request_.downstream->stream();
     const auto idle = body_idle_ - watch_client_after;
-    auto first = co_await (stream().read(idle, 1) || client.wait_disconnect(half_close_grace));
-    if (first.index() == 0) co_return checked(std::get<0>(first));
+    const auto part =
+        co_await async::with_interruption(stream().read(idle, 1), client.wait_disconnect(half_close_grace));
+    if (part) co_return checked(*part);
     client.reset();
     co_return codec::BodyPart();
 }

@@ -6,6 +6,7 @@
 #include "net/spool.hpp"
 #include "proxy/request_context.hpp"
 #include "upstream/handoff.hpp"
+#include "upstream/restart_wait.hpp"
 
 namespace oncegate::proxy {
 
@@ -90,7 +91,6 @@ class UpstreamRequest {
     std::chrono::nanoseconds response_delay() const { return response_delay_; }
 
  private:
-    Task<bool> back_off();
     bool accept_refusal();
     core::Failure fail_unsent(std::string_view message);
     Task<void> pump_body(RequestBody body);
@@ -108,7 +108,7 @@ class UpstreamRequest {
     http::Handoff handoff_ = http::Handoff::reuse;
     upstream::Reuse reuse_ = upstream::Reuse::any;
     upstream::HandoffResult handoff_result_ = upstream::HandoffResult::ready;
-    std::optional<std::chrono::steady_clock::time_point> first_retry_;
+    upstream::RestartWait restart_{request_.upstream().timeouts.connect};
     std::chrono::steady_clock::time_point sent_at_;
     std::chrono::nanoseconds response_delay_{};
     upstream::Purpose purpose_ = upstream::Purpose::plain;

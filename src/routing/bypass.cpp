@@ -182,7 +182,7 @@ class BypassCheck {
         const auto sent = sent_host(route);
         if (!is_other_host) return sent.empty() || sent_host(selected_).empty() || route.host == selected_.host;
         if (hosts_.empty()) {
-            hosts_ = http::host_readings(head_, details_.is_trusted_peer || !selected_.forwarding_headers);
+            hosts_ = http::host_readings(head_, details_.is_trusted_peer || !selected_.sets_forwarding_headers());
             hosts_.emplace_back(sent_host(selected_));
         }
         const auto [cached, is_new] = receives_host_.try_emplace(&route);

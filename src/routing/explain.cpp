@@ -135,7 +135,8 @@ std::string forwarding_text(const Config& config, const Route& route, const http
             rows.emplace_back("outcome probe",
                               route.rewrite.apply(route.policy->ask.get).value_or(route.policy->ask.get));
     }
-    if (!route.forwarding_headers) rows.emplace_back("forwarding_headers", "false");
+    if (route.forwarding_headers != config::ForwardingHeaders::append)
+        rows.emplace_back("forwarding_headers", route.sets_forwarding_headers() ? "replace" : "false");
     if (route.cors) rows.emplace_back("cors", config::show_block<config::cors_table>(route.cors));
     return table("forwarding:", rows);
 }

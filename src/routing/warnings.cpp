@@ -193,6 +193,17 @@ void warn_about_client_ip(const config::Server& server, const Route& route, std:
     }
 }
 
+/// Some payment providers notify by GET, with the ID in the query. Listing GET beside POST does not protect those.
+void warn_about_get(const Route& route, std::vector<std::string>& messages) {
+    if (std::ranges::count(route.match.methods, "GET") == 0) return;
+    const auto reads_query = [](const auto& locations) { return has_kind(locations, core::KeyLocation::Kind::query); };
+    if (!core::receives_events(*route.policy) && std::ranges::none_of(route.policy->key.from, reads_query)) return;
+    messages.push_back(
+        fmt::format("route '{}': GET is never deduplicated, so the upstream must itself detect a repeated GET; move "
+                    "GET to a route without idempotency",
+                    route.name));
+}
+
 /// A premature or misdirected outcome probe gets 404, after which the request is executed again.
 void warn_about_probe(const Config& config, const Route& route, std::vector<std::string>& messages) {
     const auto& ask = route.policy->ask;
@@ -266,6 +277,7 @@ std::vector<std::string> setting_warnings(const Config& config) {
         }
         if (route.policy->grpc) warn_about_grpc(server, route, messages);
         warn_about_client_ip(config.server, route, messages);
+        warn_about_get(route, messages);
         if (route.policy->unknown_outcome == core::UnknownOutcomeRule::ask) warn_about_probe(config, route, messages);
     }
     return messages;

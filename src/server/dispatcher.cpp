@@ -131,7 +131,7 @@ class ActiveRequest {
         if (!http::is_safe_method(head_.method))
             client_.set_observer(observer_.emplace(process_.writes, request.route, head_, info_, request.metrics(),
                                                    !config_.store.is_none()));
-        if (request.route.forwarding_headers) report_untrusted_peer();
+        if (request.route.sets_forwarding_headers()) report_untrusted_peer();
         in_flight_ = async::CounterGuard(&request.metrics().in_flight);
         proxy::log_request_start(process_, head_, info_);
         if (preflight) return proxy::respond_to_preflight(client_, router(), request.route);

@@ -5,6 +5,7 @@
 
 #include "base/text/ascii.hpp"
 #include "base/text/encoding.hpp"
+#include "upstream/connection_auth.hpp"
 
 namespace oncegate::upstream {
 
@@ -58,6 +59,7 @@ bool is_ordinary_head(const http::RequestHead& head) {
 Purpose purpose_of(const http::RequestHead& head, bool is_keyed, bool may_have_trailers) {
     if (head.fields.contains("Upgrade")) return Purpose::upgrade;
     if (may_have_trailers || !is_ordinary_head(head)) return Purpose::isolated;
+    if (connection_auth(head.fields) != ConnectionAuth::none) return Purpose::isolated;
     return is_keyed ? Purpose::keyed : Purpose::plain;
 }
 

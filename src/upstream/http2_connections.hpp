@@ -23,7 +23,8 @@ enum class Purpose : std::uint8_t {
 ///
 /// Servers close the connection over many requests that HTTP permits, and each server over different ones. A request
 /// therefore shares a connection only if it is ordinary: it has a common method, a small head in printable ASCII, valid
-/// gRPC binary metadata and no trailers. Every other request is isolated.
+/// gRPC binary metadata and no trailers. Every other request is isolated. So is one that authenticates its connection,
+/// because the server would run the other requests as that user.
 Purpose purpose_of(const http::RequestHead& head, bool is_keyed, bool may_have_trailers);
 
 /// Provides streams on open connections. A connection that is removed closes after its last stream. Not thread-safe.

@@ -11,6 +11,7 @@
 #include "async/semaphore.hpp"
 #include "base/clock.hpp"
 #include "net/tls/openssl.hpp"
+#include "upstream/connection_auth.hpp"
 #include "upstream/connector.hpp"
 #include "upstream/http2_connections.hpp"
 
@@ -376,8 +377,8 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
     co_return error;
 }
 
-bool Pool::is_unreachable() const {
-    return state_->unreachable_since && clock::now() - *state_->unreachable_since > state_->options.connect;
+bool Pool::is_unreachable(std::chrono::milliseconds duration) const {
+    return state_->unreachable_since && clock::now() - *state_->unreachable_since > duration;
 }
 
 std::size_t Pool::idle() const { return state_->idle.size(); }
@@ -396,6 +397,19 @@ void Pool::shut_down() {
 
 void PooledConnection::Close::operator()(net::BufferedStream* connection) const {
     std::unique_ptr<net::BufferedStream>(connection)->stream().close();
+}
+
+codec::ClientStream& PooledConnection::request_for(const http::RequestHead& head) {
+    const auto auth = connection_auth(head.fields);
+    if (auth == ConnectionAuth::none) return request();
+    if (is_http2()) {
+        http2_stream_->retire_connection();
+    } else {
+        close_after_response();
+    }
+    const auto& on_ntlm = pool_->state_->options.on_ntlm;
+    if (auth == ConnectionAuth::ntlm && on_ntlm) on_ntlm();
+    return request();
 }
 
 const base::Endpoint& PooledConnection::server() const { return peer_->server; }

@@ -40,6 +40,7 @@ struct PoolOptions {
     std::atomic<int>* open = nullptr;            ///< An optional gauge of open connections, including idle ones.
     net::Resolver::Lookup lookup;                ///< If empty, the system resolver is used.
     std::function<void(std::string_view)> warn;  ///< Optional. Logs a failure that the pool has recovered from.
+    std::function<void()> on_ntlm;               ///< Optional. Reports an NTLM login, which cannot succeed.
 };
 
 /// The reason why no connection could be acquired. No request data has been sent.
@@ -65,7 +66,11 @@ struct PoolPeer;
 /// An HTTP/1.1 connection or an HTTP/2 stream in use. The destructor closes it unless it was returned to the pool.
 class PooledConnection {
  public:
-    /// Returns the request stream. The caller may send one request each time it acquires a connection.
+    /// Returns the stream on which the caller may send one request with `head`. If `head` authenticates the connection
+    /// (see upstream/connection_auth), no later request uses the connection. With HTTP/2, the caller must have acquired
+    /// it for the purpose_of() that request, so that no other request is using it now.
+    codec::ClientStream& request_for(const http::RequestHead& head);
+    /// Returns the stream of the current request.
     codec::ClientStream& request() {
         if (is_http2()) return *http2_stream_;
         return http1_request();
@@ -140,9 +145,9 @@ class Pool {
     Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain,
                                                          async::Consumer* consumer = nullptr);
 
-    /// Returns true if connection attempts have kept failing for longer than the `connect` timeout. Call it after
-    /// acquire() has failed.
-    bool is_unreachable() const;
+    /// Returns true if connection attempts have kept failing for longer than `duration`. Call it after acquire() has
+    /// failed.
+    bool is_unreachable(std::chrono::milliseconds duration) const;
 
     std::size_t idle() const;
     std::size_t in_use() const;

@@ -16,6 +16,7 @@ EVERYWHERE = r"(src|tests)/"
 BANNED = [
     (r"\bdetached\b", r"src/|tests/(?!net/|codec/|upstream/|telemetry/|proxy/|idempotency/|support/)", "a TaskSet: detached tasks have no owner and drop exceptions"),
     (r"\b(enable_)?shared_from_this\b", EVERYWHERE, "a single owner with a scoped lifetime"),
+    (r"\bawaitable_operators\b", r"src/", "async/parallel.hpp, which does not lose exceptions"),
     (r"\bstd :: regex\b", EVERYWHERE, "RE2, which matches in linear time"),
     # Sleeping is allowed when polling for PostgreSQL startup or for a file lock, because neither has an event to wait
     # for.
@@ -88,6 +89,7 @@ class BannedCalls(unittest.TestCase):
         for sample in (
             "co_spawn(ex, f(), asio::detached);",
             "struct A : std::enable_shared_from_this<A> {};",
+            "using namespace asio::experimental::awaitable_operators;",
             "std::regex r(p);",
             "std::this_thread::sleep_for(1s);",
             "sleep(1);",

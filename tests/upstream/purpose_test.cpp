@@ -43,4 +43,11 @@ TEST_CASE("an unusual request uses an HTTP/2 connection alone") {
     CHECK(purpose_of(head, false, false) == Purpose::isolated);
 }
 
+TEST_CASE("a request that authenticates its HTTP/2 connection uses it alone") {
+    for (const auto* value : {"NTLM abcd", "negotiate abcd", "Bearer a, Kerberos abcd"})
+        CHECK(purpose_with("Authorization", value) == Purpose::isolated);
+    for (const auto* value : {"Basic YTpi", "Bearer NTLM", "Digest username=\"ntlm\", nonce=\"1\""})
+        CHECK(purpose_with("Authorization", value) == Purpose::keyed);
+}
+
 }  // namespace purpose_test

@@ -181,6 +181,7 @@ class SentRequest final : SessionOwner, public MessageStream<RequestStream> {
 
     Task<Ping> ping() override { return client_.ping(); }
     bool needs_ping() const override { return needs_ping_; }
+    void retire_connection() override { client_.retire(); }
 
     void start_request(const http::RequestHead& head, BodyLength length) override {
         request_ = &head;

@@ -41,6 +41,8 @@ class RequestStream : public ClientStream {
     virtual Task<Ping> ping() = 0;
     /// Returns true if the caller must call ping() before it sends the request. See ClientConnection::is_silent().
     virtual bool needs_ping() const = 0;
+    /// Makes the connection accept no new streams, and close after the last of its current streams.
+    virtual void retire_connection() = 0;
 };
 
 /// A connection that carries several requests at once. Use it only on the event loop of its stream. Its streams may

@@ -318,7 +318,9 @@ constexpr Setting<Route> route_settings[] = {
     {"host", member<&Route::host, read_host, show_host>(),
      with_keywords(text_value(), "preserve upstream", "`preserve`, `upstream` or `HOST[:PORT]`"),
      "The `Host` header to send to the upstream."},
-    {"forwarding_headers", member<&Route::forwarding_headers>(), boolean,
+    {"forwarding_headers",
+     choice<&Route::forwarding_headers, ForwardingHeaders::append, ForwardingHeaders::replace, ForwardingHeaders::off>(
+         "true replace false"),
      "Whether Oncegate sets `Via`, `Forwarded`, `traceparent` and the `X-Forwarded-*` headers."},
     {"headers", subsection<header_settings, check_headers>("{ response: { set: { NAME: VALUE } } }"), none,
      "Changes to request and response headers."},
@@ -395,8 +397,8 @@ void load_policy(const Node& node, const RouteContext& context, Route& route, Di
         route.enforced_methods = enforced_methods(route.match);
         if (route.enforced_methods.empty()) {
             errors.add(node,
-                       "has no effect because GET, HEAD, OPTIONS and TRACE are never deduplicated; add another "
-                       "method to match.methods or remove the idempotency block");
+                       "has no effect because GET, HEAD, OPTIONS and TRACE are never deduplicated, on any route; "
+                       "remove the idempotency block, and make the upstream itself detect repeated requests");
         }
     }
     route.policy = std::move(resolved->policy);

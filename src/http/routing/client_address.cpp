@@ -45,13 +45,13 @@ bool follow_forwarded_for(const Fields& fields, const std::vector<base::Cidr>& t
 }
 
 /// Reads the Forwarded header from right to left, skipping trusted proxies, and sets `client` to the last address read.
-/// Returns the `proto` parameter (the URL scheme) of the element at which the search stopped.
-std::string follow_forwarded(const Fields& fields, const std::vector<base::Cidr>& trusted, std::string& client) {
+/// Returns the element at which the search stopped.
+ForwardedElement follow_forwarded(const Fields& fields, const std::vector<base::Cidr>& trusted, std::string& client) {
     const auto elements = parse_forwarded(fields);
     if (!elements || elements->empty()) return {};
     auto index = elements->size() - 1;
     while (follow_hop((*elements)[index].node, trusted, client) && index > 0) --index;
-    return (*elements)[index].proto;
+    return (*elements)[index];
 }
 
 std::string_view first_element(std::string_view list) { return base::trim_ows(list.substr(0, list.find(','))); }
@@ -151,7 +151,7 @@ std::string_view client_scheme(const Peer& peer, const Fields& fields, const std
         if (const auto scheme = reported_scheme(field)) return *scheme;
     }
     std::string client;
-    return base::iequals(follow_forwarded(fields, trusted, client), "https") ? "https" : "http";
+    return base::iequals(follow_forwarded(fields, trusted, client).proto, "https") ? "https" : "http";
 }
 
 std::optional<std::string_view> reported_host(std::string_view value) {
@@ -194,6 +194,22 @@ std::optional<std::vector<ForwardedElement>> parse_forwarded(const Fields& field
         }
     }
     return elements;
+}
+
+std::string forwarded_host(const Fields& fields, const std::vector<base::Cidr>& trusted) {
+    std::string client;
+    return std::string(reported_host(follow_forwarded(fields, trusted, client).host).value_or(""));
+}
+
+bool forwards_other_host(const Fields& fields, std::string_view host) {
+    const auto elements = parse_forwarded(fields);
+    if (!elements) return true;
+    auto expected = std::ranges::count_if(*elements, [host](const ForwardedElement& element) {
+        return !host.empty() && base::iequals(element.host, host);
+    });
+    const auto text = base::to_lower(fields.combined("Forwarded").value_or(""));
+    for (auto at = text.find("host="); at != std::string::npos; at = text.find("host=", at + 1)) --expected;
+    return expected != 0;
 }
 
 void append_forwarded(std::string& text, std::string_view address, std::string_view host, std::string_view scheme) {

@@ -90,6 +90,14 @@ struct ForwardedElement {
 /// elements count as an error.
 std::optional<std::vector<ForwardedElement>> parse_forwarded(const Fields& fields);
 
+/// Returns `host` from the client's element of Forwarded, or an empty string if that is not a host with an optional
+/// port.
+std::string forwarded_host(const Fields& fields, const std::vector<base::Cidr>& trusted);
+
+/// Returns true if an application could read a host other than `host` from Forwarded. For example, one that searches
+/// the header for `host=` also finds it in `for="a;host=b"`.
+bool forwards_other_host(const Fields& fields, std::string_view host);
+
 /// Appends `for=...;host=...;proto=...` to `text`. An empty address is written as `unknown`, and an empty host is
 /// omitted. An IPv6 `address` must not have brackets.
 void append_forwarded(std::string& text, std::string_view address, std::string_view host, std::string_view scheme);

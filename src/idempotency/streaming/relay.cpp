@@ -30,7 +30,7 @@ bool may_spool_response(const async::Account& account, std::uint64_t bytes) {
 ResponseRelay::ResponseRelay(const Executor& executor, proxy::RequestContext& request, http::ResponseHead head,
                              codec::BodyLength length, bool is_last)
     : request_(request),
-      is_grpc_(http::is_grpc(request.head().fields) && http::is_grpc(head.fields)),
+      is_grpc_(http::is_grpc(request.head().fields) && http::is_grpc(head.fields) && request.client.accepts_trailers()),
       data_available_(executor, Timer::time_point::max()),
       space_available_(executor) {
     request_.edit_response(head);

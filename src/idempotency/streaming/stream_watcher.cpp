@@ -1,7 +1,8 @@
 #include "idempotency/streaming/stream_watcher.hpp"
 
 #include <fmt/format.h>
-#include <boost/asio/experimental/awaitable_operators.hpp>
+
+#include "async/parallel.hpp"
 
 namespace oncegate::idempotency {
 
@@ -20,11 +21,19 @@ StreamWatcher::StreamWatcher(proxy::RequestContext& request, Attempt& attempt, p
       task_(attempt.engine().executor, watch()) {}
 
 Task<void> StreamWatcher::watch() {
-    using namespace asio::experimental::awaitable_operators;
     Timer timer(attempt_.engine().executor, Timer::time_point::max());
-    co_await (end_if_abandoned() || stream_ended_.wait(timer));
+    std::exception_ptr error;
+    try {
+        co_await async::first_of(end_if_abandoned(), stream_ended_.wait(timer));
+    } catch (...) {
+        error = std::current_exception();
+    }
     request_.client.on_shedding({});
     request_.client.protect_from_shedding(true);
+    if (!error) co_return;
+    // The exception is reported by stop(), which the owner calls only after the stream has ended.
+    if (!stream_ended_.is_set()) upstream_.cancel({});
+    std::rethrow_exception(error);
 }
 
 /// Waits for the client to disconnect, and then cancels the upstream request at a deadline, or when the pool or a

@@ -99,6 +99,8 @@ http::RequestHead authorization_request(const RequestContext& request, std::stri
     fields.remove_if(
         [&](const http::FieldView& field) { return !is_sent_to_service(rule, request.client.peer(), field.name); });
     fields = join_repeated(fields);
+    // Some firewalls refuse a request without User-Agent.
+    if (!is_sent_to_service(rule, request.client.peer(), "User-Agent")) fields.add("User-Agent", "oncegate");
     if (reads_response_body(rule)) ask_for_json(fields);
     for (const auto* name : {"X-Forwarded-Method", "X-Original-Method"}) fields.set(name, head.method);
     for (const auto* name : {"X-Forwarded-Uri", "X-Original-URI"}) fields.set(name, head.target);
@@ -108,6 +110,13 @@ http::RequestHead authorization_request(const RequestContext& request, std::stri
     head.method = "GET";
     head.target = rule.target;
     return head;
+}
+
+/// Returns how long to wait for a service that is restarting. A request that a policy covers waits this long for its
+/// own upstream, which is often the same server. Any other request fails at once.
+codec::Timeout restart_wait(const RequestContext& request) {
+    const bool is_covered = std::ranges::count(request.route.enforced_methods, request.head().method) > 0;
+    return is_covered ? request.upstream().timeouts.connect : codec::Timeout(0);
 }
 
 Rejection service_failed(const RequestContext& request, const upstream::FetchError& error) {
@@ -135,8 +144,9 @@ Task<Result<void, Rejection>> authorize(RequestContext& request, std::string_vie
             co_return rejection(core::ProblemKind::bad_request, "The request has more than one Authorization header.");
         const codec::FetchLimits limits{rule->timeout, rule->timeout, 64U << 10};
         auto head = authorization_request(request, subrequest_target);
+        const auto wait = subrequest_target.empty() ? restart_wait(request) : codec::Timeout(0);
         auto response =
-            co_await subrequest(request, rule->upstream, std::move(head), limits, request.info.authorization);
+            co_await subrequest(request, rule->upstream, std::move(head), limits, request.info.authorization, wait);
         if (!response) co_return service_failed(request, response.error());
         request.info.reached_no_server = report_if_no_server(request, rule->upstream, response->head);
         response->head = http::for_client(response->head, {});

@@ -58,7 +58,10 @@ TEST_CASE("an invalid response from the authorization service rejects the reques
     };
     for (const auto& [description, bytes] : cases) {
         CAPTURE(description);
-        ScriptedPeer service({respond_with(bytes), respond_with(allow_response)});
+        // A service that is stopping also closes connections without a response, so that request is repeated twice.
+        std::vector<ScriptedPeer::Script> scripts(bytes.empty() ? 3 : 1, respond_with(bytes));
+        scripts.push_back(respond_with(allow_response));
+        ScriptedPeer service(std::move(scripts));
         ScriptedPeer upstream(respond_with(ok_response));
         ProxyUnderTest proxy(upstream.port(), with_authorization(service.port()));
         const auto rejected = proxy.send(test::pay("k"));

@@ -153,3 +153,24 @@ class EventStreams(SystemCase):
         first = proxy.post('"k"', BODY)
         self.assert_replay_of(first, proxy.post('"k"', BODY))
         self.assertEqual(upstream.hits(), 1)
+
+
+class NotificationsByGet(SystemCase):
+    def check(self, methods, source="query:vnp_TxnRef"):
+        config = self.config(self.upstream(), {"key": {"from": source}})
+        config["routes"][0]["match"]["methods"] = methods
+        result = self.run_with_config("check", config)
+        return result.returncode, result.stdout + result.stderr
+
+    def test_check_does_not_suggest_that_get_can_be_protected(self):
+        code, output = self.check(["GET"])
+        self.assertNotEqual(code, 0)
+        self.assertIn("never deduplicated, on any route", output)
+        code, output = self.check(["GET", "POST"])
+        self.assertEqual(code, 0, output)
+        self.assertIn("GET is never deduplicated", output)
+
+    def test_check_does_not_warn_about_ordinary_reads(self):
+        for code, output in (self.check(["POST"]), self.check(["GET", "POST"], "header:Idempotency-Key")):
+            self.assertEqual(code, 0, output)
+            self.assertNotIn("GET is never deduplicated", output)

@@ -2,9 +2,10 @@
 
 import urllib.parse
 
-from tests.harness.client import Connection
-from tests.harness.http import response_bytes
+from tests.harness.client import Connection, keyed
+from tests.harness.http import request_bytes, response_bytes
 from tests.harness.records_case import RecordsCase
+from tests.harness.upstream import CLOSE
 
 FORGED_ADDRESS = [("X-Forwarded-For", "10.0.0.1"), ("Forwarded", "for=10.0.0.1;host=free.example"),
                   ("X-Real-IP", "10.0.0.1"), ("True-Client-IP", "10.0.0.1")]
@@ -56,6 +57,39 @@ class AuthorizationRequest(RecordsCase):
             for server in (self.service, self.app):
                 self.assertEqual(server.wait_for(number).all("X-Forwarded-Host"), ["a.example"])
 
+    def test_trusted_proxy_cannot_pass_on_a_host_in_forwarded(self):
+        proxy = self.start(trusted_proxies=["127.0.0.1"])
+        values = ("host=admin.example", "for=10.0.0.1;HOST=admin.example, for=192.0.2.7;host=api.example.com",
+                  'for="a;host=admin.example"', "xhost=admin.example")
+        for number, value in enumerate(values, 1):
+            proxy.request("GET", "/", [("Forwarded", value), ("X-Forwarded-For", "192.0.2.7")])
+            for server in (self.service, self.app):
+                self.assertEqual([server.wait_for(number).all(name) for name in ("Forwarded", "X-Forwarded-Host")],
+                                 [["for=192.0.2.7;host=api.example.com;proto=http"], ["api.example.com"]])
+
+    def test_forwarded_keeps_its_elements_if_they_name_the_authorized_host(self):
+        element = "for=192.0.2.7;host=shop.example;proto=https"
+        proxy = self.start(trusted_proxies=["127.0.0.1"])
+        proxy.request("GET", "/", [("Forwarded", element), ("X-Forwarded-Host", "shop.example")])
+        self.assertEqual(self.app.wait_for(1).all("Forwarded"),
+                         [f"{element}, for=127.0.0.1;host=shop.example;proto=https"])
+
+    def test_service_receives_the_user_agent_of_the_proxy_if_that_of_the_client_is_not_listed(self):
+        for settings, expected in (({"headers": ["Authorization"]}, "oncegate"), ({"headers": ["user-agent"]}, "shop"),
+                                   ({}, "shop")):
+            self.start(**settings).request("GET", "/", [("User-Agent", "shop")])
+            self.assertEqual([server.wait_for(1).all("User-Agent") for server in (self.service, self.app)],
+                             [[expected], ["shop"]])
+
+    def test_header_edits_do_not_affect_the_authorization_request(self):
+        app, service = self.upstream(), self.upstream()
+        config = self.config(app)
+        config["routes"][1].update(authorize={"url": f"http://127.0.0.1:{service.port}/"},
+                                   headers={"request": {"set": {"X-Env": "prod"}, "remove": ["Cookie"]}})
+        self.proxy(config).request("GET", "/", [("Cookie", "a=1")])
+        self.assertEqual([(server.wait_for(1).get("X-Env"), server.wait_for(1).get("Cookie"))
+                          for server in (service, app)], [(None, "a=1"), ("prod", None)])
+
     def test_delivery_keeps_a_verified_header_whose_other_spelling_the_route_removes(self):
         self.app, service = self.upstream(), self.upstream(response_bytes(200, b"", [("X-User", "1")]))
         config = self.config(self.app, {"delivery": "async"})
@@ -102,3 +136,39 @@ class AuthorizationRequest(RecordsCase):
                 self.assertEqual(connection.receive().status, 201)
             forwarded = self.app.wait_for(number)
             self.assertEqual((len(forwarded.body), forwarded.trailers), (size, []))
+
+
+class RestartingService(RecordsCase):
+    """The authorization service is the route's own upstream."""
+
+    def start(self, connect):
+        self.app = self.upstream()
+        config = self.config(self.app, upstreams={"app": {"timeouts": {"connect": connect}}})
+        for route in config["routes"]:
+            route["authorize"] = {"url": f"http://127.0.0.1:{self.app.port}/check"}
+        return self.proxy(config)
+
+    def test_keyed_request_waits_for_the_service(self):
+        proxy = self.start("1h")
+        self.app.stop()
+        with proxy.connect() as connection:
+            connection.send(request_bytes("POST", "/pay", keyed("k"), b"{}"))
+            self.wait_for_in_flight([proxy], 1)
+            # A pass-through request does not wait, with or without `authorize`.
+            self.assert_problem(proxy.request("GET", "/"), "upstream-unreachable")
+            restarted = self.upstream(port=self.app.port)
+            self.assertEqual(connection.receive().status, 201)
+        self.assertEqual([request.target for request in restarted.requests], ["/check", "/pay"])
+
+    def test_wait_ends_at_the_connect_timeout(self):
+        proxy = self.start("200ms")
+        self.app.stop()
+        self.assert_problem(proxy.post("k"), "upstream-unreachable")
+        self.upstream(port=self.app.port)
+        self.assertEqual(proxy.post("k").status, 201)
+
+    def test_request_is_repeated_twice_if_the_service_closes_new_connections(self):
+        proxy = self.start("1h")
+        self.app.respond_with(CLOSE)
+        self.assert_problem(proxy.post("k"), "upstream-unreachable")
+        self.assertEqual([request.target for request in self.app.requests], ["/check"] * 3)
