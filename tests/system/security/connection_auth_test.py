@@ -8,7 +8,7 @@ import uuid
 import pytest
 
 from tests.harness.cases import SystemCase
-from tests.harness.client import keyed
+from tests.harness.client import Connection, keyed
 from tests.harness.http import request_bytes, response_bytes
 from tests.harness.http2_case import Http2Case
 from tests.harness.programs import NodeServer, run
@@ -108,6 +108,17 @@ class Http1Connections(SystemCase):
         wrapped = base64.b64encode(SPNEGO + b"x" + b"NTLMSSP\0\1\0\0\0").decode()
         proxy.request("GET", "/", [("Authorization", f"Negotiate {wrapped}")])
         proxy.assert_logged(NOT_SUPPORTED, 1)
+
+    def test_kerberos_works_for_a_websocket(self):
+        upgrade = [("Connection", "Upgrade"), ("Upgrade", "websocket")]
+        self.app.respond_once(b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhi",
+                              CLOSE)
+        proxy = self.proxy(self.config(self.app))
+        with Connection(proxy.port) as connection:
+            connection.send(request_bytes("GET", "/socket", KERBEROS + upgrade))
+            self.assertEqual((connection.receive_head().status, connection.input.read_to_end()), (101, b"hi"))
+        self.assertEqual(proxy.access_log(1)[0]["status"], 101)
+        self.assertEqual(proxy.request("GET", "/").body, b"ok")
 
     def test_connection_of_an_authorization_request_is_not_reused(self):
         config = self.config(self.upstream())
