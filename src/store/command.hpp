@@ -12,6 +12,7 @@
 #include <variant>
 #include <vector>
 
+#include "core/record/entity_queue.hpp"
 #include "core/record/scope.hpp"
 #include "store/operation.hpp"
 
@@ -79,15 +80,18 @@ struct ListDeadLetters {
     static constexpr std::string_view name = "list_dead_letters";
 };
 
-/// Finds the first stored request that has the same entity and sort key as a message and was created before it. Returns
-/// a dead letter only if no such request is queued.
-struct FindEarlierRequest {
+/// Finds an entity's first queued request for the sort key `sequence`, and for each of the `limit` next keys in
+/// `direction`. With Direction::earlier, it also finds the first dead letter with the key `sequence`. A key that has
+/// only dead letters can count towards `limit`. The output is not sorted.
+struct FindAdjacentRequests {
+    enum class Direction : std::uint8_t { earlier, later };
     RecordId entity{};
     std::string sequence;
-    std::int64_t created_ms = 0;
+    Direction direction = Direction::earlier;
+    std::size_t limit = core::max_compared_values;
     Partition partition{};
-    using Output = std::optional<DeliveryStatus>;
-    static constexpr std::string_view name = "find_earlier_request";
+    using Output = std::vector<core::FirstMessage>;
+    static constexpr std::string_view name = "find_earlier_request";  ///< Dashboards can depend on this label.
 };
 
 /// Acquires the delivery lock of an entity, the object (such as one customer) whose messages the `order` setting keeps
@@ -99,11 +103,9 @@ struct LockEntity {
     std::string sequence;
     RecordId id{};  ///< The in-flight record that requests the lock.
     milliseconds retention{86'400'000};
-    std::vector<RecordId> waiting{};  ///< Records that cannot proceed before `id` does.
     enum class Status : std::uint8_t {
         acquired,
         busy,        ///< Another record holds the lock.
-        deadlock,    ///< A record in `waiting` holds the lock.
         superseded,  ///< The lock is free, and a newer message may have been delivered.
     };
     using Output = Status;

@@ -119,4 +119,8 @@ DeliveryStatus read_status(RowReader& row) {
     return status;
 }
 
+core::FirstMessage read_first_message(RowReader& row) {
+    return {row.full_id(), row.text(), row.integer(), row.integer(), row.boolean(), core::cause_kind(row.bytes())};
+}
+
 }  // namespace oncegate::store

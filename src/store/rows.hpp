@@ -60,6 +60,7 @@ DueRequest read_due_request(const RecordId& id, std::string route, RowReader& ro
 std::optional<Record> due_record(const RecordRow& row);
 
 DeliveryStatus read_status(RowReader& row);
+core::FirstMessage read_first_message(RowReader& row);
 inline Guard read_guard(RowReader& row) { return {row.full_id(), row.owner()}; }
 inline std::int64_t read_integer(RowReader& row) { return row.integer(); }
 inline StoredRoute read_stored_route(RowReader& row) { return {row.text(), row.text()}; }

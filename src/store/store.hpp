@@ -25,8 +25,8 @@ namespace oncegate::store {
 /// (`name`).
 using Call = std::variant<TryClaim, Complete, Release, MarkUnknown, Renew, Lookup, PutChunk, GetChunk, Delete,
                           DequeueDue, FindScanBound, Reschedule, DropRequest, FindRequest, ListDeadLetters,
-                          FindEarlierRequest, LockEntity, AdvanceSequence, ListRecords, Reap, CountRecords, ReadCounts,
-                          ListRoutes, PutRoutes, Probe, FindGuard, SwapGuard, ExtendBlock>;
+                          FindAdjacentRequests, LockEntity, AdvanceSequence, ListRecords, Reap, CountRecords,
+                          ReadCounts, ListRoutes, PutRoutes, Probe, FindGuard, SwapGuard, ExtendBlock>;
 
 template <class C, class... Calls>
 inline constexpr bool is_call_among = (std::is_same_v<C, Calls> || ...);
@@ -38,11 +38,12 @@ inline constexpr bool is_batched_call =
                   DropRequest, FindRequest, FindGuard, SwapGuard, ExtendBlock>;
 
 /// Holds the error of a call or its `Output`.
-using CallResult = std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>,
-                                std::optional<std::string>, std::vector<DueRequest>, FindScanBound::Output,
-                                std::optional<DeliveryStatus>, std::vector<DeliveryStatus>, LockEntity::Status,
-                                ListRecords::Page, AdvanceSequence::Output, Reaped, std::optional<RecordCounts>,
-                                PublishedCounts, ListRoutes::Output, Probe::Output, FindGuard::Output, std::monostate>;
+using CallResult =
+    std::variant<StoreError, ClaimOutcome, WriteResult, std::optional<Record>, std::optional<std::string>,
+                 std::vector<DueRequest>, FindScanBound::Output, std::optional<DeliveryStatus>,
+                 std::vector<DeliveryStatus>, LockEntity::Status, ListRecords::Page, AdvanceSequence::Output, Reaped,
+                 std::optional<RecordCounts>, PublishedCounts, ListRoutes::Output, Probe::Output, FindGuard::Output,
+                 FindAdjacentRequests::Output, std::monostate>;
 
 // Every keyed request moves these variants, so a rare call must not enlarge them.
 static_assert(sizeof(Call) == sizeof(std::variant<TryClaim>));
@@ -61,7 +62,7 @@ bool is_batched(const Call& call);
 /// backend call, and therefore its round trips and its commit.
 inline bool is_order_command(const Call& call) {
     return std::holds_alternative<LockEntity>(call) || std::holds_alternative<AdvanceSequence>(call) ||
-           std::holds_alternative<FindEarlierRequest>(call);
+           std::holds_alternative<FindAdjacentRequests>(call);
 }
 
 /// Returns the ID of the record or guard that a batched call concerns. Throws std::logic_error for any other call.

@@ -354,6 +354,7 @@ void Checker::on_finished(Key& key, const Attempt& attempt) {
     reach(Reached::discarded_message);
     key.is_discarded = true;
     check_discard(key);
+    check_was_not_overtaken(key);
 }
 
 /// A message may be discarded only if a newer one may have been processed.

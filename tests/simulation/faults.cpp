@@ -11,6 +11,7 @@
 #include "core/policy/problem.hpp"
 #include "core/record/block.hpp"
 #include "core/record/decide.hpp"
+#include "core/record/entity_queue.hpp"
 #include "core/record/guard.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/probe.hpp"
@@ -290,6 +291,33 @@ WRAP("_ZN8oncegate4core11plan_probesERKNS0_7AskRuleESt17basic_string_viewIcSt11c
 WRAP("_ZN8oncegate4core16arrival_sort_keyB5cxx11ESt17basic_string_viewIcSt11char_traitsIcEEl", std::string, sort_key,
      std::string_view sequence, std::int64_t arrival_ms) {
     return active_fault == "sequence-ignored" ? std::string("0") : real_sort_key(sequence, arrival_ms);
+}
+
+// clang-format off
+WRAP("_ZN8oncegate4core13find_positionESt4spanIKNS0_12FirstMessageELm18446744073709551615EESt17basic_string_viewIcSt11char_traitsIcEEl",
+     QueuePosition, find_position, std::span<const FirstMessage> earlier, std::string_view sequence,
+     std::int64_t created_ms) {
+    // clang-format on
+    std::vector<FirstMessage> changed(earlier.begin(), earlier.end());
+    if (active_fault == "lower-value-overtaken")
+        std::erase_if(changed, [&](const FirstMessage& message) { return message.sequence != sequence; });
+    if (active_fault == "failed-value-holds-newer") {
+        for (auto& message : changed) message.cause = Cause::Kind::none;
+    }
+    return real_find_position(changed, sequence, created_ms);
+}
+
+WRAP("_ZN8oncegate4core13plan_wake_upsESt6vectorINS0_12FirstMessageESaIS2_EEl", std::vector<WakeUp>, plan_wake_ups,
+     std::vector<FirstMessage> later, std::int64_t now_ms) {
+    auto wake_ups = real_plan_wake_ups(std::move(later), now_ms);
+    if (active_fault == "front-keeps-long-delay")
+        std::erase_if(wake_ups, [](const WakeUp& wake_up) { return wake_up.delay.count() > 0; });
+    return wake_ups;
+}
+
+WRAP("_ZN8oncegate4core22dequeues_first_attemptENS0_5Cause4KindE", bool, dequeues_first_attempt, Cause::Kind cause) {
+    const bool is_ignored = active_fault == "redelivery-loses-attempt" && cause == Cause::Kind::redelivered;
+    return !is_ignored && real_dequeues_first_attempt(cause);
 }
 
 }  // namespace oncegate::core

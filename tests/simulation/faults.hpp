@@ -117,6 +117,11 @@ inline constexpr auto faults = std::to_array<Fault>({
     {"second-attempt-hides-receipt", Kind::retry, "hides a receipt", has_receipts},
     {"not-saved-ignored", Kind::retry, "invariant", has_receipts},
     {"after-commit-ignored", Kind::retry, "invariant", has_receipts},
+    {"lower-value-overtaken", Kind::ordered, "arrived in order"},
+    {"lower-value-overtaken", Kind::examples, "requests, not 5"},
+    {"failed-value-holds-newer", Kind::examples, "received 0 requests, not 1"},
+    {"front-keeps-long-delay", Kind::examples, "received 0 requests, not 1"},
+    {"redelivery-loses-attempt", Kind::examples, "received 3 requests, not 4"},
     // This bug restores the delivery of 1.2.0. Both the checker and an example must find it.
     {"after-commit-restores-sequence", Kind::ordered, "was executed after", has_receipts},
     {"after-commit-restores-sequence", Kind::examples, "received 1 requests, not 0"},

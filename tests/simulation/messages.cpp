@@ -46,6 +46,12 @@ bool may_remove(const Key& key, const Snapshot& previous, std::string_view call)
     return key.snapshot.has_state(core::State::not_replayable) || is_requested(key, previous, "resolve");
 }
 
+bool shows_failed_attempt(const core::Cause& cause) {
+    using enum core::Cause::Kind;
+    return cause.is_response() || cause.is_timeout() || cause.kind == unreachable || cause.kind == pool_full ||
+           cause.kind == broken;
+}
+
 /// Conditional writes compare only the record, so it must change whenever a dead letter is created or queued.
 void check_fence(const Key& key, const core::Record& previous) {
     const auto& current = *key.snapshot.record;
@@ -62,6 +68,10 @@ void check_message_write(Key& key, const Snapshot& previous, std::string_view ca
     const auto& current = key.snapshot;
     const bool is_async = world().scenario.is_async();
     if (is_pending(previous)) key.pending_until = now();
+    if (current.request != Snapshot::Request::none) {
+        if (current.request != previous.request || is_removed(previous, current)) key.queued_since = now();
+        if (shows_failed_attempt(current.record->cause)) key.has_failed_attempt = true;
+    }
     if (is_removed(previous, current)) {
         const bool has_expired = !current.is_finished() && is_expired_dead_letter(key, previous);
         if (has_expired) key.has_expired_dead_letter = true;
@@ -98,6 +108,19 @@ void check_entity_is_idle(const Key& key) {
                    "key-{} was sent while key-{} of the same entity was being delivered", key.index, other.index);
         }
     }
+}
+
+void check_was_not_overtaken(const Key& key) {
+    const auto precedes_arrival = [&](const Attempt& attempt) {
+        const bool may_be_sent = attempt.sent || !attempt.instance->is_undisturbed_since(attempt.claimed);
+        return may_be_sent && attempt.claimed <= key.queued_since && attempt.record != &key.records.back();
+    };
+    for (const auto& other : world().checker.keys) {
+        if (other.entity != key.entity || other.sequence < key.sequence) continue;
+        if (other.sequence == key.sequence && other.has_failed_attempt) return;
+        if (std::ranges::any_of(other.attempts, precedes_arrival)) return;
+    }
+    fail_run(all_keys, fmt::format("{} arrived in order and has not failed, but was discarded", key.name));
 }
 
 }  // namespace oncegate::simulation

@@ -20,4 +20,8 @@ void check_message_is_stored(const Key& key, const ClientRequest& request);
 /// are a fault of the instance that sent that message, and the end of the ten minutes after `timeouts.response`.
 void check_entity_is_idle(const Key& key);
 
+/// Checks that the discarded message of `key` was queued only after the attempt of a newer one had begun, or that an
+/// attempt for its sequence value has failed.
+void check_was_not_overtaken(const Key& key);
+
 }  // namespace oncegate::simulation

@@ -338,7 +338,7 @@ TEST_CASE("commands are reported to the observer like operations") {
     MemoryDatabase database;
     Client client(database);
     require_claimed(client.claim(make_claim(make_id(1))));
-    client.execute(store::FindEarlierRequest{});
+    client.execute(store::FindAdjacentRequests{});
     database.fail_next(make_error(StoreError::Kind::rejected, StoreError::Certainty::not_applied),
                        When::before_applying);
     CHECK(client.reap(1).has_error());

@@ -37,7 +37,7 @@ constexpr auto cause_descriptions = std::to_array<CauseDescription>({
      "the response is larger than record.body_limit, or its body could not be stored"},
     {Cause::Kind::superseded, "superseded", "dropped: a newer message for the same entity was already sent"},
     {Cause::Kind::resolved, "resolved", "resolved by an operator"},
-    {Cause::Kind::waiting, "waiting", "waiting for an earlier message with the same sequence value"},
+    {Cause::Kind::waiting, "waiting", "waiting for an earlier message of the same entity"},
     {Cause::Kind::next_in_order, "next_in_order", "no earlier message is queued"},
     {Cause::Kind::sending, "sending", "delivery started, but no result was recorded"},
     {Cause::Kind::no_effect, "no_effect", "the last attempt had no effect"},

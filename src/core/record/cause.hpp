@@ -34,7 +34,7 @@ struct Cause {
         resolved,
 
         // Why a stored request is queued or is a dead letter.
-        waiting,  ///< The message waits for an earlier one with the same sequence value.
+        waiting,  ///< The message waits for an earlier one of the same entity.
         next_in_order,
         sending,
         no_effect,

@@ -48,11 +48,15 @@ std::optional<milliseconds> delay_without_route(std::uint32_t count) {
     return std::chrono::minutes(1);
 }
 
+bool dequeues_first_attempt(Cause::Kind cause) {
+    return cause == Cause::Kind::backlog || cause == Cause::Kind::redelivered;
+}
+
 std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt,
                                 Cause::Kind previous) {
     using enum Cause::Kind;
-    // These causes mean that the previous attempt sent nothing. With `backlog`, that was the first attempt.
-    if (previous == backlog) return std::min(dequeue_count, attempt - 1);
+    if (dequeues_first_attempt(previous)) return std::min(dequeue_count, attempt - 1);
+    // These causes mean that the previous attempt sent nothing.
     if (dequeue_count == 1 && (previous == requeued || previous == waiting)) return 1;
     // With asynchronous delivery, the proxy makes the first attempt without dequeuing the request, so add one to
     // `dequeue_count`. Otherwise the first attempt was the client's own request, so subtract one from `attempt`.
@@ -67,8 +71,9 @@ std::uint32_t dequeue_count_after(const Policy& policy, std::uint32_t attempts) 
 std::uint32_t counted_attempts(Delivery delivery, std::uint32_t dequeue_count, Cause::Kind cause) {
     using enum Cause::Kind;
     // The count is 0 both before and after the first asynchronous attempt. These causes mean that it is still to come.
-    const bool is_unsent = dequeue_count == 0 && (cause == requeued || cause == waiting || cause == redelivered);
-    return delivery == Delivery::async && cause != backlog && !is_unsent ? dequeue_count + 1 : dequeue_count;
+    const bool is_unsent = dequeue_count == 0 && (cause == requeued || cause == waiting || cause == next_in_order);
+    const bool omits_first = delivery == Delivery::async && !dequeues_first_attempt(cause) && !is_unsent;
+    return omits_first ? dequeue_count + 1 : dequeue_count;
 }
 
 DeliveryEnd end_delivery(std::uint32_t attempt, const Cause& cause, bool is_withheld) {

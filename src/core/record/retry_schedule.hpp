@@ -32,10 +32,14 @@ DueAction due_action(const Record* record, std::int64_t created_ms);
 /// update, another instance may have the route.
 std::optional<milliseconds> delay_without_route(std::uint32_t count);
 
+/// Returns true if the dequeue count of a stored request with this cause includes its first attempt. Asynchronous
+/// delivery normally makes that attempt without a dequeue.
+bool dequeues_first_attempt(Cause::Kind cause);
+
 /// Estimates how many times the proxy has tried to deliver a stored request, including the attempt about to start. Both
 /// inputs can overcount: `dequeue_count` includes times when the request was dequeued but not sent, and the record's
 /// `attempt` number includes retries by the client. The function therefore uses the lower estimate.
-/// `previous` is the cause with which the record's previous attempt ended.
+/// `previous` is the cause of the stored request if dequeues_first_attempt() applies, and otherwise that of the record.
 std::uint32_t delivery_attempts(const Policy& policy, std::uint32_t dequeue_count, std::uint32_t attempt,
                                 Cause::Kind previous = Cause::Kind::none);
 

@@ -57,11 +57,7 @@ DeliveryBacklog::Load DeliveryBacklog::surplus() const {
 
 bool DeliveryBacklog::accepts_new(const core::Policy& policy, const std::string& entity,
                                   std::uint64_t spare_bytes) const {
-    // Dequeues refill an entity up to its share. Above half of that, it may have older requests in the store, which a
-    // new request would supersede.
-    const auto entry = entities_.find(entity);
-    const bool holds_few = entry == entities_.end() || entry->second.requests < entity_share / 2;
-    const auto ignored = holds_few ? surplus() : Load();
+    const auto ignored = crowded_.contains(entity) ? Load() : surplus();
     return total_.requests - ignored.requests < max_backlog_requests + concurrency_of(policy) &&
            total_.bytes - ignored.bytes <= spare_bytes;
 }

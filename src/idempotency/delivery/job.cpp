@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <limits>
-
 #include "base/clock.hpp"
 #include "core/record/ordering.hpp"
 #include "core/record/retry_schedule.hpp"
@@ -20,16 +18,13 @@ namespace {
 
 using std::chrono::milliseconds;
 using DeliveryLabel = telemetry::Metrics::Delivery;
+using Direction = store::FindAdjacentRequests::Direction;
 using EntityLock = store::LockEntity::Status;
 
 /// The maximum number of concurrent background deliveries per route and thread, unless the policy sets a limit.
 constexpr std::size_t default_concurrency = 32;
 constexpr milliseconds min_lock_backoff{20};
 constexpr milliseconds max_lock_backoff{500};
-/// A message that waits for an earlier one is normally made due by wake_next(). It also becomes due after a delay in
-/// this range, because a process can crash before that call and an operator can remove the earlier message.
-constexpr milliseconds min_waiting_delay{5'000};
-constexpr milliseconds max_waiting_delay{30'000};
 
 /// Returns how many of the upstream's `connections` for deliveries the request's route may use. The routes have equal
 /// shares, so that a receiver that hangs does not stop the others. A share is at least a quarter, because most routes
@@ -71,7 +66,7 @@ DeliveryJob::DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConf
                          JobQueues& queues, QueuedRequest message)
     : queues_(queues),
       message_(std::move(message)),
-      stored_(store::decode_request_head(message_.request->head).value_or(store::StoredRequestHead())),
+      stored_(store::decode_request_head(content_->head).value_or(store::StoredRequestHead())),
       request_{process, config, stored_.head, info_, route} {
     apply_current_headers(request_.route, stored_.head.fields);
     http::remove_reserved_fields(
@@ -82,7 +77,7 @@ DeliveryJob::DeliveryJob(proxy::ProcessContext& process, const proxy::WorkerConf
     info_.tracing = telemetry::begin_trace(stored_.head.fields, config.config().tracing);
     info_.attempt = token_.attempt;
     info_.outcome = telemetry::Outcome::accepted;
-    info_.bytes_in = message_.request->body.size();
+    info_.bytes_in = content_->body.size();
     message_.attempt.mark_delivery(message_.attempts);
 }
 
@@ -100,52 +95,95 @@ Task<void> DeliveryJob::run() {
         report_held_guard(request_);
         co_return co_await give_up(core::Cause::Kind::token_conflict);
     }
-    if (message_.request->entity.empty()) co_return co_await send();
-    const bool is_retry = token_.attempt > 1 && !message_.was_in_backlog;
-    if (is_retry) {
-        // Many waiting messages can become due together, and they must not compete with the first one for the lock.
-        const auto earlier = co_await find_earlier();
-        if (earlier && *earlier && !(*earlier)->dead_lettered) co_return co_await wait_in_queue();
-    }
+    if (content_->entity.empty()) co_return co_await send();
+    co_await run_in_order();
+}
 
-    // A retry may still hold the lock from its previous attempt. It would cause a deadlock if it queued behind a
-    // message that waits for this lock.
-    std::optional<EntityLock> lock = EntityLock::busy;
-    if (is_retry) lock = co_await try_lock_entity(std::vector<core::RecordId>());
-    if (lock != EntityLock::busy) co_return co_await send_in_order(lock);
-    // Messages for the same entity queue locally, so that only one of them polls the store for the lock. A message
-    // behind it may be the holder, because the lock belongs to a record and a superseded attempt can still acquire it.
-    // Only in that case does the first message move to the end, because the messages that pass it supersede it.
-    for (;;) {
-        const auto entry = queues_.waiting.emplace(entity(), token_.id);
-        const auto permit = co_await queues_.permits.acquire("order " + message_.request->entity, 1);
-        queues_.waiting.erase(entry);
-        lock.reset();
-        if (permit) lock = co_await lock_entity();
-        if (lock != EntityLock::deadlock) co_return co_await send_in_order(lock);
+Task<void> DeliveryJob::run_in_order() {
+    if (token_.attempt > 1) {
+        // Many messages can become due together, and they must not compete with the first one for the lock.
+        const auto position = co_await find_position();
+        if (position && position->ahead > 0) co_return co_await wait_in_queue(*position);
+        // The message may still hold the lock from its previous attempt, so it must not queue behind the others.
+        const auto lock = co_await try_lock_entity();
+        if (lock != EntityLock::busy) co_return co_await send_in_order(lock);
     }
+    // The permit keeps the other jobs of the entity from polling the store, but does not decide their order. It is
+    // released after each poll, because one of those jobs can hold the lock through a superseded attempt.
+    Timer timer(engine_.executor);
+    for (auto delay = min_lock_backoff; !engine_.draining.is_set(); delay = std::min(delay * 2, max_lock_backoff)) {
+        const auto permit = co_await queues_.permits.acquire("order " + content_->entity, 1);
+        if (!permit || engine_.draining.is_set()) break;
+        const auto lock = co_await try_lock_entity();
+        if (lock != EntityLock::busy) co_return co_await send_in_order(lock);
+        if (delay == min_lock_backoff) {
+            const auto position = co_await find_position();
+            if (position && position->ahead > 0) co_return co_await wait_in_queue(*position);
+        }
+        timer.expires_after(delay);
+        co_await engine_.draining.wait(timer);
+    }
+    co_await postpone();
 }
 
 Task<void> DeliveryJob::send_in_order(std::optional<EntityLock> lock) {
     if (!lock) co_return co_await postpone();
     if (*lock == EntityLock::superseded) co_return co_await drop_superseded();
     // Only the result under the lock is reliable, because mark_sending() can mark a message for one attempt.
-    const auto earlier = co_await find_earlier();
-    if (!earlier) co_return co_await postpone();
-    if (*earlier && !(*earlier)->dead_lettered) co_return co_await wait_in_queue();
-    follows_dead_letter_ = earlier->has_value();
+    const auto position = co_await find_position();
+    if (!position) co_return co_await postpone();
+    if (position->ahead > 0) co_return co_await wait_in_queue(*position);
+    follows_dead_letter_ = position->follows_dead_letter;
     co_await send();
 }
 
-Task<store::StoreResult<store::FindEarlierRequest::Output>> DeliveryJob::find_earlier() {
-    const store::FindEarlierRequest command{entity(), message_.request->sequence, token_.created_ms};
-    co_return co_await run_command(command);
+/// Returns nullopt on a store error.
+Task<std::optional<core::QueuePosition>> DeliveryJob::find_position() {
+    const store::FindAdjacentRequests command{entity_of(*content_), content_->sequence, Direction::earlier};
+    const auto earlier = co_await run_command(command);
+    if (!earlier) co_return std::nullopt;
+    co_return core::find_position(*earlier, content_->sequence, token_.created_ms);
 }
 
-Task<void> DeliveryJob::wait_in_queue() {
-    const milliseconds age(base::unix_time_ms() - token_.created_ms);
-    const auto delay = std::clamp(age, min_waiting_delay, max_waiting_delay);
+Task<void> DeliveryJob::wait_in_queue(core::QueuePosition position) {
+    is_waiting_ = true;
+    const auto delay = core::waiting_delay(position, milliseconds(base::unix_time_ms() - token_.created_ms));
     return return_to_queue(std::move(message_), delay, core::Cause::Kind::waiting, request_.process.log);
+}
+
+Task<bool> DeliveryJob::wake_next() {
+    if (is_waiting_) {
+        // The earlier message may have ended before this one was back in the queue.
+        const auto position = co_await find_position();
+        if (!position || position->ahead > 0) co_return false;
+        const core::WakeUp itself{token_.id};
+        co_return co_await wake(itself);
+    }
+    const store::FindAdjacentRequests command{entity_of(*content_), content_->sequence, Direction::later};
+    auto later = co_await run_command(command);
+    if (!later) co_return false;
+    const auto wake_ups = core::plan_wake_ups(std::move(*later), base::unix_time_ms());
+    bool is_due = false;
+    for (const auto& wake_up : wake_ups) {
+        const bool is_applied = co_await wake(wake_up);
+        is_due = is_applied && wake_up.delay == milliseconds(0);
+    }
+    co_return is_due;
+}
+
+/// Returns true if the message was still waiting, and has its new delay.
+Task<bool> DeliveryJob::wake(core::WakeUp wake_up) {
+    using Kind = core::Cause::Kind;
+    const store::Lookup lookup{wake_up.id};
+    const auto record = co_await run_command(lookup);
+    if (!record || !*record || (*record)->state != core::State::unknown) co_return false;
+    // The message may have been attempted in the meantime, and must then keep its backoff.
+    if ((*record)->cause.kind != Kind::waiting) co_return false;
+    const auto cause = wake_up.delay == milliseconds(0) ? Kind::next_in_order : Kind::waiting;
+    store::Reschedule command{wake_up.id, store::expected_attempt(**record), {wake_up.delay, {cause}}};
+    command.schedule.unless_dead_lettered = true;
+    const auto written = co_await run_command(command);
+    co_return written.has_value() && *written == store::WriteResult::applied;
 }
 
 /// Returns the unsent message to the queue after an error or during shutdown. The delay prevents a busy loop.
@@ -154,33 +192,13 @@ Task<void> DeliveryJob::postpone() {
     return return_to_queue(std::move(message_), delay, core::Cause::Kind::requeued, request_.process.log);
 }
 
-core::RecordId DeliveryJob::entity() const { return entity_of(*message_.request); }
-
 /// Requests the store's lock on the message's entity (its `order.entity` value). Returns nullopt on a store error.
-Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity(std::vector<core::RecordId> waiting) {
-    const auto sort_key = core::arrival_sort_key(message_.request->sequence, token_.created_ms);
-    const store::LockEntity command{entity(), sort_key, token_.id, policy_.ttl, std::move(waiting)};
+Task<std::optional<EntityLock>> DeliveryJob::try_lock_entity() {
+    const auto sort_key = core::arrival_sort_key(content_->sequence, token_.created_ms);
+    const store::LockEntity command{entity_of(*content_), sort_key, token_.id, policy_.ttl};
     const auto lock = co_await run_command(command);
     if (!lock) co_return std::nullopt;
     co_return *lock;
-}
-
-/// Repeats try_lock_entity() while another message holds the lock. Also returns nullopt during shutdown.
-Task<std::optional<EntityLock>> DeliveryJob::lock_entity() {
-    Timer timer(engine_.executor);
-    for (auto delay = min_lock_backoff; !engine_.draining.is_set(); delay = std::min(delay * 2, max_lock_backoff)) {
-        std::vector<core::RecordId> waiting;
-        // A deadlock is rare, so the list is sent only after the lock has been busy for some time.
-        if (delay == max_lock_backoff) {
-            for (auto [entry, end] = queues_.waiting.equal_range(entity()); entry != end; ++entry)
-                waiting.push_back(entry->second);
-        }
-        const auto lock = co_await try_lock_entity(std::move(waiting));
-        if (lock != EntityLock::busy) co_return lock;
-        timer.expires_after(delay);
-        co_await engine_.draining.wait(timer);
-    }
-    co_return std::nullopt;
 }
 
 Task<void> DeliveryJob::send() {
@@ -202,7 +220,7 @@ Task<void> DeliveryJob::send() {
     // A reload during the waits above may have replaced a secret, which the service would then refuse.
     if (queues_.reloaded_config != nullptr && is_delivery_outdated(request_, *queues_.reloaded_config))
         co_return co_await postpone();
-    auto head = co_await proxy::head_for_delivery(request_, stored_.verified_scheme, message_.request->body);
+    auto head = co_await proxy::head_for_delivery(request_, stored_.verified_scheme, content_->body);
     if (!head) co_return co_await postpone();
     if (token_.attempt > 1) ++request_.metrics().takeovers;
     Exchange exchange(request_, message_.attempt);
@@ -212,8 +230,7 @@ Task<void> DeliveryJob::send() {
 
 Task<void> DeliveryJob::deliver(Exchange& exchange, http::RequestHead head) {
     auto& attempt = message_.attempt;
-    const auto& content = message_.request->body;
-    const proxy::RequestBody body{content.size(), {content, true}};
+    const proxy::RequestBody body{content_->body.size(), {content_->body, true}};
     const bool is_connected = co_await exchange.connect(std::move(head), body);
     if (is_connected) {
         const bool is_marked = co_await mark_sending();
@@ -230,16 +247,15 @@ Task<void> DeliveryJob::deliver(Exchange& exchange, http::RequestHead head) {
 
 /// Stores what other instances must know if this one crashes during the attempt. Returns false if that fails.
 Task<bool> DeliveryJob::mark_sending() {
-    if (!message_.request->entity.empty()) {
+    if (!content_->entity.empty()) {
         // The entity lock ends with the lease. An attempt that cannot send must not discard older messages, or leave a
         // dead letter after a crash.
         message_.attempt.require_continuous_lease();
         if (!message_.attempt.has_valid_lease()) co_return false;
         // The arrival time prevents a later redelivery of the dead letter. It is not stored otherwise, because it would
-        // discard a concurrent message whose earlier claim was not yet visible to find_earlier().
-        const auto sort_key =
-            core::arrival_sort_key(message_.request->sequence, follows_dead_letter_ ? token_.created_ms : 0);
-        const store::AdvanceSequence advance{entity(), sort_key, policy_.ttl, 0, token_.id};
+        // discard a concurrent message whose earlier claim was not yet visible to find_position().
+        const auto sort_key = core::arrival_sort_key(content_->sequence, follows_dead_letter_ ? token_.created_ms : 0);
+        const store::AdvanceSequence advance{entity_of(*content_), sort_key, policy_.ttl, 0, token_.id};
         const auto advanced = co_await run_command(advance);
         if (!advanced) co_return false;
         const bool has_lost_lock = advanced->version == 0 && advanced->previous <= sort_key;
@@ -254,6 +270,7 @@ Task<bool> DeliveryJob::mark_sending() {
     // instance resends it if this process crashes during the attempt.
     store::Reschedule command{
         token_.id, store::ExpectedAttempt{token_.owner}, {std::nullopt, {core::Cause::Kind::sending}}};
+    command.schedule.tries = core::dequeue_count_after(policy_, message_.attempts);
     command.schedule.maybe_executed = true;
     const auto marked = co_await call_store(request_, engine_.store, command);
     co_return marked.has_value() && *marked == store::WriteResult::applied;
@@ -312,26 +329,6 @@ Task<void> return_to_queue(QueuedRequest message, std::optional<milliseconds> de
         log.warn_throttled("delivery on route " + message.route,
                            "a request can be delayed until its lease expires: " + written.error().detail);
     }
-}
-
-Task<bool> wake_next(store::Store& store, JobQueues& queues, const store::StoredRequest& request) {
-    const auto permit = co_await queues.command_permit();
-    const store::FindEarlierRequest find{entity_of(request), request.sequence,
-                                         std::numeric_limits<std::int64_t>::max()};
-    const auto first = co_await store.execute(find);
-    if (!first || !*first || (*first)->dead_lettered) co_return false;
-    // A retry that is delayed after a failure must keep its delay.
-    if ((*first)->cause.kind != core::Cause::Kind::waiting) co_return false;
-    const store::Lookup lookup{(*first)->id};
-    const auto record = co_await store.execute(lookup);
-    if (!record || !*record || (*record)->state != core::State::unknown) co_return false;
-    // The message may have been attempted, and delayed, since the first read.
-    if ((*record)->cause.kind != core::Cause::Kind::waiting) co_return false;
-    store::Reschedule command{
-        lookup.id, store::expected_attempt(**record), {milliseconds(0), {core::Cause::Kind::next_in_order}}};
-    command.schedule.unless_dead_lettered = true;
-    const auto written = co_await store.execute(command);
-    co_return written.has_value() && *written == store::WriteResult::applied;
 }
 
 }  // namespace oncegate::idempotency

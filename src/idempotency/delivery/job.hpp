@@ -2,9 +2,9 @@
 // One background attempt to deliver a stored request.
 
 #include <map>
-#include <vector>
 
 #include "async/semaphore.hpp"
+#include "core/record/entity_queue.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/delivery/message.hpp"
 #include "idempotency/exchange.hpp"
@@ -16,8 +16,6 @@ namespace oncegate::idempotency {
 struct JobQueues {
     /// Limits concurrent deliveries per route and upstream, and runs one job at a time for each `order.entity` value.
     async::KeyedSemaphore permits;
-    /// The IDs of the records whose jobs wait for such a permit, by entity.
-    std::multimap<core::RecordId, core::RecordId> waiting{};
     /// The latest `completer.concurrency` by route ID. It also applies to the jobs that were created before a reload.
     std::map<std::string, std::uint32_t> reloaded_concurrency{};
     /// The configuration of the latest reload, or null. The scheduler owns it.
@@ -38,16 +36,19 @@ class DeliveryJob {
 
     /// Runs the delivery attempt.
     Task<void> run();
+    /// Makes the next waiting message of the entity due, and returns true in that case. Call this after run() for every
+    /// ordered message.
+    Task<bool> wake_next();
 
  private:
     template <class Command>
     Task<store::StoreResult<typename Command::Output>> run_command(const Command& command);
     Task<void> postpone();
-    core::RecordId entity() const;
-    Task<store::StoreResult<store::FindEarlierRequest::Output>> find_earlier();
-    Task<void> wait_in_queue();
-    Task<std::optional<store::LockEntity::Status>> try_lock_entity(std::vector<core::RecordId> waiting);
-    Task<std::optional<store::LockEntity::Status>> lock_entity();
+    Task<void> run_in_order();
+    Task<std::optional<core::QueuePosition>> find_position();
+    Task<void> wait_in_queue(core::QueuePosition position);
+    Task<bool> wake(core::WakeUp wake_up);
+    Task<std::optional<store::LockEntity::Status>> try_lock_entity();
     Task<void> send_in_order(std::optional<store::LockEntity::Status> lock);
     Task<void> send();
     Task<void> deliver(Exchange& exchange, http::RequestHead head);
@@ -62,6 +63,8 @@ class DeliveryJob {
     QueuedRequest message_;
     Engine& engine_ = message_.attempt.engine();
     store::FencingToken token_ = message_.attempt.token();
+    /// A copy of `message_.request`, which is moved away when the message returns to the queue.
+    std::shared_ptr<const store::StoredRequest> content_ = message_.request;
     store::StoredRequestHead stored_;  ///< The method is empty if the stored head cannot be decoded.
     telemetry::RequestInfo info_;
     proxy::RouteContext request_;
@@ -69,16 +72,12 @@ class DeliveryJob {
     /// Restores the entity's sequence value from before mark_sending(). Set only for an ordered message.
     std::optional<store::AdvanceSequence> previous_sequence_;
     bool follows_dead_letter_ = false;  ///< An earlier message with the same sequence value is a dead letter.
+    bool is_waiting_ = false;           ///< The message has returned to the queue to wait for an earlier one.
 };
 
 /// Ends the claim on an unsent message and returns the message to the queue, where any instance can dequeue it after
 /// `delay`. Without `delay`, the message becomes a dead letter. A store error is written to `log`.
 Task<void> return_to_queue(QueuedRequest message, std::optional<std::chrono::milliseconds> delay,
                            core::Cause::Kind cause, telemetry::Logger& log);
-
-/// Makes the first message with the entity and sequence value of `request` due if it still waits for an earlier one,
-/// and returns true in that case. Call this after every job for an ordered message, even if the job only began to wait,
-/// because the earlier message may have finished at the same time.
-Task<bool> wake_next(store::Store& store, JobQueues& queues, const store::StoredRequest& request);
 
 }  // namespace oncegate::idempotency

@@ -12,7 +12,6 @@ struct QueuedRequest {
     std::shared_ptr<const store::StoredRequest> request;
     std::uint32_t attempts = 1;         ///< The number of background attempts, including this one.
     std::uint32_t tries_if_unsent = 0;  ///< The dequeue count to store if this attempt sends nothing.
-    bool was_in_backlog = false;        ///< The request has waited in the store since it arrived.
 };
 
 /// Encodes the request for storage, so that the proxy can send it in the background. Returns null if the body exceeds

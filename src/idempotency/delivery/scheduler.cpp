@@ -208,7 +208,7 @@ Task<void> DeliveryScheduler::run_job(const proxy::WorkerConfig& config, std::si
     DeliveryJob job(process_, config, route, queues_, std::move(message));
     co_await job.run();
     if (request->entity.empty()) co_return;
-    const bool is_due = co_await wake_next(engine_.store, queues_, *request);
+    const bool is_due = co_await job.wake_next();
     if (is_due) backlog(config.config().routes[route]).expect(request->entity);
 }
 
@@ -237,15 +237,14 @@ Task<void> DeliveryScheduler::deliver_due(store::DueRequest& due) {
     const auto& route = config->config().routes[*index];
     auto attempt = co_await start_attempt(route, due);
     if (!attempt) co_return co_await defer(due, delay_while_busy);
+    // The record's cause does not show a redelivery, and a crash replaces it.
+    const auto previous = core::dequeues_first_attempt(due.cause) ? core::Cause{due.cause} : record.cause;
     if (route.policy->lease < visibility_timeout(*config))
-        co_await shorten_visibility(*attempt, route.policy->lease, record.cause);
+        co_await shorten_visibility(*attempt, route.policy->lease, previous);
     if (record.awaits_delivery) attempt->mark_acknowledged();
-    // A crash replaces the cause of the record, but not that of the request.
-    const auto previous = due.cause == core::Cause::Kind::backlog ? due.cause : record.cause.kind;
-    const auto attempts = core::delivery_attempts(*route.policy, due.tries, attempt->token().attempt, previous);
+    const auto attempts = core::delivery_attempts(*route.policy, due.tries, attempt->token().attempt, previous.kind);
     auto request = std::make_shared<const store::StoredRequest>(std::move(due.request));
-    QueuedRequest message{due.route, std::move(*attempt), std::move(request),
-                          attempts,  due.tries - 1,       record.cause.kind == core::Cause::Kind::backlog};
+    QueuedRequest message{due.route, std::move(*attempt), std::move(request), attempts, due.tries - 1};
     co_await run_job(*config, *index, std::move(message));
 }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <iterator>
+#include <tuple>
 #include <utility>
 
 #include "store/postgres/client/short_id.hpp"
@@ -16,11 +17,20 @@ ListDeadLetters::Output merge_partitions(const ListDeadLetters& command, std::ve
     return all;
 }
 
-FindEarlierRequest::Output merge_partitions(const FindEarlierRequest&, std::vector<FindEarlierRequest::Output> found) {
-    std::erase(found, std::nullopt);
-    if (found.empty()) return std::nullopt;
-    return std::ranges::min(found, {},
-                            [](const auto& status) { return std::pair(status->dead_lettered, status->created_ms); });
+FindAdjacentRequests::Output merge_partitions(const FindAdjacentRequests& command,
+                                              std::vector<FindAdjacentRequests::Output> lists) {
+    FindAdjacentRequests::Output all;
+    for (auto& list : lists) std::ranges::move(list, std::back_inserter(all));
+    std::ranges::sort(all, {},
+                      [](const auto& each) { return std::tie(each.sequence, each.is_dead_letter, each.created_ms); });
+    const auto later_arrivals =
+        std::ranges::unique(all, {}, [](const auto& each) { return std::tie(each.sequence, each.is_dead_letter); });
+    all.erase(later_arrivals.begin(), later_arrivals.end());
+    if (command.direction == FindAdjacentRequests::Direction::earlier) std::ranges::reverse(all);
+    // Beyond the limit, a partition may have omitted the first request of a key that another one has returned.
+    const auto with_own_key = std::ranges::count(all, command.sequence, &core::FirstMessage::sequence);
+    all.resize(std::min(all.size(), static_cast<std::size_t>(with_own_key) + command.limit));
+    return all;
 }
 
 CountRecords::Output merge_partitions(const CountRecords&, std::vector<CountRecords::Output> counts) {

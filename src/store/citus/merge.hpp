@@ -9,7 +9,8 @@
 namespace oncegate::store {
 
 ListDeadLetters::Output merge_partitions(const ListDeadLetters& command, std::vector<ListDeadLetters::Output> lists);
-FindEarlierRequest::Output merge_partitions(const FindEarlierRequest&, std::vector<FindEarlierRequest::Output> found);
+FindAdjacentRequests::Output merge_partitions(const FindAdjacentRequests& command,
+                                              std::vector<FindAdjacentRequests::Output> lists);
 CountRecords::Output merge_partitions(const CountRecords&, std::vector<CountRecords::Output> counts);
 PublishedCounts merge_partitions(const ReadCounts&, std::vector<PublishedCounts> parts);
 /// Defined in postgres/listing.cpp, which owns the format of the cursor.

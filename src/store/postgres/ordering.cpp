@@ -22,19 +22,21 @@ void sort_by_entity(std::vector<std::size_t>& positions, const OrderCommands& co
                              [&](auto at) { return masked_id(std::get<Command>(*commands[at]).entity); });
 }
 
-Task<OrderResults> find_earlier_requests(QueryRunner& database, const OrderCommands& commands) {
+Task<OrderResults> find_adjacent_requests(QueryRunner& database, const OrderCommands& commands) {
     PgTransaction transaction;
     for (const auto* call : commands) {
-        const auto& find = std::get<FindEarlierRequest>(*call);
-        transaction.queries.push_back(
-            make_query(Sql::find_earlier_request, full_id(find.entity), find.sequence, find.created_ms));
+        const auto& find = std::get<FindAdjacentRequests>(*call);
+        const bool is_earlier = find.direction == FindAdjacentRequests::Direction::earlier;
+        const auto statement = is_earlier ? Sql::find_earlier_requests : Sql::find_later_requests;
+        transaction.queries.push_back(make_query(statement, full_id(find.entity), find.sequence, find.limit));
     }
     const auto found = co_await database.execute(std::move(transaction));
     if (!found) co_return OrderResults(commands.size(), found.error());
     OrderResults results;
     for (const auto& rows : *found) {
-        PgRow row(rows);
-        results.emplace_back(row_count(rows) > 0 ? read_status(row) : FindEarlierRequest::Output());
+        FindAdjacentRequests::Output messages;
+        for (auto& row : pg_rows(rows)) messages.push_back(read_first_message(row));
+        results.emplace_back(std::move(messages));
     }
     co_return results;
 }
@@ -122,8 +124,7 @@ class EntityLocker {
             if (!running) {
                 lock.result = running.error();
             } else if (std::ranges::count(*running, *lock.other_holder, masked_id) > 0) {
-                const bool waits = std::ranges::count(command(position).waiting, *lock.other_holder, masked_id) > 0;
-                lock.result = waits ? Status::deadlock : Status::busy;
+                lock.result = Status::busy;
             }
         }
     }
@@ -169,7 +170,7 @@ Task<OrderResults> lock_entities(QueryRunner& database, const OrderCommands& com
 Task<std::vector<CallResult>> run_order_commands(QueryRunner& database, const std::vector<const Call*>& commands) {
     if (std::holds_alternative<LockEntity>(*commands.front())) return lock_entities(database, commands);
     if (std::holds_alternative<AdvanceSequence>(*commands.front())) return advance_sequences(database, commands);
-    return find_earlier_requests(database, commands);
+    return find_adjacent_requests(database, commands);
 }
 
 }  // namespace oncegate::store

@@ -258,17 +258,17 @@ class SqliteCall {
         return call_result(db_.query_all(SqliteSql::list_dead_letters, read_status, now_ms_, Blob{after}, call.limit));
     }
 
-    CallResult run(const FindEarlierRequest& call) {
-        return call_result(db_.query_one(SqliteSql::find_earlier_request, read_status, now_ms_, call.entity,
-                                         Blob{call.sequence}, call.created_ms));
+    CallResult run(const FindAdjacentRequests& call) {
+        const bool is_earlier = call.direction == FindAdjacentRequests::Direction::earlier;
+        const auto statement = is_earlier ? SqliteSql::find_earlier_requests : SqliteSql::find_later_requests;
+        return call_result(
+            db_.query_all(statement, read_first_message, now_ms_, call.entity, Blob{call.sequence}, call.limit));
     }
 
     CallResult run(const LockEntity& call) {
         const auto lock = find_lock(call.entity);
         if (!lock) return lock.error();
-        const bool is_waiting = std::ranges::count(call.waiting, lock->holder) > 0;
-        if (lock->is_held && lock->holder != call.id)
-            return is_waiting ? LockEntity::Status::deadlock : LockEntity::Status::busy;
+        if (lock->is_held && lock->holder != call.id) return LockEntity::Status::busy;
         if (lock->sequence > call.sequence) return LockEntity::Status::superseded;
         const auto written = db_.execute(SqliteSql::put_entity_lock, call.entity, Blob{lock->sequence}, call.id,
                                          next_expiry(*lock, call.retention));

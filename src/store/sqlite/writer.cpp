@@ -21,7 +21,7 @@ constexpr milliseconds disk_measurement_interval{100};
 
 bool is_read_only(const WriterJob& job) {
     const auto only_reads = []<class C>(const C&) {
-        return is_call_among<C, Lookup, GetChunk, FindRequest, FindScanBound, ListDeadLetters, FindEarlierRequest,
+        return is_call_among<C, Lookup, GetChunk, FindRequest, FindScanBound, ListDeadLetters, FindAdjacentRequests,
                              ListRecords, CountRecords, ListRoutes, Probe>;
     };
     return std::ranges::all_of(job.batch, [&](const Call& call) { return std::visit(only_reads, call); });

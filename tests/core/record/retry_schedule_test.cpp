@@ -186,7 +186,8 @@ TEST_CASE("a delivery that is withheld because of the store uses no attempt") {
 
 TEST_CASE("waiting in the queue does not use up an attempt") {
     const auto policy = async_policy(UnknownOutcomeRule::retry);
-    auto previous = GENERATE(Cause::Kind::backlog, Cause::Kind::requeued, Cause::Kind::waiting);
+    auto previous =
+        GENERATE(Cause::Kind::backlog, Cause::Kind::requeued, Cause::Kind::waiting, Cause::Kind::redelivered);
     for (std::uint32_t sent = 0; sent < 4; ++sent) {
         CHECK(delivery_attempts(policy, dequeue_count_after(policy, sent) + 1, sent + 9, previous) == sent + 1);
         previous = Cause::Kind::status;
@@ -201,8 +202,10 @@ TEST_CASE("counted_attempts reverses dequeue_count_after") {
         policy.delivery = delivery;
         for (const std::uint32_t attempts : {1U, 2U, 3U})
             CHECK(counted_attempts(delivery, dequeue_count_after(policy, attempts), Cause::Kind::timeout) == attempts);
-        for (const auto unsent : {Cause::Kind::backlog, Cause::Kind::requeued, Cause::Kind::redelivered})
+        for (const auto unsent :
+             {Cause::Kind::backlog, Cause::Kind::requeued, Cause::Kind::redelivered, Cause::Kind::next_in_order})
             CHECK(counted_attempts(delivery, 0, unsent) == 0);
+        CHECK(counted_attempts(delivery, 1, Cause::Kind::redelivered) == 1);
     }
 }
 

@@ -455,6 +455,62 @@ void order_after_expired_lease() {
     check_received(2);
 }
 
+/// Sends version 1 to one instance, and the versions up to `last` to another, where they must wait in the store.
+void send_versions(int last, std::deque<Answer> answers) {
+    state().instance = world().running_instances().front();
+    new_key(std::move(answers));
+    send_version(1);
+    wait(100ms);
+    state().instance = world().running_instances().back();
+    for (int version = 2; version <= last; ++version) {
+        new_key(state().answers);
+        send_version(version);
+    }
+    state().instance = nullptr;
+}
+
+/// Version 6 reaches the instance that delivers version 1, and must still follow the others, without a pause.
+void order_across_instances() {
+    begin({async_policy + "retry\npreset: webhook" + order_rule});
+    send_versions(5, {{.delay = 2s}});
+    state().instance = world().running_instances().front();
+    new_key();
+    send_version(6);
+    wait(3s);
+    check_received(5);
+}
+
+/// Version 2 does not wait for the retry of version 1.
+void order_after_failure() {
+    begin({async_policy + "retry\npreset: webhook" + order_rule});
+    send_versions(2, {{.status = 500, .delay = 200ms}});
+    wait(1s);
+    check_received(1);
+}
+
+/// Version 5 has waited so long that it seldom checks its position. The store fails when version 4 ends, so nothing
+/// makes version 5 due. It must still follow within 30 seconds.
+void order_after_lost_wake_up() {
+    begin({async_policy + "retry\npreset: webhook" + order_rule});
+    send_versions(5, {{.delay = 400s}, {}, {}, {.delay = 1s}});
+    wait(399s);
+    for (const auto end = now() + 5s; state().received.size() < 3 && now() < end;) wait(10ms);
+    check_received(3);
+    new_key();
+    state().write_delays[store::FindAdjacentRequests::name] = 1s;
+    wait(35s);
+    check_received(1);
+}
+
+/// A redelivery starts the attempts again.
+void attempts_after_redelivery() {
+    begin_with_dead_letter("retry");
+    state().answers.assign(3, {500});
+    check(change_record("redeliver") == 200);
+    wait(20s);
+    check_received(4);
+}
+
 }  // namespace
 
 void run_delivery_examples() {
@@ -475,6 +531,10 @@ void run_delivery_examples() {
     order_after_commit();
     order_after_timeout();
     order_after_expired_lease();
+    order_across_instances();
+    order_after_failure();
+    order_after_lost_wake_up();
+    attempts_after_redelivery();
     mark_after_expired_lease();
 }
 

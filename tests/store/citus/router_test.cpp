@@ -112,6 +112,22 @@ TEST_CASE("a node that refuses direct connections is reached through the coordin
     CHECK(cluster.access(0) == NodeAccess::direct);
 }
 
+TEST_CASE("merged adjacent requests are the first of each sort key, up to the limit") {
+    using Find = store::FindAdjacentRequests;
+    const auto merged = [](const Find& command, std::vector<Find::Output> lists) {
+        std::vector<std::int64_t> times;
+        for (const auto& message : store::merge_partitions(command, std::move(lists)))
+            times.push_back(message.created_ms);
+        return times;
+    };
+    const Find::Output first{{{}, "5", 51}, {{}, "4", 40}, {{}, "1", 10}};
+    const Find::Output second{{{}, "5", 52}, {{}, "5", 50, 0, true}, {{}, "4", 41}, {{}, "3", 30}};
+    CHECK_THAT(merged({{}, "5", Find::Direction::earlier, 2}, {first, second}),
+               Catch::Matchers::UnorderedEquals(std::vector<std::int64_t>{50, 51, 40, 30}));
+    CHECK_THAT(merged({{}, "0", Find::Direction::later, 2}, {first, {}, {{{}, "2", 20}, {{}, "1", 11}}}),
+               Catch::Matchers::UnorderedEquals(std::vector<std::int64_t>{10, 20}));
+}
+
 TEST_CASE("a merged listing ends where the partition that scanned least stopped") {
     const auto page = [](std::initializer_list<std::int64_t> times, std::string next) {
         store::ListRecords::Page result;

@@ -52,10 +52,10 @@ TEST_CASE("each lock in a batch has its own result, and only one record acquires
     for (const std::uint32_t held : {0U, 1U})
         REQUIRE(client.execute(LockEntity{entity(held), "5", make_id(held)}) == Status::acquired);
     client.execute(AdvanceSequence{entity(2), "6"});
-    const std::vector<LockEntity> commands{
-        {entity(3), "5", make_id(2)}, {entity(0), "5", make_id(3)}, {entity(1), "5", make_id(4), 24h, {make_id(1)}},
-        {entity(2), "5", make_id(5)}, {entity(3), "5", make_id(6)}, {entity(0), "5", make_id(0)}};
-    CHECK(run_together(client, commands) == std::vector{Status::acquired, Status::busy, Status::deadlock,
+    const std::vector<LockEntity> commands{{entity(3), "5", make_id(2)}, {entity(0), "5", make_id(3)},
+                                           {entity(1), "5", make_id(4)}, {entity(2), "5", make_id(5)},
+                                           {entity(3), "5", make_id(6)}, {entity(0), "5", make_id(0)}};
+    CHECK(run_together(client, commands) == std::vector{Status::acquired, Status::busy, Status::busy,
                                                         Status::superseded, Status::busy, Status::acquired});
 }
 
@@ -81,12 +81,12 @@ TEST_CASE("searches for earlier requests in a batch and dequeues distinguish ent
         queue(client, number, number == 0 ? "" : entity_bytes(number));
         sut->advance(1h);
     }
-    std::vector<store::FindEarlierRequest> commands;
-    for (const std::uint32_t number : {3U, 9U, 1U}) commands.push_back({entity(number), "5", INT64_MAX});
+    std::vector<store::FindAdjacentRequests> commands;
+    for (const std::uint32_t number : {3U, 9U, 1U}) commands.push_back({entity(number), "5"});
     const auto found = run_together(client, commands);
-    CHECK(found[0].value().id == make_id(3));
-    CHECK_FALSE(found[1]);
-    CHECK(found[2].value().id == make_id(1));
+    CHECK(found[0].at(0).id == make_id(3));
+    CHECK(found[1].empty());
+    CHECK(found[2].at(0).id == make_id(1));
 
     const auto dequeue = [&](std::vector<std::string> excluded) {
         std::vector<store::RecordId> ids;

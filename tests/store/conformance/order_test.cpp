@@ -43,34 +43,69 @@ class Message {
     std::string sequence_;
 };
 
-TEST_CASE("the first queued request with an equal sort key is found, and otherwise a dead letter") {
-    const auto sut = make_store(GENERATE(values(every_store)));
-    Client client(sut->database());
-    const auto queue = [&](std::uint32_t number, const store::RecordId& target, const char* sequence) {
+/// The stored requests of an entity, which are identified by their numbers.
+struct EntityQueue {
+    using Direction = store::FindAdjacentRequests::Direction;
+
+    store::TryClaim add(std::uint32_t number, std::string sequence, const store::RecordId& target = entity) {
         auto claim = make_claim(make_id(number));
         auto request = std::make_shared<store::StoredRequest>();
         request->entity.assign(target.begin(), target.end());
-        request->sequence = sequence;
+        request->sequence = std::move(sequence);
         claim.request = request;
-        sut->advance(1s);
+        sut.advance(1s);
         require_claimed(client.claim(claim));
         return claim;
-    };
-    queue(1, make_id(1'000'001), "5");
-    queue(2, entity, "4");
-    const auto first = queue(3, entity, "5");
-    const auto second = queue(4, entity, "5");
-    const auto last = client.execute(store::FindRequest{queue(5, entity, "5").id});
-    const store::FindEarlierRequest find{entity, "5", last.value().created_ms};
+    }
+    void schedule(std::uint32_t number, store::Schedule next) {
+        REQUIRE(client.execute(store::Reschedule{make_id(number), {}, std::move(next)}) == WriteResult::applied);
+    }
+    void check_found(Direction direction, std::size_t limit, const std::vector<std::uint32_t>& numbers) {
+        std::vector<store::RecordId> expected;
+        std::ranges::transform(numbers, std::back_inserter(expected), [](auto number) { return make_id(number); });
+        std::vector<store::RecordId> found;
+        for (const auto& message : client.execute(store::FindAdjacentRequests{entity, "5", direction, limit}))
+            found.push_back(message.id);
+        CHECK_THAT(found, Catch::Matchers::UnorderedEquals(expected));
+    }
 
-    CHECK(client.execute(find).value().id == first.id);
-    REQUIRE(client.execute(store::Reschedule{first.id, {}, {std::nullopt, make_cause("rejected")}}) ==
-            WriteResult::applied);
-    CHECK(client.execute(find).value().id == second.id);
-    REQUIRE(write_status(client.complete(make_completion(make_token(second), "done"))) == WriteResult::applied);
-    CHECK(client.execute(find).value().dead_lettered);
-    REQUIRE(write_status(client.complete(make_completion(make_token(first), "done"))) == WriteResult::applied);
-    CHECK_FALSE(client.execute(find));
+    StoreUnderTest& sut;
+    Client client{sut.database()};
+};
+
+TEST_CASE("the first queued request is found for a sort key and for a limited number of adjacent keys") {
+    using enum EntityQueue::Direction;
+    const auto sut = make_store(GENERATE(values(every_store)));
+    EntityQueue queue{*sut};
+    queue.add(1, "5", make_id(1'000'001));
+    for (const std::uint32_t key : {7U, 3U, 5U, 4U, 8U, 2U, 6U}) {
+        for (const std::uint32_t copy : {0U, 1U, 2U}) queue.add(10 * key + copy, std::to_string(key));
+    }
+    queue.check_found(earlier, 2, {50, 40, 30});
+    queue.check_found(earlier, 16, {50, 40, 30, 20});
+    queue.check_found(later, 2, {50, 60, 70});
+    queue.check_found(later, 16, {50, 60, 70, 80});
+
+    for (const std::uint32_t number : {40U, 50U, 51U, 60U})
+        queue.schedule(number, {std::nullopt, make_cause("rejected")});
+    queue.check_found(earlier, 1, {50, 52, 41});
+    queue.check_found(later, 1, {52, 61});
+}
+
+TEST_CASE("an adjacent request is described until it is delivered") {
+    const auto sut = make_store(GENERATE(values(every_store)));
+    EntityQueue queue{*sut};
+    const auto claim = queue.add(1, "4");
+    queue.schedule(1, {1h, {core::Cause::Kind::status, 500}});
+    const auto status = queue.client.execute(store::FindRequest{claim.id}).value();
+    const auto found = queue.client.execute(store::FindAdjacentRequests{entity, "5"}).at(0);
+    CHECK(found.sequence == "4");
+    CHECK(found.created_ms == status.created_ms);
+    CHECK(found.due_ms == status.due_ms);
+    CHECK(found.cause == core::Cause::Kind::status);
+    CHECK_FALSE(found.is_dead_letter);
+    REQUIRE(write_status(queue.client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
+    queue.check_found(EntityQueue::Direction::earlier, 1, {});
 }
 
 TEST_CASE("only one message at a time holds the ordering lock of an entity") {

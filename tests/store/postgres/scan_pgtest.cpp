@@ -92,19 +92,6 @@ TEST_CASE("periodic scans do not read the rows that an old snapshot retains agai
     }
 }
 
-TEST_CASE("requests that are due in the same millisecond are dequeued in the order of their sequence values") {
-    if (store_is_distributed()) return test::skip("on Citus, each partition has its own queue");
-    Fixture db;
-    db.add(1, 40, "unknown", 1h);
-    db.sql("UPDATE requests SET entity = 'entity', sequence = id");
-    std::vector<std::string> sequences;
-    for (int page = 0; page < 5; ++page) {
-        for (const auto& due : db.client->execute(store::DequeueDue{8, 24h})) sequences.push_back(due.request.sequence);
-    }
-    CHECK(sequences.size() == 40);
-    CHECK(std::ranges::is_sorted(sequences));
-}
-
 TEST_CASE("the leader does not write its row in each expiry step") {
     Fixture db;
     const auto version = [&] { return std::stoi(db.sql("SELECT (ctid::text::point)[1] FROM maintenance_leader")); };

@@ -244,9 +244,8 @@ class EntityLock(OnPostgres, DeliveryCase):
         latest = self.sql("SELECT id FROM records ORDER BY created_ms DESC LIMIT 1")
         self.sql_in_partitions(f"UPDATE entity_locks SET holder = '{latest}'")
         gate.set()
-        self.assert_deliveries(proxy, "delivered", 2)
-        self.assert_deliveries(proxy, "superseded")
-        self.assertEqual(versions(upstream), [1, 3])
+        self.assert_deliveries(proxy, "delivered", 3)
+        self.assertEqual(versions(upstream), [1, 2, 3])
 
     def test_waiting_messages_keep_their_order_while_another_instance_holds_the_lock(self):
         gate = Gate()
@@ -260,7 +259,8 @@ class EntityLock(OnPostgres, DeliveryCase):
         self.send(other, 3)
         wait_until(lambda: self.sql(HELD_FOR_ONE_LEASE) == "t", "the second message has waited for more than one lease")
         gate.set()
-        self.assert_deliveries(other, "delivered", 2)
+        wait_until(lambda: sum(proxy.metric("oncegate_deliveries_total", route="pay", result="delivered")
+                               for proxy in (holder, other)) == 3, "the instances have delivered all messages")
         self.assertEqual(versions(upstream), [1, 2, 3])
 
 

@@ -52,9 +52,7 @@ class CrowdedEntity(SystemCase):
 
     def test_other_entities_are_delivered_while_one_has_a_long_queue(self):
         """The queue of `a` exceeds the backlog in memory, so most events of `b` wait behind it in the store."""
-        # On several connections, the writes of two consecutive events can commit in either order.
-        store = {"connections": 1} if isinstance(self, OnPostgres) else {}
-        upstream, proxy = self.setup_pair(response_bytes(200), policy=ORDER, server={"threads": 1}, store=store,
+        upstream, proxy = self.setup_pair(response_bytes(200), policy=ORDER, server={"threads": 1},
                                           upstreams={"app": {"timeouts": {"response": "10m"}}})
         gate = Gate()
         upstream.respond_once(Gate())

@@ -47,7 +47,8 @@ enum class SqliteSql : std::uint8_t {
     drop_request,
     find_request,
     list_dead_letters,
-    find_earlier_request,
+    find_earlier_requests,
+    find_later_requests,
     get_entity_lock,
     put_entity_lock,
 

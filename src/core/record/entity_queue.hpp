@@ -1,0 +1,56 @@
+#pragma once
+// Decides which of an entity's queued messages is sent next (the `order` setting). A message waits for the earlier
+// messages with its own sequence value, and for those with a lower value unless an attempt for that value has failed.
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "core/record/cause.hpp"
+#include "core/record/record.hpp"
+
+namespace oncegate::core {
+
+/// The number of lower or higher sequence values that one decision reads, so that its cost does not grow with the
+/// queue. A message can pass a lower one only if attempts for this many values between them have failed. The lower one
+/// then arrived after those attempts, which would otherwise have waited for it.
+inline constexpr std::size_t max_compared_values = 16;
+
+/// The first queued message, or the first dead letter, of an entity with one sequence value. The other queued messages
+/// with that value wait for the first, so only the first can have failed.
+struct FirstMessage {
+    RecordId id{};
+    std::string sequence;
+    std::int64_t created_ms = 0;
+    std::int64_t due_ms = 0;
+    bool is_dead_letter = false;
+    Cause::Kind cause{};
+};
+
+struct QueuePosition {
+    std::size_t ahead = 0;             ///< The number of sequence values for which the message must wait.
+    bool follows_dead_letter = false;  ///< An earlier message with the same sequence value is a dead letter.
+};
+
+/// Returns the position of a message. `earlier` describes its own sequence value and the next lower ones.
+QueuePosition find_position(std::span<const FirstMessage> earlier, std::string_view sequence, std::int64_t created_ms);
+
+/// Returns the delay after which a message that has waited for `age` checks its position again. The end of the previous
+/// message normally makes it due sooner, but a process can crash and an operator can remove that message.
+std::chrono::milliseconds waiting_delay(const QueuePosition& position, std::chrono::milliseconds age);
+
+/// A waiting message that must become due within `delay`.
+struct WakeUp {
+    RecordId id{};
+    std::chrono::milliseconds delay{0};
+};
+
+/// Returns the changes that follow the end of an attempt. `later` describes the attempt's sequence value and the next
+/// higher ones. The message that can be sent next has no delay, and comes last.
+std::vector<WakeUp> plan_wake_ups(std::vector<FirstMessage> later, std::int64_t now_ms);
+
+}  // namespace oncegate::core

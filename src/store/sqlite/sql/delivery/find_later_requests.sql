@@ -1,0 +1,17 @@
+-- Returns an entity's first queued request for a sort key and for each of the next higher keys, in the same way as
+-- find_earlier_requests.sql.
+--   ?1 current time   ?2 entity   ?3 sort key   ?4 number of higher keys
+WITH RECURSIVE keys (sequence, steps) AS (
+    VALUES (?3, 0)
+    UNION ALL
+    SELECT (SELECT min(sequence) FROM requests WHERE entity <> x'' AND entity = ?2 AND sequence > k.sequence), steps + 1
+    FROM keys k
+    WHERE k.sequence IS NOT NULL AND steps < ?4
+)
+SELECT f.id, f.sequence, f.created_ms, f.due_ms, f.dead_letter, f.cause
+FROM keys k
+CROSS JOIN requests f ON f.id = (SELECT id FROM request_status
+                                 WHERE entity <> x'' AND entity = ?2 AND sequence = k.sequence
+                                   AND dead_letter = 0 AND (expires_ms > ?1 OR awaits_delivery)
+                                 ORDER BY created_ms
+                                 LIMIT 1);

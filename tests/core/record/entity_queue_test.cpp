@@ -1,0 +1,75 @@
+// Tests which of an entity's queued messages waits, and which one is made due.
+
+#include "core/record/entity_queue.hpp"
+
+#include "support/catch.hpp"
+
+namespace record_entity_queue_test {
+
+using namespace oncegate::core;
+using namespace std::chrono_literals;
+using Kind = Cause::Kind;
+
+namespace {
+
+/// Returns a message that was created at the time 100. The first byte of its ID is its sequence value.
+FirstMessage first_with(char sequence, Kind cause = Kind::none, std::int64_t due_ms = 0) {
+    return {{static_cast<std::uint8_t>(sequence)}, std::string(1, sequence), 100, due_ms, false, cause};
+}
+
+/// Returns the planned changes at the time 0, in the form "SEQUENCE:SECONDS ".
+std::string planned(std::vector<FirstMessage> later) {
+    std::string text;
+    for (const auto& [id, delay] : plan_wake_ups(std::move(later), 0))
+        text += static_cast<char>(id.front()) + (":" + std::to_string(delay / 1s) + " ");
+    return text;
+}
+
+}  // namespace
+
+TEST_CASE("a message waits for a lower value unless an attempt for it has failed") {
+    for (const auto cause : {Kind::none, Kind::waiting, Kind::next_in_order, Kind::requeued, Kind::backlog, Kind::busy,
+                             Kind::lease_expired, Kind::redelivered, Kind::resent, Kind::route_missing, Kind::other})
+        CHECK(find_position(std::vector{first_with('1', cause)}, "2", 50).ahead == 1);
+    for (const auto cause :
+         {Kind::unreachable, Kind::pool_full, Kind::broken, Kind::timeout, Kind::status, Kind::grpc_status})
+        CHECK(find_position(std::vector{first_with('1', cause)}, "2", 50).ahead == 0);
+    CHECK(find_position(std::vector{first_with('2', Kind::status), first_with('1')}, "3", 200).ahead == 1);
+}
+
+TEST_CASE("a message waits for an equal value that arrived earlier, even after a failure") {
+    const std::vector earlier{first_with('1', GENERATE(Kind::none, Kind::status))};
+    CHECK(find_position(earlier, "1", 101).ahead == 1);
+    CHECK(find_position(earlier, "1", 100).ahead == 0);
+}
+
+TEST_CASE("a message passes an earlier dead letter") {
+    std::vector earlier{first_with('1')};
+    earlier.front().is_dead_letter = true;
+    CHECK(find_position(earlier, "1", 101).ahead == 0);
+    CHECK(find_position(earlier, "1", 101).follows_dead_letter);
+    CHECK_FALSE(find_position(earlier, "1", 99).follows_dead_letter);
+}
+
+TEST_CASE("only the front of a queue checks its position often") {
+    CHECK(waiting_delay({1}, 0s) == 5s);
+    CHECK(waiting_delay({3}, 1h) == 30s);
+    CHECK(waiting_delay({4}, 2min) == 2min);
+    CHECK(waiting_delay({4}, 1h) == 10min);
+}
+
+TEST_CASE("the lowest value that has not failed is made due if it is waiting") {
+    CHECK(planned({}).empty());
+    CHECK(planned({first_with('3', Kind::waiting), first_with('1', Kind::status), first_with('2', Kind::waiting)}) ==
+          "2:0 ");
+    CHECK(planned({first_with('1'), first_with('2', Kind::waiting)}).empty());
+}
+
+TEST_CASE("a message that reaches the front of its queue loses its long delay") {
+    std::vector<FirstMessage> later;
+    for (const char sequence : {'1', '2', '3', '4', '5'})
+        later.push_back(first_with(sequence, Kind::waiting, sequence == '2' ? 30'000 : 600'000));
+    CHECK(planned(later) == "4:30 3:30 1:0 ");
+}
+
+}  // namespace record_entity_queue_test
