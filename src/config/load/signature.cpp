@@ -6,6 +6,7 @@
 #include "base/text/ascii.hpp"
 #include "config/load/sections.hpp"
 #include "core/key/key.hpp"
+#include "core/record/retry_schedule.hpp"
 
 namespace oncegate::config {
 
@@ -152,6 +153,13 @@ void release_errors_of_receiver(ResolvedPolicy& resolved) {
 
 bool allows_missing_key(const core::KeyRule& key) { return !key.required && !core::uses_signed_content(key); }
 
+/// Returns true if a route's GET requests are probably notifications. In an ordinary API, they only read.
+bool expects_notifications_by_get(const Route& route) {
+    if (std::ranges::count(route.match.methods, "GET") == 0) return false;
+    const auto reads_query = [](const auto& parts) { return has_kind(parts, core::KeyLocation::Kind::query); };
+    return core::receives_events(*route.policy) || std::ranges::any_of(route.policy->key.from, reads_query);
+}
+
 bool requires_certificate(const Listener& listener) {
     return listener.tls && listener.tls->client_auth == base::ClientAuth::required;
 }
@@ -235,6 +243,11 @@ void warn_about_senders(const Server& server, const Route& route, std::vector<st
             "preset: webhook reads the event ID from the header webhook-id, which most senders do not send, so their "
             "events are not deduplicated; set key.from to header:webhook-id if your sender sends it, and otherwise "
             "to the location of the ID, such as json:/id");
+    }
+    if (expects_notifications_by_get(route)) {
+        warn(
+            "GET requests are never deduplicated, although match.methods lists GET; if they change data, the upstream "
+            "must detect repeated requests; to silence this warning, give GET its own route without a policy");
     }
     if (!route.signature) return;
     const auto& rule = *route.signature;

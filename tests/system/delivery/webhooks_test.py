@@ -11,7 +11,7 @@ import yaml
 
 from tests.deploy.documents import read_text
 from tests.deploy.snippets import read_blocks
-from tests.harness.cases import SystemCase
+from tests.harness.cases import SystemCase, on_both_stores
 from tests.harness.client import Connection
 from tests.harness.http import Head, request_bytes, response_bytes
 from tests.harness.paths import ROOT
@@ -571,3 +571,18 @@ class TwilioRecipe(RecipeCase):
             finished.set()
             self.assert_replay_of(first.receive(), retry.receive())
         self.assertEqual(self.app.hits(), 1)
+
+
+@on_both_stores
+@pytest.mark.ci_on_postgres
+class NotificationsByGet(SystemCase):
+    def test_route_that_lists_get_is_reported_and_forwards_each_notification(self):
+        upstream = self.upstream(response_bytes(200))
+        config = self.config(upstream, {"key": {"from": "query:ref"}})
+        warning = "GET requests are never deduplicated"
+        self.assertNotIn(warning, self.run_with_config("check", config).stderr)
+        config["routes"][0]["match"]["methods"] = ["GET", "POST"]
+        self.assertIn(warning, self.run_with_config("check", config).stderr)
+        proxy = self.proxy(config)
+        self.assertEqual([proxy.request("GET", "/pay?ref=17").replayed for _ in range(2)], [False, False])
+        self.assertEqual(upstream.hits(), 2)
