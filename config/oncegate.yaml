@@ -181,7 +181,7 @@ routes:                                        # required; the first matching ro
         # A status with ? releases the key only with evidence. A status that you list here also releases the key after
         # an uncaught exception in Express or Fastify, so leave the default list unset.
         # free_statuses: [307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429, "408?", "503?", "529?"]
-        unknown_statuses: [502, 504, 520, 524]
+        unknown_statuses: [502, 504, 520, 522, 524]
         upstream_decides: false
         body_limit: 64MiB
         exclude_headers: []

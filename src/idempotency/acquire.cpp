@@ -43,6 +43,7 @@ Task<Reply> enqueue(Progress& progress, Attempt attempt) {
 
 /// Acquires the key again with the record ID that it has at the target of a redirect.
 Task<std::variant<Attempt, Reply>> acquire_at_target(Engine& engine, KeyedRequest& keyed, const core::RecordId& id) {
+    keyed.identity.first_redirect = keyed.identity.first_redirect.value_or(keyed.identity.id);
     keyed.identity.id = id;
     keyed.identity.has_record = true;
     keyed.identity.exposed_id.reset();

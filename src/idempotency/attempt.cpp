@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "core/credentials/binding.hpp"
+#include "core/record/redirect.hpp"
 #include "core/record/retry_schedule.hpp"
 #include "idempotency/store_call.hpp"
 #include "proxy/upstream_request.hpp"
@@ -92,7 +93,7 @@ Ending ending_for(const Finished& finished, const UpstreamResult& result) {
             base::require(!result.failure, "only a complete response can be replayed");
             // Only a redirect is recorded although it cannot be stored in full.
             if (result.response->outcome().storability != core::Storability::replayable)
-                return Completion{location_only(*result.response->stored())};
+                return Completion{core::location_only(*result.response->stored())};
             [[fallthrough]];
         case Disposition::complete_failure: return Completion{result.response->stored()};
         case Disposition::complete_unreplayable: {

@@ -58,6 +58,7 @@ class Claim {
     const std::optional<core::GuardId>& guard() const { return guard_; }
     /// Returns true if the record has a guard that the store did not take with the claim. See take_guard().
     bool needs_guard() const { return guard_ && !has_guard_; }
+    void mark_guard_taken() { has_guard_ = true; }
 
     /// Writes `ending`, unless another claim has superseded this one. After an error, the caller may repeat the call or
     /// give the claim to the Finalizer. A late response may replace an UnknownOutcome.

@@ -6,6 +6,7 @@
 #include "core/credentials/verified_caller.hpp"
 #include "core/key/key.hpp"
 #include "core/policy/grpc.hpp"
+#include "core/record/block.hpp"
 #include "core/record/guard.hpp"
 #include "core/record/places.hpp"
 #include "core/record/retry_schedule.hpp"
@@ -273,7 +274,8 @@ proxy::Rejection KeyedRequest::rejection(core::ProblemKind kind, const core::Rec
     if (kind != ProblemKind::in_flight && kind != ProblemKind::outcome_unknown) return error;
     const bool held = kind == ProblemKind::outcome_unknown && record != nullptr &&
                       core::sends_once(*request.route.policy, record->fingerprint);
-    error.problem.retry_after = held ? core::held_retry_after : core::InFlightRule::retry_after;
+    error.problem.retry_after =
+        held ? std::min(core::held_retry_after, core::longest_retry_after(*record)) : core::InFlightRule::retry_after;
     return error;
 }
 

@@ -20,11 +20,12 @@ struct RequestIdentity {
     core::RecordId id{};  ///< Set by identify().
     std::string key;
     std::vector<core::ScopeValue> scope;
-    std::string client_cert;                        ///< The result of http::certificate_identity(), or empty.
-    base::SharedClaims claims;                      ///< The verified JWT claims, or null.
-    bool has_record = false;                        ///< A record of this key has been read.
-    bool needs_guard = false;                       ///< As in core::RecordPlace.
-    std::optional<core::RecordId> exposed_id = {};  ///< As in core::RecordPlace.
+    std::string client_cert;                            ///< The result of http::certificate_identity(), or empty.
+    base::SharedClaims claims;                          ///< The verified JWT claims, or null.
+    bool has_record = false;                            ///< A record of this key has been read.
+    bool needs_guard = false;                           ///< As in core::RecordPlace.
+    std::optional<core::RecordId> exposed_id = {};      ///< As in core::RecordPlace.
+    std::optional<core::RecordId> first_redirect = {};  ///< The first of the redirects that have led to `id`, if any.
     core::KeySpelling spelling = core::KeySpelling::plain;
     std::optional<core::ScopeLimit> limit = {};  ///< The limit on the caller's concurrent requests, if any.
 

@@ -30,17 +30,6 @@ core::Storability response_storability(const core::Policy& policy, const http::F
     return storability;
 }
 
-std::shared_ptr<const core::StoredResponse> location_only(const core::StoredResponse& redirect) {
-    auto response = std::make_shared<core::StoredResponse>();
-    response->status = redirect.status;
-    if (const auto location = redirect.fields.find("Location")) response->fields.add("Location", *location);
-    // A page can follow the replayed redirect only if these headers allow its origin.
-    for (const auto* name : {"Access-Control-Allow-Origin", "Access-Control-Allow-Credentials"}) {
-        if (const auto value = redirect.fields.combined(name)) response->fields.add(name, *value);
-    }
-    return response;
-}
-
 std::uint64_t response_storage_bytes(const core::StoredResponse& response) {
     std::uint64_t bytes = response.body.size();
     for (const auto* fields : {&response.fields, &response.trailers}) {

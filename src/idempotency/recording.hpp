@@ -14,9 +14,6 @@ inline constexpr std::size_t chunk_bytes = 256U << 10;
 /// Returns whether `policy` allows a response with the header `fields` to be stored.
 core::Storability response_storability(const core::Policy& policy, const http::Fields& fields);
 
-/// Returns what is recorded of a redirect that may not be stored in full.
-std::shared_ptr<const core::StoredResponse> location_only(const core::StoredResponse& redirect);
-
 /// Returns the approximate bytes that `response` takes in the store, without its chunks.
 std::uint64_t response_storage_bytes(const core::StoredResponse& response);
 

@@ -253,7 +253,7 @@ struct Renew {
     static constexpr std::string_view name = "renew";
 };
 
-/// Restarts the TTL of an unfinished record that matches `token` and has not expired. Only the expiry time changes. The
+/// Restarts the TTL of a record that matches `token` and has not expired. Only the expiry time changes. The
 /// result is stale if that time is later than `expires_ms`, so concurrent calls cause one write.
 struct ExtendBlock {
     FencingToken token;

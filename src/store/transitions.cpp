@@ -166,7 +166,8 @@ Transition transition_for(const Renew& operation, const StoredRecord* row) {
 }
 
 Transition transition_for(const ExtendBlock& operation, const StoredRecord* row, std::int64_t now_ms) {
-    if (row == nullptr || !matches_token(*row, operation.token) || !is_open(row->state)) return Transition::stale;
+    if (row == nullptr || !matches_token(*row, operation.token) || row->state == State::tombstone)
+        return Transition::stale;
     return row->expires_ms > now_ms && row->expires_ms <= operation.expires_ms ? Transition::write : Transition::stale;
 }
 

@@ -27,6 +27,7 @@ MAX_FAILED_CONFIGURATIONS = 3
 
 # The queries omit times and the random owner of a claim.
 RECORDS = """SELECT trace_id, hex(id) AS id, route, state, attempt, fingerprint, hex(operation_id) AS operation_id,
+    hex(guard_id) AS guard_id, hex(caller_digest) AS caller_digest,
     summary, ttl_ms, tombstone_ms, cause, cause_status, head, body FROM records LEFT JOIN responses USING (number)
     WHERE trace_id LIKE ? ORDER BY trace_id, id"""
 IDENTIFYING_COLUMNS = ("id", "fingerprint", "binding", "operation_id")

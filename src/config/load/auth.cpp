@@ -273,10 +273,10 @@ void check_scope_sources(const ResolvedPolicy& resolved, const Route& route, Dia
     check_verified_parts(resolved, "scope", policy.scope, route, errors);
     check_verified_parts(resolved, "credentials.identity", policy.credentials.verified_by, route, errors);
     // Such a route takes no guards, so a new token would not find the record of a key that is not random.
-    if (!policy.credentials.verified_by.empty() && core::receives_events(policy) &&
+    if (!policy.credentials.verified_by.empty() && policy.credentials.for_events &&
         has_kind(policy.scope, core::ScopePart::Kind::caller)) {
         errors.add(resolved.node_for("credentials.identity"),
-                   "cannot recognize a new token on a route that receives events or has delivery: async; replace "
+                   "cannot recognize a new token on a route that receives events; replace "
                    "caller in the scope with these values");
     }
 }

@@ -193,7 +193,8 @@ void apply_sender_defaults(const Route& route, ResolvedPolicy& resolved) {
     }
     if (receives_signed_webhooks(route, policy)) ignore_credentials_and_host(resolved);
     if (route.signature) apply_event_id_defaults(*route.signature, resolved);
-    if (route.signature && !route.signature->is_custom()) release_errors_of_receiver(resolved);
+    resolved.has_webhook_signature = route.signature && !route.signature->is_custom();
+    if (resolved.has_webhook_signature) release_errors_of_receiver(resolved);
     // Paddle resends an event after any status other than 200.
     const bool sets_status =
         resolved.is_explicit("accepted") && resolved.node_for("accepted").find("status") != nullptr;

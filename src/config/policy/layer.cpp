@@ -8,6 +8,7 @@
 #include "config/policy/statuses.hpp"
 #include "core/key/syntax.hpp"
 #include "core/policy/presets.hpp"
+#include "core/record/retry_schedule.hpp"
 
 namespace oncegate::config {
 
@@ -198,10 +199,16 @@ std::vector<ListedStatuses> listed_statuses(const std::vector<const PolicyLayer*
     for (const auto* layer : chain) {
         core::Policy alone;
         alone.record.free_statuses = alone.record.unknown_statuses = {};
+        // Only a list that replaces the inherited one gives the same result, whatever is inherited.
+        core::Policy inheriting;
+        inheriting.record.free_statuses.add(100, 599);
         for (const auto& [setting, node, valid] : layer->assignments) {
-            if (valid && setting->path.ends_with("_statuses")) setting->read(*node, already_reported, alone);
+            if (!valid || !setting->path.ends_with("_statuses")) continue;
+            setting->read(*node, already_reported, alone);
+            setting->read(*node, already_reported, inheriting);
         }
-        layers.push_back({alone.record.free_statuses, alone.record.unknown_statuses});
+        const auto& free = alone.record.free_statuses;
+        layers.push_back({free, alone.record.unknown_statuses, free == inheriting.record.free_statuses});
     }
     return layers;
 }
@@ -279,10 +286,13 @@ std::optional<ResolvedPolicy> resolve_policy(const PolicyLayer& route, const Nam
         if (!out.is_explicit("completer") || out.node_for("completer").find("attempts") == nullptr)
             out.policy.completer->attempts = 200;
     }
-    reconcile_statuses(listed_statuses(*chain), out.policy.record);
+    const auto listed = listed_statuses(*chain);
+    reconcile_statuses(listed, out.policy.record);
     keep_event_keys(out);
     if (!out.is_explicit("scope")) out.policy.scope = {{core::ScopePart::Kind::caller, {}, true}};
     adjust(out);
+    out.policy.record.listed_free_statuses = declared_free_statuses(
+        listed, base.record, out.policy.record, out.has_webhook_signature || core::receives_events(out.policy));
 
     out.values.push_back({"preset", preset_name, origins["preset"]});
     for (const auto& setting : policy_settings()) {

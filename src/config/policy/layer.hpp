@@ -42,6 +42,7 @@ NamedPolicies read_named_policies(const Node& node, Diagnostics& errors);
 
 struct ResolvedPolicy {
     core::Policy policy;
+    bool has_webhook_signature = false;  ///< The route verifies a named `signature` scheme.
     /// The final value of each setting and where it was defined. The first entry is the `preset` setting.
     std::vector<PolicyValue> values;
     /// The YAML node of each setting that the file sets explicitly, indexed by a name such as "in_flight.wait".

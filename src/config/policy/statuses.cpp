@@ -22,7 +22,6 @@ void reconcile_statuses(std::span<const ListedStatuses> layers, core::RecordRule
         const auto free_layer = last_listing_layer(layers, &ListedStatuses::free, status);
         const auto unknown_layer = last_listing_layer(layers, &ListedStatuses::unknown, status);
         const bool is_free = record.free_statuses.contains(status);
-        if (free_layer > 0 && record.free_statuses.mentions(status)) record.listed_free_statuses.add(status, status);
         if (!record.unknown_statuses.contains(status) || !record.free_statuses.mentions(status)) continue;
         // A conditional status may be in both lists, and is then unknown. That must hold for a prompt 502 or 504, which
         // a gateway sends after a crash, and for a status that the file lists as unknown.
@@ -30,6 +29,19 @@ void reconcile_statuses(std::span<const ListedStatuses> layers, core::RecordRule
         if (free_layer > unknown_layer && may_leave_unknown) record.unknown_statuses.remove({status});
         if (unknown_layer > free_layer && is_free) record.free_statuses.remove({status});
     }
+}
+
+core::StatusSet declared_free_statuses(std::span<const ListedStatuses> layers, const core::RecordRule& preset,
+                                       const core::RecordRule& record, bool receives_events) {
+    const auto defaults = core::RecordRule().free_statuses.merge(preset.free_statuses);
+    core::StatusSet declared;
+    for (int status = first_listable_status; status <= last_listable_status; ++status) {
+        const auto layer = last_listing_layer(layers, &ListedStatuses::free, status);
+        if (layer == 0 || !record.free_statuses.mentions(status)) continue;
+        if (receives_events || !layers[layer - 1].replaces_free || !defaults.mentions(status))
+            declared.add(status, status);
+    }
+    return declared;
 }
 
 }  // namespace oncegate::config

@@ -32,6 +32,7 @@ constexpr std::size_t max_bound_name_bytes = 64;
 constexpr std::size_t value_digest_bytes = 16;
 constexpr char signatures_flag = 0x01;
 constexpr char unknown_values_flag = 0x02;
+constexpr char added_names_flag = 0x04;
 
 /// A value of this size has `long_flag`. A response that replaces it with a short one, as in "jwt=loggedout", deletes
 /// it.
@@ -134,7 +135,8 @@ std::optional<CredentialBinding> parse_binding(std::string_view bytes) {
         const auto name = take(take_byte());
         const auto digest = take(value_digest_bytes);
         if (flags == 0 && name.empty() && is_complete) {
-            binding.supplement = {(digest[0] & signatures_flag) != 0, (digest[0] & unknown_values_flag) != 0};
+            binding.supplement = {(digest[0] & signatures_flag) != 0, (digest[0] & unknown_values_flag) != 0,
+                                  (digest[0] & added_names_flag) != 0};
             binding.combined = digest.substr(1);
             continue;
         }
@@ -165,8 +167,8 @@ void append_supplement(std::string& out, std::size_t count, std::string_view key
                            value_digest(key, item.first.second, item.second));
         return true;
     });
-    const int flags =
-        (rule.compares_signatures ? signatures_flag : 0) | (rule.compares_unknown ? unknown_values_flag : 0);
+    const int flags = (rule.compares_signatures ? signatures_flag : 0) |
+                      (rule.compares_unknown ? unknown_values_flag : 0) | (rule.has_added_names ? added_names_flag : 0);
     append_bound_value(out, supplement_start, false, static_cast<char>(flags) + combined_digest(key, values));
     out.append(entries);
 }
@@ -229,7 +231,7 @@ class CredentialComparison {
             if (proof == CallerProof::verified && !use_of(filter_, name.first, name.second).binds_verified_caller)
                 return false;
             found = name;
-            return !affects_response(traits_of(name.first, name.second).role);
+            return !affects_response(known_traits(filter_, name.first, name.second).role);
         };
         for (const auto& [name, values] : presented) {
             if (!has_original_value(name, values) && !has_new_value(name, values) && is_final(name)) return found;
@@ -365,8 +367,14 @@ bool has_same_caller(std::string_view key, const Record& earlier, const Record& 
     // The settings of a fingerprint decide which values its binding omits.
     if (earlier.fingerprint.spec != later.fingerprint.spec) return false;
     const auto cookies = recorded_cookies(earlier, *before, now_seconds);
+    // Only one of the two records may have been bound to a name that a later release has added.
+    const bool has_same_names = !before->supplement || !after->supplement ||
+                                before->supplement->has_added_names == after->supplement->has_added_names;
     const auto is_kept = [&](const auto& item) { return after->digests.contains(item.first); };
     const auto is_known = [&](const auto& item) {
+        if (!has_same_names && !before->digests.contains(item.first) &&
+            traits_of(item.first.first, item.first.second).is_added)
+            return true;
         const auto found = before->digests.find(item.first);
         if (found != before->digests.end() && base::equal_in_constant_time(found->second, item.second)) return true;
         return std::ranges::any_of(cookies, [&](const http::SetCookie& cookie) {

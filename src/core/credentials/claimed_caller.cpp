@@ -88,6 +88,13 @@ std::string claimed_caller(std::string_view authorization) {
     return std::string(authorization);
 }
 
+std::string_view issuer_path(std::string_view caller) {
+    const auto issuer = caller.substr(0, caller.find('#'));
+    const auto authority = is_jwt_caller(caller) ? issuer.find("://") : issuer.npos;
+    const auto start = authority == issuer.npos ? issuer.npos : issuer.find('/', authority + 3);
+    return start == issuer.npos || start + 1 == issuer.size() ? std::string_view() : issuer.substr(start);
+}
+
 bool is_shared_caller(std::string_view caller) {
     if (caller.starts_with("jwt:") && (caller.ends_with('#') || caller.ends_with("#null"))) return true;
     if (!caller.ends_with(':')) return false;

@@ -24,4 +24,8 @@ bool is_shared_caller(std::string_view caller);
 /// Returns true if `caller`, a result of claimed_caller(), was read from a JWT.
 inline bool is_jwt_caller(std::string_view caller) { return caller.starts_with("jwt:"); }
 
+/// Returns the path of the issuer in `caller`, such as "/login" in "jwt:https://api.example/login#7". The result is a
+/// part of `caller`. It is empty for another kind of caller, and for the path "/".
+std::string_view issuer_path(std::string_view caller);
+
 }  // namespace oncegate::core

@@ -75,9 +75,9 @@ inline constexpr NameList secret_cookies(std::to_array<std::string_view>({"*sess
 inline constexpr NameList identifier_cookies(std::to_array<std::string_view>(
     {"*login*", "*logged-in*", "*user*", "*identity*", "*remember*", "*account*", "*tenant*", "*aspnet*"}));
 
-// The remaining lists name the tenant headers that a guard omits, because they can change in a retry.
+// A guard omits a tenant header that also matches one of the remaining lists, because it can change in a retry.
 
-/// Like `varying_headers`. Vendors put identities under the same prefixes, as in X-Appengine-User-Email,
+/// Further headers that vary. Vendors put identities under the same prefixes, as in X-Appengine-User-Email,
 /// CloudFront-Viewer-Cert-Subject, X-Vercel-Oidc-Token and Cf-Access-Client-Id, so most entries are whole names.
 // clang-format off
 inline constexpr NameList incidental_headers(std::to_array<std::string_view>({

@@ -49,20 +49,32 @@ bool is_in_set(const CredentialFilter& filter, const NameTraits& traits, Credent
     return (is_tenant || filter.set == CredentialSet::all) && !is_fingerprinted(filter.fingerprint, kind, name);
 }
 
-/// Returns how a value outside `set` is compared.
-Compared supplement_for(CredentialSet set, SupplementRule rule, const NameTraits& traits) {
+/// Returns how a value outside `filter.set` is compared.
+Compared supplement_for(const CredentialFilter& filter, SupplementRule rule, const NameTraits& traits) {
     if (affects_response(traits.role)) return Compared::always;
     if (traits.name_class == NameClass::varying || traits.is_incidental) return Compared::never;
-    if (traits.role == HeaderRole::identifier && set != CredentialSet::tenant) return Compared::always;
+    // The sender of an event may renew its certificate, and a refused redelivery could lose the event.
+    const bool names_caller = traits.role == HeaderRole::gateway_user ||
+                              (traits.role == HeaderRole::certificate && !filter.policy.credentials.for_events);
+    if (names_caller && filter.set != CredentialSet::tenant) return Compared::always;
     if (traits.role == HeaderRole::signature && rule.compares_signatures) return Compared::always;
     return rule.compares_unknown ? Compared::if_sent_first : Compared::never;
 }
 
 }  // namespace
 
+NameTraits known_traits(const CredentialFilter& filter, CredentialKind kind, std::string_view name) {
+    auto traits = traits_of(kind, name);
+    if (traits.is_added && filter.supplement && !filter.supplement->has_added_names) {
+        traits.role = HeaderRole::none;
+        traits.is_incidental = false;
+    }
+    return traits;
+}
+
 NameUse use_of(const CredentialFilter& filter, CredentialKind kind, std::string_view name) {
     const auto& policy = filter.policy;
-    const auto traits = traits_of(kind, name);
+    const auto traits = known_traits(filter, kind, name);
     const bool is_included = has_entry(policy.credentials.include, kind, name);
     const auto setting = setting_for(policy, kind, name, is_included);
 
@@ -77,7 +89,7 @@ NameUse use_of(const CredentialFilter& filter, CredentialKind kind, std::string_
     if (use.in_operation_id) use.compared = Compared::always;
     if (!filter.supplement) return use;
     if (!use.in_operation_id && !setting) {
-        const auto compared = supplement_for(filter.set, *filter.supplement, traits);
+        const auto compared = supplement_for(filter, *filter.supplement, traits);
         use.in_supplement = compared != Compared::never && !is_fingerprinted(filter.fingerprint, kind, name);
         if (use.in_supplement) use.compared = compared;
     }

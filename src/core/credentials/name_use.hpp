@@ -8,10 +8,11 @@
 
 namespace oncegate::core {
 
-/// The rules that depend on the first request with a random key. Its record stores them.
+/// The rules that a record stores. The first two apply only to a random key.
 struct SupplementRule {
     bool compares_signatures = false;  ///< The request had no Authorization, so a signature may be its credential.
     bool compares_unknown = false;     ///< The request had no recognized secret, so any value may be its credential.
+    bool has_added_names = true;       ///< False for a record of version 1.5.0. See NameTraits::is_added.
 };
 
 /// What decides the use of a name for one record.
@@ -43,13 +44,16 @@ enum class Compared : std::uint8_t {
 struct NameUse {
     bool in_operation_id = false;  ///< The record stores a digest of the value, and the operation ID hashes it.
     bool in_supplement = false;    ///< The record stores a digest of the value, but the operation ID omits it.
-    /// Another value shows another caller, so a request that has no record executes beside an equal one.
+    /// Another value shows another caller, so a request without a record executes although an equal one has.
     bool in_guard = false;
     Compared compared = Compared::never;
     /// `compared` also applies to the retry of a verified caller. For example, such a retry may have a new cookie, but
     /// not another X-Account-Id, because that selects another account.
     bool binds_verified_caller = false;
 };
+
+/// Returns the traits that a name had when the record of `filter` was created.
+NameTraits known_traits(const CredentialFilter& filter, CredentialKind kind, std::string_view name);
 
 NameUse use_of(const CredentialFilter& filter, CredentialKind kind, std::string_view name);
 

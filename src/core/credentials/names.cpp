@@ -15,7 +15,7 @@ namespace {
 
 // The lists in this file decide no ID, unlike those in id_names.hpp. The policy reference describes them all.
 
-/// Like `incidental_headers`. is_amplitude_cookie() has further names.
+/// Cookies that vary and identify no caller. is_amplitude_cookie() has further names.
 // clang-format off
 constexpr NameList incidental_cookies(std::to_array<std::string_view>({
     // PostHog, Mixpanel, HubSpot and Klaviyo
@@ -34,6 +34,19 @@ constexpr NameList signature_headers(std::to_array<std::string_view>({"*signatur
 constexpr NameList gateway_user_headers(std::to_array<std::string_view>(
     {"*member-id", "*memberid", "uid", "x-uid", "*user-uid", "*auth-uid", "*authentik-uid", "*forwarded-uid",
      "*user-uuid", "*user-name", "*-subject", "*-sub", "*actor-id", "*employee-id", "*consumer-custom-id"}));
+
+// These lists apply only to a record with SupplementRule::has_added_names. The binding of another record was chosen
+// without them, so they would refuse its owner or exempt its only secret. A later release needs a flag of its own.
+
+constexpr NameList added_incidental_headers(std::to_array<std::string_view>({"x-azure-ja4-fingerprint",
+                                                                             "x-nf-client-connection-ip"}));
+/// Datadog, Snowplow, Braze and Segment. RudderStack's `rl_session` can also be the session of a Laravel application.
+constexpr NameList added_incidental_cookies(std::to_array<std::string_view>(
+    {"_dd_s_v2", "_sp_id.*", "_sp_ses.*", "ab.storage.sessionId.*", "analytics_session_id.last_access"}));
+/// Laravel Precognition and Unpoly validate a form by sending it with these headers.
+constexpr NameList added_preview_headers(std::to_array<std::string_view>({"precognition", "x-up-validate"}));
+constexpr NameList added_certificate_headers(std::to_array<std::string_view>(
+    {"*clientcert*", "*client-cert*", "*ssl-cert", "*client-dn", "*client-s-dn", "*subject-dn"}));
 
 /// Further names that cannot be labels, in any location. They are compared without punctuation.
 constexpr NameList secret_words(std::to_array<std::string_view>(
@@ -71,7 +84,7 @@ bool is_amplitude_cookie(std::string_view name) {
 HeaderRole find_header_role(std::string_view folded) {
     if (folded == "last-event-id") return HeaderRole::stream_position;
     if (preview_headers.matches(folded)) return HeaderRole::preview;
-    if (gateway_user_headers.matches(folded)) return HeaderRole::identifier;
+    if (gateway_user_headers.matches(folded)) return HeaderRole::gateway_user;
     return signature_headers.matches(folded) ? HeaderRole::signature : HeaderRole::none;
 }
 
@@ -81,6 +94,11 @@ NameTraits find_header_traits(std::string_view name) {
                       tenant_headers.matches(folded)};
     traits.is_stable_tenant = traits.is_tenant && traits.name_class != NameClass::secret && !traits.is_incidental &&
                               !proof_headers.matches(folded) && !preview_headers.matches(folded);
+    if (traits.role != HeaderRole::none || traits.is_incidental) return traits;
+    traits.is_incidental = added_incidental_headers.matches(folded);
+    if (added_preview_headers.matches(folded)) traits.role = HeaderRole::preview;
+    if (added_certificate_headers.matches(folded)) traits.role = HeaderRole::certificate;
+    traits.is_added = traits.role != HeaderRole::none || traits.is_incidental;
     return traits;
 }
 
@@ -92,7 +110,10 @@ NameClass classify_cookie(std::string_view name) {
 }
 
 NameTraits find_cookie_traits(std::string_view name) {
-    return {classify_cookie(name), HeaderRole::none, incidental_cookies.matches(name) || is_amplitude_cookie(name)};
+    NameTraits traits{classify_cookie(name)};
+    traits.is_added = added_incidental_cookies.matches(name);
+    traits.is_incidental = traits.is_added || incidental_cookies.matches(name) || is_amplitude_cookie(name);
+    return traits;
 }
 
 NameClass classify_parameter(std::string_view name) {

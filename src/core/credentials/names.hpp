@@ -20,7 +20,8 @@ enum class HeaderRole : std::uint8_t {
     none,
     preview,          ///< Asks for the response without the effect. In Prefer, only the preference `tx` does.
     stream_position,  ///< Last-Event-ID.
-    identifier,       ///< Names the user for whom a gateway acts.
+    gateway_user,     ///< Names the user for whom a gateway acts.
+    certificate,      ///< Describes the client certificate that a load balancer has verified.
     signature,
 };
 
@@ -28,11 +29,12 @@ struct NameTraits {
     /// A query parameter is `varying` unless its name suggests a credential, because the fingerprint has the query.
     NameClass name_class = NameClass::unknown;
     HeaderRole role = HeaderRole::none;
-    /// Known to change between retries and identifies no caller, whatever `name_class` says. An example is Cf-IPCity.
+    /// Like NameClass::varying, for a name that became known after `name_class` was fixed. An example is Cf-IPCity.
     bool is_incidental = false;
     bool is_tenant = false;  ///< A header that may select the account for which a caller acts.
     /// A tenant header that keeps its value when a token is refreshed: X-Account-Id, but not X-Account-Token.
     bool is_stable_tenant = false;
+    bool is_added = false;  ///< Version 1.5.0 did not know `role` or `is_incidental`.
 };
 
 NameTraits traits_of(CredentialKind kind, std::string_view name);

@@ -7,7 +7,8 @@
 //   a random key          the same, without `caller`      CredentialSet::recognized
 //   any other key         the scope and the key           CredentialSet::all
 //
-// core/credentials/name_use says which names are in each set, and adds and exempts some.
+// core/credentials/name_use says which names are in each set. It adds others, such as X-Dry-Run, and all unknown names
+// if the request has no recognized secret.
 
 #include <map>
 #include <optional>

@@ -87,7 +87,8 @@ CredentialValues read_supplement(const CredentialSource& source, const Credentia
         bool is_skipped_by_selection = false;
         if (field.value.empty()) {
             // A service may take the mere presence of a header as the request for a preview.
-            if (traits_of(kind, field.name).role != HeaderRole::preview || ++empty_count > max_classified_names)
+            if (known_traits(filter, kind, field.name).role != HeaderRole::preview ||
+                ++empty_count > max_classified_names)
                 continue;
             is_skipped_by_selection =
                 use_of(filter, kind, field.name).in_operation_id && source.head.fields.count(field.name) == 1;

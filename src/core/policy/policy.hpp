@@ -249,9 +249,10 @@ struct RecordRule {
     /// A conditional member releases the key only with Evidence::refusal, and is an unknown outcome otherwise.
     StatusSet free_statuses =
         StatusSet{307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429}.add_conditional({408, 503, 529});
-    /// Cloudflare sends 520 and 524 where other gateways send 502 and 504.
-    StatusSet unknown_statuses{502, 504, 520, 524};
-    StatusSet listed_free_statuses;  ///< Not a setting. The members of `free_statuses` that the file itself lists.
+    /// Cloudflare sends 520, 522 and 524 where other gateways send 502 and 504.
+    StatusSet unknown_statuses{502, 504, 520, 522, 524};
+    /// Not a setting. The members of `free_statuses` that the file declares, and does not just copy from the default.
+    StatusSet listed_free_statuses;
     bool upstream_decides = false;
     std::uint64_t body_limit = 64ULL << 20;  ///< Bytes.
     std::vector<std::string> exclude_headers;

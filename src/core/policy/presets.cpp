@@ -20,9 +20,10 @@ void record_success_only(Policy& policy) {
     policy.record.unknown_statuses = StatusSet();
 }
 
-/// Releases the key after every 3xx and 4xx. A 5xx may follow the effect, so it has its default meaning.
+/// Releases the key after every 4xx. A 5xx, or a redirect such as 303, may follow the effect, so it has its default
+/// meaning.
 void release_client_errors(Policy& policy) {
-    policy.record.free_statuses = StatusSet().add_assumed(300, 499).add_conditional({503, 529});
+    policy.record.free_statuses = StatusSet().add_assumed(307, 308).add_assumed(400, 499).add_conditional({503, 529});
 }
 
 /// The draft requires a Structured Field String, but most SDKs send an unquoted key.

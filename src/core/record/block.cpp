@@ -2,12 +2,20 @@
 
 #include <algorithm>
 
+#include "core/key/randomness.hpp"
+
 namespace oncegate::core {
 
-bool extends_block(const OwnRecord& record) {
-    // A record that awaits delivery does not expire.
-    if (record->state != State::unknown || record->awaits_delivery || record->now_ms == 0) return false;
-    return record->expires_ms - record->now_ms <= record->ttl_ms - record->ttl_ms / 10;
+bool extends_block(std::string_view key, std::span<const Record> records, milliseconds max_age) {
+    if (records.empty()) return false;
+    const auto& last = records.back();
+    // A record that awaits delivery does not expire. The redirects of a running request are extended, because its
+    // outcome may still become unknown.
+    if (last.state == State::tombstone || (is_finished(last) && !has_random_part(key))) return false;
+    return std::ranges::any_of(records, [&](const Record& record) {
+        return record.state != State::in_flight && !record.awaits_delivery && record.now_ms != 0 &&
+               record.expires_ms - record.now_ms - max_age.count() <= record.ttl_ms - record.ttl_ms / 10;
+    });
 }
 
 milliseconds longest_retry_after(const Record& record) {

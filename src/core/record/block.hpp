@@ -1,14 +1,21 @@
 #pragma once
-// Keeps a key with an unknown outcome blocked while its client retries. Otherwise a client that obeys Retry-After would
-// reach the end of the TTL, and its next retry would execute again.
+// Keeps a key blocked while its retries are refused. Otherwise a client that keeps retrying would reach the end of the
+// TTL, and its next retry would execute again. Any refused request with the record's key and fingerprint counts as a
+// retry, because the client may have new credentials.
 
-#include "core/record/match.hpp"
+#include <span>
+
+#include "core/policy/policy.hpp"
+#include "core/record/record.hpp"
 
 namespace oncegate::core {
 
-/// Returns true if a retry that is refused because of the unknown outcome of `record` must restart the record's TTL.
-/// That is the case once a tenth of the TTL has passed, so any number of retries causes at most ten writes in a TTL.
-bool extends_block(const OwnRecord& record);
+/// Returns true if a refused retry must restart the TTL of all `records`. These are the redirects that its `key` has
+/// followed, if any, and then the record at which they end. They can be out of date by `max_age`.
+///
+/// That is the case once a tenth of a TTL has passed, so any number of retries causes at most ten writes in a TTL. A
+/// finished record is extended only for a random key, because a client may use a key such as "daily-report" again.
+bool extends_block(std::string_view key, std::span<const Record> records, milliseconds max_age = {});
 
 /// Returns the longest Retry-After with which a client retries before the block of `record` ends.
 milliseconds longest_retry_after(const Record& record);

@@ -2,18 +2,36 @@
 
 #include "base/crypto/hash.hpp"
 #include "core/record/decide.hpp"
-#include "core/record/retry_schedule.hpp"
+#include "core/record/redirect.hpp"
 
 namespace oncegate::core {
+
+namespace {
+
+/// Returns `scope` with only the part of `caller` that a refresh keeps: the origin of a JWT's issuer, and its subject.
+std::vector<ScopeValue> stable_scope(const Policy& policy, std::vector<ScopeValue> scope) {
+    for (std::size_t index = 0; index < scope.size(); ++index) {
+        auto& caller = scope[index].value;
+        if (policy.scope[index].kind != ScopePart::Kind::caller || !caller) continue;
+        const auto path = issuer_path(*caller);
+        if (path.empty()) return without_caller(policy, std::move(scope));
+        caller->erase(static_cast<std::size_t>(path.data() - caller->data()), path.size());
+    }
+    return scope;
+}
+
+}  // namespace
 
 bool uses_guards(const Policy& policy) { return policy.credentials.identity != CallerIdentity::static_token; }
 
 bool caller_may_change(const Policy& policy, const std::vector<ScopeValue>& scope) {
     // Several senders can deliver one event, each with its own token.
-    if (!uses_guards(policy) || receives_events(policy)) return false;
+    if (!uses_guards(policy) || policy.credentials.for_events) return false;
     for (std::size_t index = 0; index < scope.size(); ++index) {
+        const auto& caller = scope[index].value;
+        // Laravel's jwt-auth uses the URL that has issued a token as its issuer, so a refresh changes the path.
         if (policy.scope[index].kind == ScopePart::Kind::caller)
-            return scope[index].value && !is_jwt_caller(*scope[index].value);
+            return caller && (!is_jwt_caller(*caller) || !issuer_path(*caller).empty());
     }
     return false;
 }
@@ -31,7 +49,7 @@ GuardId make_guard_id(const CredentialSource& source, const std::vector<ScopeVal
     // After a change of this input, a retry with a new token would miss the guard that its first attempt stored.
     base::Sha256 hash;
     hash.update_prefixed("oncegate guard 1");
-    hash.update(make_record_id(without_caller(source.policy, scope), source.key));
+    hash.update(make_record_id(stable_scope(source.policy, scope), source.key));
     hash.update_prefixed(fingerprint.spec);
     hash.update(fingerprint.digest);
     const auto filter = binding_filter(source.policy, CredentialSet::tenant);
@@ -45,9 +63,13 @@ GuardId make_guard_id(const CredentialSource& source, const std::vector<ScopeVal
     return hash.finish();
 }
 
-bool keeps_guard(const Policy& policy, const GuardId& guard, const Record& holder) {
+bool keeps_guard(const Policy& policy, const GuardId& guard, const Record& holder, const http::RequestHead& request) {
     // The holder's key may have been released and used again for another request.
-    return holder.guard == guard && occupies_key(policy, holder);
+    return holder.guard == guard && occupies_key(policy, holder) && !corrects_slashes(policy, holder, request);
+}
+
+bool may_be_undone(const Policy& policy, const Record& record) {
+    return record.guard && uses_guards(policy) && record.state == State::in_flight && record.attempt == 1;
 }
 
 }  // namespace oncegate::core

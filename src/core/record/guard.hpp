@@ -1,5 +1,5 @@
 #pragma once
-// The rule that keeps a retry with a new token from executing again. A token that names no user is part of the record
+// The rule that keeps a retry with a new token from executing again. An opaque token is part of the record
 // ID, so such a retry does not find its record. Before each attempt, a request therefore takes a *guard*, whose ID
 // covers the key and the request but not the token. Only the record that has taken a guard, its holder, may send.
 
@@ -24,7 +24,11 @@ GuardId make_guard_id(const CredentialSource& source, const std::vector<ScopeVal
 /// Returns true if an attempt of a record that has a guard must take it.
 bool uses_guards(const Policy& policy);
 
-/// Returns true if `holder`, the record that `guard` names, prevents all other records from taking that guard.
-bool keeps_guard(const Policy& policy, const GuardId& guard, const Record& holder);
+/// Returns true if `holder`, the record that `guard` names, prevents `request` from taking that guard.
+bool keeps_guard(const Policy& policy, const GuardId& guard, const Record& holder, const http::RequestHead& request);
+
+/// Returns true if `record` may still be deleted because another record holds its guard. Its message must then not be
+/// acknowledged until the guard is known to name `record`.
+bool may_be_undone(const Policy& policy, const Record& record);
 
 }  // namespace oncegate::core

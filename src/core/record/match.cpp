@@ -21,7 +21,7 @@ class Matcher {
                 policy_.delivery != Delivery::async && differs_in_target(record->fingerprint, request_.fingerprint);
             return may_be_redirected ? match_other_target(record) : compare(record);
         }
-        if (is_kept_redirect(policy_, *record) && find_difference(*record)) return compare_through_target(record);
+        if (is_kept_redirect(policy_, *record) && find_difference(*record)) return match_foreign_redirect(record);
         return compare(record);
     }
 
@@ -30,7 +30,7 @@ class Matcher {
         auto match = compare(record);
         if (is_finished(*record) || !std::holds_alternative<OwnRecord>(match)) return match;
         if (has_verified_caller(*record)) return ContinueAt{record->id};
-        return Mismatch{record->state == State::unknown ? ProblemKind::outcome_unknown : ProblemKind::in_flight};
+        return Mismatch{record->state == State::unknown ? ProblemKind::outcome_unknown : ProblemKind::in_flight, true};
     }
 
     Match match_continued(const RecordPtr& record) const {
@@ -42,10 +42,16 @@ class Matcher {
 
  private:
     /// Compares a request whose credentials differ from those of its `redirect`. This needs the record of the target.
-    Match compare_through_target(const RecordPtr& redirect) const {
+    Match match_foreign_redirect(const RecordPtr& redirect) const {
         const auto next_id = next_target_id(request_.id);
         if (!related_.contains(next_id)) return ReadRelated{next_id};
-        return compare(redirect, related_.at(next_id).get());
+        auto match = compare(redirect, related_.at(next_id).get());
+        if (std::holds_alternative<OwnRecord>(match) || !corrects_slashes(policy_, *redirect, request_.source.head))
+            return match;
+        // The target may have refused the old token. Its own record decides what this request may do there.
+        auto reduced = std::make_shared<Record>(*redirect);
+        reduced->response = location_only(*redirect->response);
+        return OwnRecord(std::move(reduced));
     }
 
     /// Grants a record to a request with its caller and fingerprint. If `record` is a redirect, `later` is the record
@@ -54,7 +60,7 @@ class Matcher {
         // The credentials come first, so that another caller cannot test guesses about the original request.
         auto difference = find_difference(*record);
         if (difference && (later == nullptr || !owns_through(*record, *later)))
-            return Mismatch{ProblemKind::credentials_mismatch, std::move(*difference)};
+            return Mismatch{ProblemKind::credentials_mismatch, has_fingerprint(*record), std::move(*difference)};
         if (!has_fingerprint(*record))
             return Mismatch{request_.is_comparable ? ProblemKind::key_reused : ProblemKind::not_replayable};
         return OwnRecord(record);

@@ -47,6 +47,7 @@ using RelatedRecords = std::map<RecordId, RecordPtr>;
 /// The request may not use the key.
 struct Mismatch {
     ProblemKind kind;
+    bool may_be_retry = false;    ///< The request has the fingerprint of the record.
     std::string credential = {};  ///< For `credentials_mismatch`, the result of differing_credential().
 };
 /// The result depends on the record `id`. Add it to the related records, and call match_record() again.

@@ -62,6 +62,11 @@ std::string escape_invalid(std::string_view path) {
     return out;
 }
 
+std::string path_form(std::string_view path) { return canonical_path(with_slash(escape_invalid(path))); }
+
+/// Some clients omit an empty query.
+std::string query_form(std::string_view query) { return query == "?" ? std::string() : canonical_query(query); }
+
 /// Returns true if `request` has the path and query of the Location in `record`, as far as `rule` compares them.
 bool is_location(const FingerprintRule& rule, const Record& record, const http::RequestHead& request) {
     const auto field = record.response->fields.find("Location");
@@ -72,9 +77,6 @@ bool is_location(const FingerprintRule& rule, const Record& record, const http::
     const auto summary = decode_summary(record.summary);
     const auto path = target_of(escape_invalid(location.substr(0, query)), summary ? summary->path : "/");
     const auto sent = http::split_target(request.target);
-    const auto path_form = [](std::string_view text) { return canonical_path(with_slash(escape_invalid(text))); };
-    // Some clients omit an empty query.
-    const auto query_form = [](std::string_view text) { return text == "?" ? std::string() : canonical_query(text); };
     const bool has_path =
         !has_kind(rule.include, FingerprintPart::Kind::path) || (path && path_form(*path) == path_form(sent.path));
     const bool has_query = !has_kind(rule.include, FingerprintPart::Kind::query) ||
@@ -133,6 +135,39 @@ bool is_kept_redirect(const Policy& policy, const Record& record) {
     // The status lists treat a 301 that repeats the request as a 308.
     return (status == 301 || status == 307 || status == 308) &&
            policy.record.free_statuses.mentions(status == 301 ? 308 : status);
+}
+
+bool corrects_slashes(const Policy& policy, const Record& record, const http::RequestHead& request) {
+    if (!is_kept_redirect(policy, record) || policy.delivery == Delivery::async) return false;
+    const auto& response = *record.response;
+    if (response.status == 301 && request.method == "POST") return false;
+    // Otherwise, the first request may have had another target than this one.
+    const auto rule = parse_fingerprint_spec(record.fingerprint.spec);
+    if (!rule || rule->off || !has_kind(rule->include, FingerprintPart::Kind::path) ||
+        !has_kind(rule->include, FingerprintPart::Kind::query))
+        return false;
+
+    const auto location = response.fields.find("Location").value_or("");
+    auto rest = location;
+    // A fragment or a user name could hold a secret, and no record protects the operation on another host.
+    const bool has_user = base::contains(take_authority(rest).value_or(""), "@");
+    if (has_user || base::contains(location, "#") || changes_host(location, request)) return false;
+    const auto sent = http::split_target(request.target);
+    const auto query = std::min(location.find('?'), location.size());
+    const auto path = target_of(escape_invalid(location.substr(0, query)), sent.path);
+    return path && canonical_path(*path) != canonical_path(escape_invalid(sent.path)) &&
+           path_form(*path) == path_form(sent.path) && query_form(location.substr(query)) == query_form(sent.query);
+}
+
+std::shared_ptr<const StoredResponse> location_only(const StoredResponse& redirect) {
+    auto response = std::make_shared<StoredResponse>();
+    response->status = redirect.status;
+    for (const auto field : redirect.fields) {
+        // A page can follow the redirect only if its CORS headers allow the page's origin.
+        if (base::iequals(field.name, "Location") || base::cgi_name_starts_with(field.name, "Access-Control-"))
+            response->fields.add(field.name, field.value);
+    }
+    return response;
 }
 
 RedirectTarget compare_with_redirect(const Record& record, const http::RequestHead& request) {

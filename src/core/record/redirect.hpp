@@ -19,6 +19,13 @@ bool redirects_elsewhere(const Policy& policy, const http::RequestHead& request,
 /// Returns true if `record` holds a redirect after which a request for its Location may use the key.
 bool is_kept_redirect(const Policy& policy, const Record& record);
 
+/// Returns true if `record`, whose request equals `request`, is a kept redirect whose Location differs from the target
+/// only in slashes. A router sends it before any handler runs, and it tells a caller nothing but its own target.
+bool corrects_slashes(const Policy& policy, const Record& record, const http::RequestHead& request);
+
+/// Returns the status, Location and CORS headers of a redirect, which are all that a client needs to follow it.
+std::shared_ptr<const StoredResponse> location_only(const StoredResponse& redirect);
+
 /// The number of redirects that one key can follow. Browsers have the same limit (Fetch, "HTTP-redirect fetch").
 inline constexpr int max_kept_redirects = 20;
 

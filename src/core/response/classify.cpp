@@ -32,9 +32,9 @@ Disposition classify_failure(const Policy& policy, const Failure& failure, std::
 /// have committed or finished some of its steps. Asynchronous delivery never does either.
 bool retries_server_errors(const Policy& policy) { return policy.receipts && policy.delivery != Delivery::async; }
 
-/// Returns true if the status of an uncaught exception would release the key, although the file does not list it. With
-/// receipts, the retry is safe. With asynchronous delivery, a recorded error would lose the event. A slow 503 stays an
-/// unknown outcome, because a timeout middleware sends the same page while the handler is still running.
+/// Returns true if the status of an uncaught exception would release the key, although the file does not declare it.
+/// With receipts, the retry is safe. With asynchronous delivery, a recorded error would lose the event. A slow 503
+/// stays an unknown outcome, because a timeout middleware sends the same page while the handler is still running.
 bool counts_as_500(const Policy& policy, const UpstreamResponse& response) {
     const auto& rule = policy.record;
     const int status = response.status;

@@ -115,7 +115,11 @@ Task<Step> claim_record(Progress& progress, RecordPtr previous, http::SpanContex
     auto& granted = std::get<Claim>(*result);
     if (granted.needs_guard()) {
         auto holder = co_await take_guard(request, engine.store, granted);
-        if (!holder || *holder) co_return co_await withdraw(progress, granted, std::move(holder));
+        // After a store error, an event stays queued, because a duplicate may have been acknowledged. Its delivery
+        // takes the guard.
+        const bool must_withdraw = holder ? *holder != nullptr : policy.delivery != core::Delivery::async;
+        if (must_withdraw) co_return co_await withdraw(progress, granted, std::move(holder));
+        if (holder) granted.mark_guard_taken();
     }
     if (granted.replaced_expired_record()) report_expired_key(request);
     // A stored request does not depend on its client.

@@ -32,6 +32,7 @@ Task<Step> refuse_mismatch(Progress& progress, core::Mismatch mismatch, RecordPt
     }
     if (core::is_resolved_by_retry(*record))
         report_refused_retry(progress.request, "differs from the first request in its credentials, target or content");
+    if (mismatch.may_be_retry) co_await extend_block(progress.engine.store, progress.keyed, record);
     co_return progress.comparison.rejection(mismatch, *record);
 }
 
@@ -97,8 +98,9 @@ Task<Step> perform(Progress& progress, core::Reject action, core::OwnRecord reco
         auto step = co_await act_on_own_holder(progress);
         if (step) co_return std::move(*step);
     }
-    if (action.kind != core::ProblemKind::outcome_unknown) co_return progress.keyed.rejection(action.kind, &*record);
-    co_return co_await refuse_blocked_key(progress.engine.store, progress.keyed, record);
+    if (action.kind != core::ProblemKind::store_unavailable)
+        co_await extend_block(progress.engine.store, progress.keyed, record.shared());
+    co_return progress.keyed.rejection(action.kind, &*record);
 }
 
 }  // namespace oncegate::idempotency::acquisition

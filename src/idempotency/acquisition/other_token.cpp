@@ -32,7 +32,7 @@ Task<std::optional<Step>> act_on_own_holder(Progress& progress) {
 
     auto found = co_await lookup(progress.request, progress.engine.store, (*guard)->holder);
     if (!found) co_return Step(progress.store_unavailable());
-    if (!*found || !core::keeps_guard(progress.policy, *id, **found)) co_return std::nullopt;
+    if (!*found || !core::keeps_guard(progress.policy, *id, **found, progress.request.head())) co_return std::nullopt;
     auto holder = share(std::move(*found));
     Comparison comparison(keyed);
     const auto adopted = co_await comparison.adopt_spec(holder->fingerprint);

@@ -1,8 +1,10 @@
 // Performs the actions that can replace an attempt with an unknown outcome.
 
+#include "core/record/guard.hpp"
 #include "idempotency/acquisition/steps.hpp"
 #include "idempotency/delivery/message.hpp"
 #include "idempotency/probe.hpp"
+#include "idempotency/store_call.hpp"
 
 namespace oncegate::idempotency::acquisition {
 
@@ -48,6 +50,13 @@ Task<Step> perform(Progress& progress, core::Probe, core::OwnRecord record) {
 }
 
 Task<Step> perform(Progress& progress, core::Accept, core::OwnRecord record) {
+    if (core::may_be_undone(progress.policy, *record)) {
+        const store::FindGuard find{record->guard.value()};
+        const auto guard = co_await call_store(progress.request, progress.engine.store, find);
+        if (!guard) co_return progress.store_unavailable();
+        const core::Reject refusal{core::ProblemKind::in_flight};
+        if (!*guard || (*guard)->holder != record->id) co_return co_await perform(progress, refusal, record);
+    }
     const auto deliver = co_await prepare_resend(progress.request, progress.engine.store, progress.id, *record);
     if (!deliver) {
         const core::Reject refusal{deliver.error()};

@@ -1,19 +1,49 @@
 #include "idempotency/conflict/blocked_key.hpp"
 
 #include "core/record/block.hpp"
+#include "core/record/redirect.hpp"
 #include "idempotency/store_call.hpp"
 
 namespace oncegate::idempotency {
 
-Task<proxy::Rejection> refuse_blocked_key(store::Store& store, const KeyedRequest& keyed, core::OwnRecord record) {
-    if (core::extends_block(record)) {
-        store::ExtendBlock extension{store::fencing_token(*record), record->expires_ms};
-        co_await call_store(keyed.request, store, std::move(extension));
+namespace {
+
+/// Reads the record `id` and, while that is a redirect, the record of its target. The results have no responses.
+Task<std::vector<core::Record>> read_redirects(store::Store& store, const proxy::RouteContext& request,
+                                               core::RecordId id) {
+    std::vector<core::Record> records;
+    for (; std::ssize(records) <= core::max_kept_redirects; id = core::next_target_id(id)) {
+        auto found = co_await lookup(request, store, id);
+        if (!found || !*found || (*found)->state == core::State::tombstone) break;
+        const bool is_redirect = core::is_kept_redirect(*request.route.policy, **found);
+        records.emplace_back(std::move(**found)).response.reset();
+        if (!is_redirect) break;
     }
-    auto error = keyed.rejection(core::ProblemKind::outcome_unknown, &*record);
-    auto& delay = error.problem.retry_after;
-    if (const auto longest = core::longest_retry_after(*record); delay > longest) delay = longest;
-    co_return error;
+    co_return records;
+}
+
+}  // namespace
+
+Task<void> extend_block(store::Store& store, const KeyedRequest& keyed, RecordPtr refused) {
+    const auto& request = keyed.request;
+    const auto& identity = keyed.identity;
+    const bool has_redirects = identity.first_redirect || core::is_kept_redirect(*request.route.policy, *refused);
+    // A finished record may come from the cache, so only another read shows whether it has been extended since.
+    const auto max_age = is_finished(*refused) ? request.config().store.cache.max_age : std::chrono::milliseconds(0);
+    if (!has_redirects && !core::extends_block(identity.key, {refused.get(), 1}, max_age)) co_return;
+
+    const auto first =
+        refused->is_local || refused->id == identity.id ? identity.first_redirect.value_or(identity.id) : refused->id;
+    const auto records = co_await read_redirects(store, request, first);
+    // The key may have been released and used for another request in the meantime.
+    const auto is_refused = [&](const core::Record& record) { return record.fingerprint == refused->fingerprint; };
+    if (std::ranges::none_of(records, is_refused) || !core::extends_block(identity.key, records)) co_return;
+    // The redirects come first, because a retry finds the last record only through them.
+    for (const auto& record : records) {
+        if (record.state == core::State::in_flight) continue;
+        store::ExtendBlock extension{store::fencing_token(record), record.expires_ms};
+        co_await call_store(request, store, std::move(extension));
+    }
 }
 
 }  // namespace oncegate::idempotency

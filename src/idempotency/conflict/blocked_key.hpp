@@ -1,12 +1,12 @@
 #pragma once
-// Refuses a retry whose key is blocked by an unknown outcome (core/record/block).
+// Extends the block of a key whose retry is refused (core/record/block).
 
 #include "idempotency/identity.hpp"
 
 namespace oncegate::idempotency {
 
-/// Returns the `outcome-unknown` error for `record`, after it has restarted the record's TTL if that is due. A store
-/// error does not change the result, because the next retry repeats the write.
-Task<proxy::Rejection> refuse_blocked_key(store::Store& store, const KeyedRequest& keyed, core::OwnRecord record);
+/// Restarts the TTL of `refused`, the record that has refused a retry, and of its redirects, if that is due. A store
+/// error is ignored, because the next retry repeats the write.
+Task<void> extend_block(store::Store& store, const KeyedRequest& keyed, RecordPtr refused);
 
 }  // namespace oncegate::idempotency

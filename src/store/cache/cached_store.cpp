@@ -35,8 +35,8 @@ Task<CallResult> invalidate_after(ResponseCache& cache, RecordId id, Task<CallRe
     co_return result;
 }
 
-/// Caches the finished records that are read from the inner store. Delete is the only operation that changes a finished
-/// record; any new operation that does so must also invalidate the cache.
+/// Caches the finished records that are read from the inner store. ExtendBlock only postpones their expiry, and Delete
+/// is the only other operation that changes one. Any new operation that does so must also invalidate the cache.
 class CachedStore final : public Store {
  public:
     CachedStore(std::unique_ptr<Store> store, ResponseCache& cache) : inner_(std::move(store)), cache_(cache) {}

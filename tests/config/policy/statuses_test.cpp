@@ -13,19 +13,29 @@ Policy policy_of(const std::string& settings, const std::string& named = "{ base
 
 TEST_CASE("a status that a file lists leaves the other, inherited list") {
     const auto freed = policy_of("record: { free_statuses: [add 524] }").record;
-    CHECK(freed.unknown_statuses.describe() == "502, 504, 520");
+    CHECK(freed.unknown_statuses.describe() == "502, 504, 520, 522");
     CHECK(freed.listed_free_statuses.describe() == "524");
     CHECK_FALSE(policy_of("record: { unknown_statuses: [add 409] }").record.free_statuses.mentions(409));
     const std::string named = "{ base: { record: { unknown_statuses: [500], free_statuses: [add 402] } } }";
     const auto inherited = policy_of("record: { free_statuses: [add 500] }", named).record;
     CHECK(inherited.unknown_statuses.empty());
     CHECK(inherited.listed_free_statuses.describe() == "402, 500");
-    CHECK(policy_of("record: { free_statuses: [429] }", named).record.listed_free_statuses.describe() == "429");
+}
+
+TEST_CASE("a default status counts as declared only after add, unless the route receives events") {
+    const auto declared = [](const std::string& settings) {
+        return policy_of(settings, "{ base: { record: { free_statuses: [add 409] } } }")
+            .record.listed_free_statuses.describe();
+    };
+    CHECK(declared(R"(record: { free_statuses: [402, 409, 429, "503?"] })") == "402");
+    CHECK(declared("record: { free_statuses: [add 429] }") == "409, 429");
+    CHECK(declared("preset: aws-client-token, record: { free_statuses: [400, 429] }").empty());
+    CHECK(declared("preset: webhook, record: { free_statuses: [429] }") == "429");
 }
 
 TEST_CASE("a conditional entry frees neither a gateway's 502 nor a status that the file lists as unknown") {
     CHECK(policy_of(R"(record: { free_statuses: ["502?", "520?"] })").record.unknown_statuses.describe() ==
-          "502, 504, 524");
+          "502, 504, 522, 524");
     CHECK(policy_of(R"(record: { free_statuses: ["503?"] })", "{ base: { record: { unknown_statuses: [503] } } }")
               .record.unknown_statuses.contains(503));
 }

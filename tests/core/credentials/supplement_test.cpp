@@ -146,6 +146,33 @@ TEST_CASE("a record without a supplement compares its selected values, unless th
     CHECK(difference(record, {}, policy).empty());
 }
 
+TEST_CASE("the names that version 1.5.0 did not know do not apply to its records") {
+    const auto of_version_1_5 = [](const Lines& lines) {
+        auto record = record_of(lines);
+        auto& binding = record.fingerprint.credentials;
+        const auto start = binding.rfind(std::string(2, '\0') + '\4');
+        REQUIRE(start != std::string::npos);
+        binding[start + 2] = 0;
+        binding.resize(start + 18);
+        return record;
+    };
+    for (const auto* name : {"Precognition", "X-Up-Validate", "X-Amzn-Mtls-Clientcert", "X-ARR-ClientCert"}) {
+        CAPTURE(name);
+        CHECK_FALSE(difference({token, {name, "a"}}, {token, {name, "b"}}).empty());
+        CHECK_FALSE(difference({token, {name, "a"}}, {token}).empty());
+        CHECK(difference(of_version_1_5({token, {name, "a"}}), {token, {name, "a"}}).empty());
+    }
+    // That version took this cookie for a secret, and therefore stored none of the unknown values.
+    const Lines first{token, {"Cookie", "ab.storage.sessionId.1=a"}};
+    const Lines retry{token, {"Cookie", "ab.storage.sessionId.1=b"}};
+    CHECK(difference(first, retry).empty());
+    CHECK(difference(of_version_1_5(first), retry) == "cookie:ab.storage.sessionId.1");
+}
+
+TEST_CASE("the sender of an event may renew its certificate") {
+    CHECK(difference({{"X-ARR-ClientCert", "a"}}, {{"X-ARR-ClientCert", "b"}}, recognized, *preset("webhook")).empty());
+}
+
 TEST_CASE("an addition to credentials.ignore repairs a record, and is valid for any scope") {
     Policy policy;
     policy.credentials.ignore = {{CredentialKind::header, "X-Sandbox"}, {CredentialKind::header, "Signature"}};

@@ -21,7 +21,7 @@ TEST_CASE("the status lists have the documented defaults") {
     const Policy policy;
     CHECK(policy.record.free_statuses.describe() ==
           "307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429, 408?, 503?, 529?");
-    CHECK(policy.record.unknown_statuses.describe() == "502, 504, 520, 524");
+    CHECK(policy.record.unknown_statuses.describe() == "502, 504, 520, 522, 524");
     CHECK(!policy.record.free_statuses.overlaps(policy.record.unknown_statuses));
     CHECK(!policy.record.free_statuses.contains(500));
     CHECK(!policy.record.free_statuses.contains(303));

@@ -41,8 +41,8 @@ const std::vector<Row>& table() {
         sdk_keys.push_back({header(name)});
     const bool yes = true;
     const bool no = false;
-    const StatusSet gateway{502, 504, 520, 524};
-    const auto client_errors = StatusSet().add_assumed(300, 499).add_conditional({503, 529});
+    const StatusSet gateway{502, 504, 520, 522, 524};
+    const auto client_errors = StatusSet().add_assumed(307, 308).add_assumed(400, 499).add_conditional({503, 529});
     using Kind = KeyLocation::Kind;
     static const std::vector<Row> rows{
         {"default", key, KeySyntax::any, 255, yes, default_free_statuses(), gateway, 422, 0s, 24h, 60s,

@@ -91,9 +91,10 @@ TEST_CASE("a request needs a guard if a new token would select another record") 
     CHECK_FALSE(with_header("Authorization", "").needs_guard());
     CHECK_FALSE(with_header("Authorization", "Bearer e30.e30.c2ln").needs_guard());
     Request request;
+    request.policy.delivery = Delivery::async;
+    CHECK(request.needs_guard());
     SECTION("static tokens") { request.policy.credentials.identity = CallerIdentity::static_token; }
     SECTION("events") { request.policy.credentials.for_events = true; }
-    SECTION("asynchronous delivery") { request.policy.delivery = Delivery::async; }
     SECTION("a scope without caller") { request.policy.scope.pop_back(); }
     CHECK_FALSE(request.needs_guard());
 }
@@ -114,18 +115,30 @@ TEST_CASE("only a live record with the same guard keeps it") {
     const GuardId guard{1};
     Policy policy;
     Record holder;
-    CHECK_FALSE(keeps_guard(policy, guard, holder));
+    CHECK_FALSE(keeps_guard(policy, guard, holder, Request().head));
     holder.guard = GuardId{2};
-    CHECK_FALSE(keeps_guard(policy, guard, holder));
+    CHECK_FALSE(keeps_guard(policy, guard, holder, Request().head));
     holder.guard = guard;
     for (const auto state : {State::in_flight, State::unknown, State::completed, State::not_replayable}) {
         holder.state = state;
-        CHECK(keeps_guard(policy, guard, holder));
+        CHECK(keeps_guard(policy, guard, holder, Request().head));
     }
     holder.state = State::tombstone;
-    CHECK_FALSE(keeps_guard(policy, guard, holder));
+    CHECK_FALSE(keeps_guard(policy, guard, holder, Request().head));
     policy.after_ttl = AfterTtl::reject;
-    CHECK(keeps_guard(policy, guard, holder));
+    CHECK(keeps_guard(policy, guard, holder, Request().head));
+}
+
+TEST_CASE("the tokens of one subject share a guard if the path of their issuer differs") {
+    const auto issued = [](const std::string& caller) { return with_header("Authorization", "jwt:" + caller); };
+    const auto login = issued("https://api.example/login#7");
+    CHECK(login.needs_guard());
+    CHECK(login.guard() == issued("https://api.example/auth/refresh?a=1#7").guard());
+    for (const auto* other : {"https://api.example/login#8", "https://other.example/login#7"})
+        CHECK(login.guard() != issued(other).guard());
+    CHECK(login.guard() != Request().guard());
+    for (const auto* caller : {"https://api.example#7", "https://api.example/#7", "login#https://a/b", "a/b#7"})
+        CHECK_FALSE(issued(caller).needs_guard());
 }
 
 }  // namespace record_guard_test

@@ -37,6 +37,33 @@ TEST_CASE("only a request for the Location follows a kept redirect") {
     CHECK(compare("/done", "/pay/order?b") == Target::original);
 }
 
+TEST_CASE("a redirect corrects slashes only if it keeps the host, the query and the rest of the path") {
+    core::Policy policy;
+    http::RequestHead request{"POST", "/orders?a=1", http::HttpVersion::http11, {{"Host", "a.example"}}};
+    const auto corrects = [&](std::string_view location, int status = 308) {
+        core::StoredResponse response;
+        response.status = status;
+        response.fields.add("Location", location);
+        core::Record record;
+        record.state = core::State::completed;
+        record.fingerprint = core::fingerprint(policy.fingerprint, request, {});
+        record.response = std::make_shared<const core::StoredResponse>(response);
+        return core::corrects_slashes(policy, record, request);
+    };
+    for (const auto* location : {"/orders/?a=1", "https://a.example/orders/?a=1", "orders/?a=1"})
+        CHECK(corrects(location));
+    for (const auto* location :
+         {"/orders?a=1", "/orders/", "/orders/?a=2", "/orders/7?a=1", "https://b.example/orders/?a=1",
+          "/orders/?a=1#token", "https://user@a.example/orders/?a=1", ""})
+        CHECK_FALSE(corrects(location));
+    CHECK(corrects("/orders/?a=1", 307));
+    for (const int status : {301, 302, 303, 201}) CHECK_FALSE(corrects("/orders/?a=1", status));
+    request.method = "PATCH";
+    CHECK(corrects("/orders/?a=1", 301));
+    policy.fingerprint.include.assign(1, {core::FingerprintPart::Kind::path, {}, false});
+    CHECK_FALSE(corrects("/orders/?a=1"));
+}
+
 TEST_CASE("a redirect is kept if the fingerprint can tell its target from the request") {
     core::Policy policy;
     http::RequestHead request{"PUT", "/pay", http::HttpVersion::http11, {{"Host", "a.example"}}};

@@ -60,7 +60,7 @@ TEST_CASE("a failure after the first request byte is sent upstream leaves the ou
 TEST_CASE("by default a response is recorded unless its status is in free_statuses or unknown_statuses") {
     const Policy policy;
     const std::vector<int> free_statuses{307, 308, 401, 403, 407, 409, 419, 421, 423, 425, 429};
-    const std::vector<int> unknown_statuses{408, 502, 503, 504, 520, 524, 529};
+    const std::vector<int> unknown_statuses{408, 502, 503, 504, 520, 522, 524, 529};
     for (int status = 200; status < 1000; ++status) {
         auto expected = Disposition::complete;
         if (std::count(free_statuses.begin(), free_statuses.end(), status) > 0) expected = Disposition::release;

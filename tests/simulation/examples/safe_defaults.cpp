@@ -22,6 +22,9 @@ void supplemented_credentials() {
     resend(token + "X-Uid: a", token + "X-Uid: b", "credentials-mismatch");
     resend(token + "Prefer: tx=rollback", token + "Prefer: wait=1", "credentials-mismatch");
     resend(token + "Tl-Signature: a", token + "Tl-Signature: b", "201 replayed");
+    resend(token + "Precognition: true", token + "Accept: */*", "credentials-mismatch");
+    resend(token + "X-ARR-ClientCert: a", token + "X-ARR-ClientCert: b", "credentials-mismatch");
+    resend("Cookie: _shop=a; _dd_s_v2=1", "Cookie: _shop=a; _dd_s_v2=2", "201 replayed");
     resend("Cookie: _shop=a; __hssc=1", "Cookie: _shop=a; __hssc=2; theme=dark", "201 replayed");
 }
 
@@ -39,6 +42,8 @@ void errors_after_the_commit() {
     resend({524}, "outcome-unknown");
     begin({"record: { free_statuses: [add 429] }"});
     resend({429, "", axios_error}, "201");
+    begin({"record: { free_statuses: [401, 429] }"});
+    resend({429, "", axios_error}, "429 replayed");
     begin({"preset: stripe-v2\nkey: { syntax: any }"});
     resend({500}, "500 replayed");
     resend({502}, "outcome-unknown");
@@ -62,12 +67,133 @@ void retried_block() {
     }
 }
 
+const Request old_token{.fields = "Authorization: Bearer old"};
+const Request new_token{.fields = "Authorization: Bearer new"};
+
+Request at(Request request, std::string_view path) {
+    request.line = fmt::format("POST {}", path);
+    return request;
+}
+
+/// Sends `request` for three times the TTL of 10 seconds.
+void keep_retrying(const Request& request, std::string_view result, Where where = Where::current()) {
+    for (int count = 0; count < 10; ++count) {
+        wait(3s);
+        send(request, result, where);
+    }
+}
+
+void block_retried_with_new_token() {
+    begin({"lease: 1s\nttl: 10s"});
+    for (const bool is_random : {false, true}) {
+        new_key({{0}}, is_random);
+        send(old_token, "upstream-failed");
+        keep_retrying(new_token, "credentials-mismatch");
+        for (int count = 0; count < 3; ++count) {
+            wait(3s);
+            send({.fields = old_token.fields, .body = "[]"}, "key-reused");
+        }
+        wait(2s);
+        send(new_token, "201");
+    }
+    new_key({}, true);
+    send(old_token, "201");
+    keep_retrying(new_token, "credentials-mismatch");
+    send(old_token, "201 replayed");
+
+    new_key();
+    send(old_token, "201");
+    wait(8s);
+    send(new_token, "credentials-mismatch");
+    wait(3s);
+    send(new_token, "201");
+}
+
+void block_behind_redirect() {
+    begin({"lease: 1s\nttl: 10s"});
+    for (const bool is_random : {false, true}) {
+        new_key({{307, "Location: /next"}, {0}}, is_random);
+        send(old_token, "307");
+        wait(8s);
+        send(at(old_token, "/next"), "upstream-failed");
+        send(at(old_token, "/next"), "outcome-unknown");
+        keep_retrying(at(old_token, "/next"), "outcome-unknown");
+        keep_retrying(new_token, "credentials-mismatch");
+        send(old_token, "307 replayed");
+        send(at(old_token, "/next"), "outcome-unknown");
+        check_received(2);
+    }
+}
+
+void refresh_behind_corrected_path() {
+    const Answer redirect{308, "Location: /pay/\nSet-Cookie: session=old"};
+    const auto follow = [&](bool is_random, Where where = Where::current()) {
+        if (!is_random) state().answers.push_front(redirect);
+        const auto response = send(new_token, is_random ? "308 replayed" : "308", where);
+        check(!is_random || (response.field("set-cookie").empty() && response.body.empty()), where);
+        check(response.field("location") == "/pay/", where);
+    };
+    begin({});
+    for (const bool is_random : {false, true}) {
+        for (const int status : {401, 201, 303, 402, 404, 500, 0}) {
+            new_key({redirect, {status}}, is_random);
+            send(old_token, "308");
+            send(at(old_token, "/pay/"), status == 0 ? "upstream-failed" : std::to_string(status));
+            follow(is_random);
+            send(at(new_token, "/pay/"), status == 401 ? "201" : "credentials-mismatch");
+        }
+        new_key({{303, "Location: /pay/"}}, is_random);
+        send(old_token, "303");
+        send(new_token, "credentials-mismatch");
+    }
+}
+
+void issuer_with_path() {
+    // An unverified token may have this form too, because claimed_caller() returns it unchanged.
+    const auto issued = [](const std::string& caller) { return Request{.fields = "Authorization: jwt:" + caller}; };
+    begin({});
+    send(issued("https://api.test/login#7"), "201");
+    send(issued("https://api.test/refresh#7"), "credentials-mismatch");
+    send(issued("https://api.test/refresh#8"), "201");
+}
+
+void statuses_after_the_commit() {
+    for (const auto* preset : {"stripe-v2", "aws-client-token"}) {
+        begin({fmt::format("preset: {}\nkey: {{ from: 'header:Idempotency-Key', syntax: any }}", preset)});
+        for (const int status : {302, 303}) {
+            new_key({{status, "Location: /done"}});
+            send({}, std::to_string(status));
+            send({}, fmt::format("{} replayed", status));
+        }
+    }
+    begin({});
+    new_key({{522}});
+    send({}, "522");
+    send({}, "outcome-unknown");
+}
+
+void queued_request_with_new_token() {
+    begin({"delivery: async"});
+    send(old_token, "202");
+    send(new_token, "credentials-mismatch");
+    send(old_token, "202");
+    wait(2s);
+    send(new_token, "credentials-mismatch");
+    check_received(1);
+}
+
 }  // namespace
 
 void run_safe_default_examples() {
     supplemented_credentials();
     errors_after_the_commit();
     retried_block();
+    block_retried_with_new_token();
+    block_behind_redirect();
+    refresh_behind_corrected_path();
+    issuer_with_path();
+    statuses_after_the_commit();
+    queued_request_with_new_token();
 }
 
 }  // namespace oncegate::simulation::example

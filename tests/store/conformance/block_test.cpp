@@ -49,9 +49,15 @@ TEST_CASE("an extension restarts the TTL once, and changes nothing else") {
         CHECK(write_status(client.delete_record(claim.id)) == WriteResult::applied);
         CHECK(client.execute(extension_of(after)) == WriteResult::stale);
     }
-    SECTION("a late response completes the record") {
+    SECTION("a late response completes the record, which can then be extended too") {
         CHECK(write_status(client.complete(make_completion(make_token(claim), "done"))) == WriteResult::applied);
-        CHECK(client.execute(extension_of(require_record(client.lookup(claim.id)))) == WriteResult::stale);
+        sut->advance(50min);
+        CHECK(client.execute(extension_of(require_record(client.lookup(claim.id)))) == WriteResult::applied);
+        sut->advance(50min);
+        CHECK(reap_all(client) == 0);
+        CHECK(require_record(client.lookup(claim.id)).response->body == "done");
+        sut->advance(11min);
+        CHECK(reap_all(client) == 1);
     }
     SECTION("the record stays blocked if a takeover is given back") {
         auto second = claim_for_an_hour();

@@ -52,7 +52,7 @@ std::vector<Case> unless_finished(std::vector<Case> cases) {
 }
 
 /// Adds the cases of a statement that has a fencing token. `any_attempt` passes 0 as the attempt number.
-std::vector<Case> fenced(std::vector<Case> cases, const Case& any_attempt = applied().with(3, 0)) {
+std::vector<Case> with_token(std::vector<Case> cases, const Case& any_attempt = applied().with(3, 0)) {
     cases.insert(cases.end(), {
                                   rejected(next_owner),
                                   rejected(set_record("attempt = 3")),
@@ -62,7 +62,12 @@ std::vector<Case> fenced(std::vector<Case> cases, const Case& any_attempt = appl
                                   any_attempt,
                                   Case{next_owner, "", any_attempt.parameters},
                               });
-    return unless_finished(std::move(cases));
+    return cases;
+}
+
+/// The same for a statement that also needs an unfinished record.
+std::vector<Case> fenced(std::vector<Case> cases, const Case& any_attempt = applied().with(3, 0)) {
+    return unless_finished(with_token(std::move(cases), any_attempt));
 }
 
 /// Converts a value to the parameter of a statement for one key, or for several keys.
@@ -188,7 +193,10 @@ std::vector<Write> record_writes() {
          })},
         {make_query(Sql::extend_block, key, owner, attempt, 5200),
          "UPDATE records SET state = 'unknown', lease_until_ms = 200, expires_ms = 5200;", "update records, return",
-         fenced({
+         with_token({
+             rejected(set_state("tombstone")),
+             applied(set_state("completed")),
+             applied(set_state("not_replayable")),
              rejected(set_record("expires_ms = 1000")),
              rejected(set_record("expires_ms = 5201")),
              rejected_after_waiting(set_record("expires_ms = 5201")),
