@@ -154,6 +154,7 @@ routes:                                        # required; the first matching ro
         # An equal request with the same key and another opaque token gets 409, because it may be a retry.
         identity: unknown                      # static_token executes it, because your callers' tokens never change
                                                # [auth:X-User] or [jwt:sub] replays it if the verified user is the same
+                                               # { get: /user, id: json:/id } asks the upstream for that user
       # A request that reuses a key is rejected if it differs from the original request in any part listed in `include`.
       # Set `fingerprint: off` to disable the comparison.
       fingerprint:

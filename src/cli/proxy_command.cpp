@@ -98,9 +98,10 @@ struct ProxyOptions {
     std::optional<std::string> name;
     std::optional<std::string> store;
     std::optional<std::string> token_file;
-    std::vector<std::string> labels;    ///< Each in the form NAME=SOURCE.
-    std::vector<std::string> settings;  ///< Each in the form PATH=VALUE.
-    std::vector<std::string> receipts;  ///< Path patterns.
+    std::optional<std::string> identify;  ///< In the form PATH#POINTER, with any number of pointers.
+    std::vector<std::string> labels;      ///< Each in the form NAME=SOURCE.
+    std::vector<std::string> settings;    ///< Each in the form PATH=VALUE.
+    std::vector<std::string> receipts;    ///< Path patterns.
     bool rewrite_host = false;
     bool outgoing = false;
     bool observe = false;
@@ -127,6 +128,7 @@ constexpr ProxyFlag store_flag{"--store", "ONCEGATE_STORE", "store.url"};
 constexpr ProxyFlag admin_flag{"--admin", admin_variable, "admin.bind"};
 constexpr ProxyFlag token_flag{"--token-file", token_file_variable, "admin.token_file"};
 constexpr ProxyFlag label_flag{"--label", "ONCEGATE_LABEL", "routes[0].idempotency.record.labels"};
+constexpr ProxyFlag identify_flag{"--identify", "ONCEGATE_IDENTIFY", "routes[0].idempotency.credentials.identity"};
 constexpr ProxyFlag receipts_flag{"--receipts", "ONCEGATE_RECEIPTS", nullptr};
 
 /// The route `api` has the name and the policy of config/sidecar.yaml, so that its records remain valid when an
@@ -174,7 +176,8 @@ routes:
 /// Replaces the paths of settings in a message of the loader with the options that set them.
 std::string with_flag_names(std::string message) {
     boost::replace_all(message, std::string(label_flag.setting) + '.', label_flag.text() + ": ");
-    for (const auto& flag : {to_flag, listen_flag, store_flag, admin_flag, token_flag, label_flag})
+    boost::replace_all(message, std::string(identify_flag.setting) + '.', identify_flag.text() + ": ");
+    for (const auto& flag : {to_flag, listen_flag, store_flag, admin_flag, token_flag, label_flag, identify_flag})
         boost::replace_all(message, flag.setting, flag.text());
     return message;
 }
@@ -194,12 +197,14 @@ Result<base::Endpoint, Error> check_options(const ProxyOptions& options) {
     if (options.store == "") return Error{store_flag.text() + " is empty; set a URL, or unset it to use SQLite"};
     if (options.token_file == "")
         return Error{token_flag.text() + " is empty; set a file, or unset it to run without a token"};
-    if (options.observe && (!options.labels.empty() || options.store)) {
-        const auto& other = options.store ? store_flag : label_flag;
+    if (options.observe && (!options.labels.empty() || options.store || options.identify)) {
+        const auto& other = options.store ? store_flag : options.identify ? identify_flag : label_flag;
         return Error{"--observe (ONCEGATE_OBSERVE) protects and stores nothing, so it conflicts with " + other.text()};
     }
     if (!options.receipts.empty() && options.observe)
         return Error{receipts_flag.text() + " cannot be combined with --observe; use a configuration file"};
+    if (options.identify && !base::contains(*options.identify, "#/"))
+        return Error{identify_flag.text() + ": expected PATH#POINTER, such as '/api/v1/user#/id'"};
     if (options.name && !schema_of_name(*options.name))
         return Error{name_flag.text() + " must consist of 1 to 54 lower-case letters, digits and hyphens"};
     if (config::binds_overlap(options.listen, admin_bind(options.admin)))
@@ -333,6 +338,7 @@ class ProxyDocument {
         if (!options.has_setting("routes[0].idempotency.preset=") &&
             !options.has_setting("routes[0].idempotency.policy="))
             add_policy(options);
+        if (options.identify) add_identity_lookup(*options.identify);
         if (!options.outgoing) return;
         // The only client is the operator's application, so a new token must not start a new scope and execute again.
         set_yaml("routes[0].idempotency.scope", "[route]");
@@ -359,6 +365,13 @@ class ProxyDocument {
         if (options.outgoing)
             set_yaml("routes[0].idempotency.fingerprint.include",
                      R"([method, path, query, "header:Content-Type?", operation, body])");
+    }
+
+    void add_identity_lookup(std::string_view text) {
+        set_text(fmt::format("{}.get", identify_flag.setting), base::take_until(text, '#'));
+        for (int index = 0; !text.empty(); ++index)
+            set_text(fmt::format("{}.id[{}]", identify_flag.setting, index),
+                     fmt::format("json:{}", base::take_until(text, '#')));
     }
 
     Result<void, Error> add_labels(const std::vector<std::string>& labels) {
@@ -493,6 +506,7 @@ void add_environment_settings(ProxyOptions& options) {
 constexpr const char* proxy_footer = R"(Examples:
   oncegate proxy --to http://127.0.0.1:3000
   oncegate proxy --to http://127.0.0.1:3000 --label order=json:/order_id --set 'routes[0].idempotency.ttl=72h'
+  oncegate proxy --to http://127.0.0.1:3000 --identify '/api/v1/user#/id'
   oncegate proxy --to http://127.0.0.1:3000 --observe
   oncegate proxy --to http://127.0.0.1:3000 --receipts /payments
   oncegate proxy --to http://app:3000 --listen 0.0.0.0:8080 --name orders --store postgresql://oncegate@db/oncegate
@@ -552,6 +566,10 @@ void add_proxy_command(CLI::App& program, int& exit_code) {
     add(label_flag, options->labels, "NAME=SOURCE", "Value to store with each record (repeatable or comma-separated)")
         ->delimiter(',')
         ->allow_extra_args(false);
+    add(identify_flag, options->identify, "PATH#POINTER",
+        "Path at which the service describes a token's user, and the JSON pointer of the user's ID, so that a retry "
+        "with "
+        "a new token receives its response");
     add(receipts_flag, options->receipts, "PATH",
         "Path whose handlers save a receipt with once(), so that a request with an unknown outcome is sent again "
         "(repeatable or comma-separated)")

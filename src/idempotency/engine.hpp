@@ -7,6 +7,7 @@
 #include "async/shared_semaphore.hpp"
 #include "idempotency/finalizer.hpp"
 #include "idempotency/limits/storage_budget.hpp"
+#include "idempotency/lookup/user_cache.hpp"
 
 namespace oncegate::idempotency {
 
@@ -16,6 +17,8 @@ struct SharedState {
     async::KeyedLimiter in_flight_per_scope;
     StorageBudget storage;
     async::SharedSemaphore deliveries{};  ///< Applies `completer.concurrency`, by route ID.
+    UserCache users{};
+    SingleFlight pending_lookups{};  ///< By the key in `users`.
 };
 
 struct QueuedRequest;

@@ -3,6 +3,7 @@
 #include "idempotency/acquire.hpp"
 #include "idempotency/exchange.hpp"
 #include "idempotency/late_response.hpp"
+#include "idempotency/lookup/lookup.hpp"
 #include "proxy/passthrough.hpp"
 
 namespace oncegate::idempotency {
@@ -83,6 +84,7 @@ Task<void> handle(Engine& engine, proxy::RequestContext& request, proxy::Buffere
     if (auto* reply = std::get_if<Reply>(&identified))
         co_return co_await respond_without_attempt(engine, request, body, *reply);
     auto& keyed = std::get<KeyedRequest>(identified);
+    if (needs_lookup(request)) co_await look_up_user(engine, keyed);
 
     auto acquired = co_await acquire(engine, keyed);
     if (auto* reply = std::get_if<Reply>(&acquired))

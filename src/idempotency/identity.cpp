@@ -193,6 +193,9 @@ void identify_caller(const proxy::RequestContext& request, const core::RecordPla
     identity.limit = core::scope_limit(caller, request.upstream().name, request.upstream().max_connections);
     examined.fingerprint.credentials =
         core::bind_credentials(caller.source, std::move(caller.credentials), caller.set, place.owner);
+    if (!request.route.policy->credentials.verifies_callers()) return;
+    core::bind_identity_setting(examined.fingerprint.credentials,
+                                request.snapshot().route(request.route_index).identity_setting);
     examined.fingerprint.caller = read_verified_caller(request, identity);
 }
 

@@ -26,6 +26,8 @@ struct RequestIdentity {
     bool needs_guard = false;                           ///< As in core::RecordPlace.
     std::optional<core::RecordId> exposed_id = {};      ///< As in core::RecordPlace.
     std::optional<core::RecordId> first_redirect = {};  ///< The first of the redirects that have led to `id`, if any.
+    std::optional<core::LookupState> lookup = {};       ///< As in core::Presented.
+    std::string challenge = {};  ///< The WWW-Authenticate header of a lookup that has refused the token.
     core::KeySpelling spelling = core::KeySpelling::plain;
     std::optional<core::ScopeLimit> limit = {};  ///< The limit on the caller's concurrent requests, if any.
 

@@ -9,6 +9,7 @@
 #include "base/text/file.hpp"
 #include "config/addresses.hpp"
 #include "config/yaml/parser.hpp"
+#include "core/credentials/verified_caller.hpp"
 #include "routing/record_identity.hpp"
 
 namespace oncegate::proxy {
@@ -83,6 +84,22 @@ upstream::PoolOptions pool_options(const config::Upstream& upstream, const Confi
     };
     options.max_connections = per_worker_limit(pool_limit(upstream), worker.index, worker.workers);
     return options;
+}
+
+/// Names the services that supply the values of `credentials.identity`. Another one can give a user another value.
+std::vector<std::string> identity_sources(const config::Config& config, const config::Route& route) {
+    const auto& rule = route.policy->credentials;
+    // The servers of an upstream change more often than its users do.
+    if (rule.lookup) return {"upstream " + config.upstreams[route.upstream].name};
+    std::vector<std::string> sources{routing::auth_sources(route, rule.verified_by)};
+    if (route.authorize && has_kind(rule.verified_by, core::ScopePart::Kind::auth)) {
+        const auto& server = config.upstreams[route.authorize->upstream].servers.front();
+        sources.push_back(fmt::format("authorize {}{}{}", server.unix_path, server.authority, route.authorize->target));
+    }
+    if (route.jwt && has_kind(rule.verified_by, core::ScopePart::Kind::jwt)) {
+        for (const auto& issuer : route.jwt->issuer) sources.push_back("issuer " + issuer);
+    }
+    return sources;
 }
 
 }  // namespace
@@ -163,7 +180,11 @@ Result<void, Error> ConfigSnapshot::read_route_files(const config::Route& route,
         return Error{fmt::format("route {}: {}: {}", route.name, subject, error.message)};
     };
     auto& state = routes_.emplace_back();
-    if (route.policy) state.caller_sources = routing::auth_sources(route, route.policy->credentials.verified_by);
+    if (route.policy && route.policy->credentials.verifies_callers()) {
+        const auto& rule = route.policy->credentials;
+        state.caller_sources = routing::auth_sources(route, rule.verified_by);
+        state.identity_setting = core::identity_setting(rule, identity_sources(config_, route));
+    }
     if (route.signature) {
         const auto content = base::read_text_file(route.signature->secret_file);
         auto secrets = content ? core::parse_signature_secrets(*route.signature, *content) : content.error();
@@ -214,6 +235,7 @@ void ConfigSnapshot::prepare(telemetry::Metrics& metrics, telemetry::Logger& log
         routes_[i++].counts = &counts;
         if (!route.policy) continue;
         counts.export_all_outcomes = true;
+        if (route.policy->credentials.lookup) counts.export_identity_lookups = true;
         if (route.policy->mode == core::Mode::observe) counts.export_all_would_be = true;
     }
     for (std::size_t i = 0; previous != nullptr && i < previous->upstreams_.size(); ++i) {

@@ -12,6 +12,7 @@
 #include "base/jwt/token_cache.hpp"
 #include "base/result.hpp"
 #include "config/config.hpp"
+#include "core/key/fingerprint.hpp"
 #include "net/tls/client_context.hpp"
 #include "net/tls/server_context.hpp"
 #include "proxy/closed_routes.hpp"
@@ -39,6 +40,7 @@ class ConfigSnapshot {
         std::vector<RemoteKeys> remote_keys;          ///< The identity providers from which JWT keys are fetched.
         std::vector<std::string> signature_secrets;   ///< The HMAC keys. Empty only without a `signature` block.
         std::string caller_sources;                   ///< The routing::auth_sources() of `credentials.identity`.
+        core::CallerDigest identity_setting{};        ///< The result of core::identity_setting().
     };
     struct Upstream {
         telemetry::Metrics::Upstream* counts = nullptr;  ///< Never null.

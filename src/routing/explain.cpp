@@ -217,9 +217,12 @@ std::string credentials_text(const core::Policy& policy, const std::vector<core:
             fmt::format("  a retry with the same {} may have other tokens and cookies\n",
                         config::comma_separated(verified_by, [](const auto& part) { return config::part_name(part); }));
     }
+    if (const auto& lookup = policy.credentials.lookup)
+        text +=
+            fmt::format("  a retry may have another Authorization header if GET {} names the same user\n", lookup->get);
     if (core::is_random(key_class) && core::shared_scope(policy, scope))
         text += "  caller does not select the record, because the key is random\n";
-    else if (core::caller_may_change(policy, scope) && !verified_by.empty())
+    else if (core::caller_may_change(policy, scope) && policy.credentials.verifies_callers())
         text += "  an equal request of another caller receives 409\n";
     else if (core::caller_may_change(policy, scope))
         text += "  an equal request with another Authorization header receives 409; see credentials.identity\n";

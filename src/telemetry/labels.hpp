@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <string_view>
 
+#include "core/credentials/identity_lookup.hpp"
 #include "store/operation.hpp"
 
 namespace oncegate::telemetry {
@@ -75,6 +76,17 @@ constexpr std::string_view name_of(DeliveryResult label) {
         case rescheduled: return "rescheduled";
         case superseded: return "superseded";
         case undelivered: return "undelivered";
+    }
+    return {};
+}
+
+constexpr std::string_view name_of(core::LookupResult label) {
+    using enum core::LookupResult;
+    switch (label) {
+        case identified: return "identified";
+        case unauthorized: return "unauthorized";
+        case unavailable: return "unavailable";
+        case unusable: return "unusable";
     }
     return {};
 }

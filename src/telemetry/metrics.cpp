@@ -166,6 +166,10 @@ void Metrics::collect_routes_and_upstreams(Scrape& scrape) const {
         scrape.counter("refused_retries_total", "Retries that could not resolve a request with receipts",
                        route.refused_retries, labels);
         scrape.counters("deliveries_total", "Background delivery attempts", "result", route.deliveries, labels);
+        if (route.export_identity_lookups) {
+            scrape.counters("identity_lookups_total", "Requests that asked the upstream for the user of a token",
+                            "result", route.identity_lookups, labels);
+        }
     }
     for (const auto& [name, upstream] : upstreams_) {
         const Scrape::Labels labels{{"upstream", name}};

@@ -61,13 +61,14 @@ class Metrics final : public store::StoreObserver {
         ByLabel<Outcome> would_be;
         ByLabel<Outcome> server_errors;  ///< The part of `requests` with a 5xx response, for the console.
         ByLabel<Delivery> deliveries;
+        ByLabel<core::LookupResult> identity_lookups;
         std::atomic<int> in_flight;
         Counter unrecorded, expired_key_retries, takeovers, stale_completions, recorded_errors;
         Counter keyless, unprotected, repeated_writes, event_mismatches, token_conflicts;
         Counter missing_receipts, redirects_without_receipt, refused_retries;
         /// Whether outcomes with a count of 0 are exported. Prometheus sees no increase in a series that starts at 1,
         /// so an alert would miss the first event.
-        std::atomic<bool> export_all_outcomes, export_all_would_be;
+        std::atomic<bool> export_all_outcomes, export_all_would_be, export_identity_lookups;
     };
     struct Upstream {
         DurationHistogram duration;

@@ -8,13 +8,13 @@ namespace oncegate::upstream {
 
 Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::RequestHead head, std::string_view body,
                                                         codec::FetchLimits limits, const base::Endpoint** server,
-                                                        std::chrono::milliseconds restart_wait) {
+                                                        std::chrono::milliseconds restart_wait, Balancing balancing) {
     using Kind = codec::StreamError::Kind;
     const bool has_host = head.fields.contains("Host");
     const auto purpose = purpose_of(head, false, false);
     RestartWait restart(restart_wait);
     for (int retries = 2;;) {
-        auto connection = co_await pool.acquire(Reuse::any, purpose);
+        auto connection = co_await pool.acquire(Reuse::any, purpose, nullptr, balancing);
         if (!connection) {
             const bool retry = co_await restart.back_off_after(pool, connection.error());
             if (retry) continue;

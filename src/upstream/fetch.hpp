@@ -19,6 +19,7 @@ struct FetchError {
 Task<Result<codec::BufferedResponse, FetchError>> fetch(Pool& pool, http::RequestHead head, std::string_view body,
                                                         codec::FetchLimits limits,
                                                         const base::Endpoint** server = nullptr,
-                                                        std::chrono::milliseconds restart_wait = {});
+                                                        std::chrono::milliseconds restart_wait = {},
+                                                        Balancing balancing = Balancing::counted);
 
 }  // namespace oncegate::upstream

@@ -317,7 +317,7 @@ PooledConnection Pool::check_out(const std::shared_ptr<PoolPeer>& peer, clock::t
     return acquired;
 }
 
-std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose) {
+std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose, Balancing balancing) {
     State& state = *state_;
     if (state.idle.size() == 0 && state.options.protocol == base::Protocol::http1) return std::nullopt;
     if (in_use() >= capacity()) return std::nullopt;
@@ -326,14 +326,18 @@ std::optional<PooledConnection> Pool::try_acquire(Reuse reuse, Purpose purpose) 
     const std::size_t index = state.preferred(now).value_or(state.round_robin_index(0));
     auto acquired = check_out(state.peers[index], now, reuse, purpose);
     if (!acquired.reused_ || acquired.needs_ping()) return std::nullopt;
-    state.options.health->admit(*state.peers[index]->shared, now);
-    state.next_peer = index + 1;
+    acquired.balancing_ = balancing;
+    if (balancing == Balancing::counted) {
+        state.options.health->admit(*state.peers[index]->shared, now);
+        state.next_peer = index + 1;
+    }
     acquired.permit_ = state.permits.try_acquire();
     return acquired;
 }
 
-Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose purpose, async::Consumer* consumer) {
-    if (auto reused = try_acquire(reuse, purpose)) co_return std::move(*reused);
+Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose purpose, async::Consumer* consumer,
+                                                           Balancing balancing) {
+    if (auto reused = try_acquire(reuse, purpose, balancing)) co_return std::move(*reused);
     State& state = *state_;
     if (consumer != nullptr && in_use() >= capacity()) consumer->wait_for_permit(state.permits);
     const auto client = consumer != nullptr ? consumer->account().client() : async::ClientId();
@@ -348,6 +352,8 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
     const auto start = clock::now();
     // A name can have many addresses that all time out, so the limit depends only on the number of servers.
     const auto give_up = start + state.options.connect * (state.options.servers.size() + 2);
+    auto& health = *state.options.health;
+    const bool is_counted = balancing == Balancing::counted;
     std::size_t tried = 0;
     // The first pass tries only healthy peers. If there are none, the second pass tries all peers, because the request
     // would otherwise be certain to fail.
@@ -355,9 +361,12 @@ Task<Result<PooledConnection, AcquireError>> Pool::acquire(Reuse reuse, Purpose 
         for (std::size_t offset = 0; offset < peers.size(); ++offset) {
             const std::size_t index = (first + offset) % peers.size();
             if (tried >= state.options.servers.size() && clock::now() >= give_up) break;
-            if (pass == 0 && !state.options.health->admit(*peers[index]->shared, clock::now())) continue;
-            if (tried++ == 0) state.next_peer = index + 1;
+            auto& peer = *peers[index]->shared;
+            if (pass == 0 && !(is_counted ? health.admit(peer, clock::now()) : health.usable(peer, clock::now())))
+                continue;
+            if (tried++ == 0 && is_counted) state.next_peer = index + 1;
             auto acquired = check_out(peers[index], clock::now(), reuse, purpose);
+            acquired.balancing_ = balancing;
             if (acquired.needs_ping()) co_await confirm_stream(acquired, purpose);
             if (!acquired.reused_) {
                 const auto connected = co_await connect_or_join(acquired, purpose);
@@ -417,9 +426,13 @@ const std::string& PooledConnection::peer_name() const { return peer_->name; }
 HandoffWaits& PooledConnection::handoff_waits() { return peer_->handoff_waits; }
 Peer& PooledConnection::peer() { return *peer_->shared; }
 
-void PooledConnection::report_success() { pool_->state_->options.health->report_success(*peer_->shared); }
+void PooledConnection::report_success() {
+    if (balancing_ == Balancing::counted) pool_->state_->options.health->report_success(*peer_->shared);
+}
 
-void PooledConnection::report_failure() { pool_->state_->options.health->report_failure(*peer_->shared, clock::now()); }
+void PooledConnection::report_failure() {
+    if (balancing_ == Balancing::counted) pool_->state_->options.health->report_failure(*peer_->shared, clock::now());
+}
 
 void PooledConnection::finish() && {
     if (!closes_) {

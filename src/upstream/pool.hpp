@@ -60,6 +60,10 @@ struct HandoffWaits {
     std::int64_t finished = 0;
 };
 
+/// Whether a request affects the health of servers and the order in which they are used. An auxiliary request that
+/// precedes each real one would otherwise leave some servers only auxiliary requests.
+enum class Balancing : bool { counted, ignored };
+
 class Pool;
 struct PoolPeer;
 
@@ -121,6 +125,7 @@ class PooledConnection {
     std::unique_ptr<codec::http2::RequestStream> http2_stream_;
     bool reused_ = false;
     bool closes_ = false;
+    Balancing balancing_ = Balancing::counted;
 };
 
 /// Selects a peer for each request and provides a new or reused connection to it.
@@ -137,13 +142,15 @@ class Pool {
 
     /// Returns a reusable idle connection to the selected peer, or nullopt. This fast path needs no coroutine, so
     /// callers should try it before acquire(). `reuse` applies only to HTTP/1.1.
-    std::optional<PooledConnection> try_acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain);
+    std::optional<PooledConnection> try_acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain,
+                                                Balancing balancing = Balancing::counted);
 
     /// Returns an idle connection or opens a new one. Each peer is tried at most once, for up to `connect`. If all
     /// connections are in use, the call queues for up to the `connect` timeout and then fails with `exhausted`.
     /// Clients take turns in that queue. `consumer` is told when it waits and when it holds a permit.
     Task<Result<PooledConnection, AcquireError>> acquire(Reuse reuse = Reuse::any, Purpose purpose = Purpose::plain,
-                                                         async::Consumer* consumer = nullptr);
+                                                         async::Consumer* consumer = nullptr,
+                                                         Balancing balancing = Balancing::counted);
 
     /// Returns true if connection attempts have kept failing for longer than `duration`. Call it after acquire() has
     /// failed.

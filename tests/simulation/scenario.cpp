@@ -265,7 +265,8 @@ Scenario::Scenario(Kind selected) : kind(selected), unknown_outcome(choose_unkno
     if (kind == Kind::tokens) {
         has_receipts = allows_duplicates() && chance(50);
         separates_guards = chance(50);
-        switches_verification = chance(50);
+        switches_verification = chance(67);
+        looks_up_users = switches_verification && chance(50);
         erasure_rate = one_of({0, 15});
         has_small_budgets = false;
         upstream_fault_rate = one_of({10, 40});

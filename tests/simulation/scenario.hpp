@@ -121,6 +121,7 @@ struct Scenario {
     bool is_encrypted = false;
     bool separates_guards = false;       ///< As on Citus, a claim does not take its guard.
     bool switches_verification = false;  ///< With Kind::tokens, each configuration may have `credentials.identity`.
+    bool looks_up_users = false;         ///< That setting is an identity lookup instead of a list.
 
     int instances = 0;
     int keys = 0;

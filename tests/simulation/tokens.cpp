@@ -22,7 +22,8 @@ std::string Tokens::configuration() {
     if (scenario.shortest_wait > 0s) policy += ", in_flight: { action: wait, wait: 200ms }";
     if (scenario.fingerprint_change_rate == 100) policy += ", fingerprint: off, scope: [route, 'caller?']";
     const bool verifies = scenario.switches_verification && chance(70);
-    if (verifies) policy += ", credentials: { identity: ['auth:X-User'] }";
+    const auto* identity = scenario.looks_up_users ? "{ get: /userinfo, id: 'json:/sub' }" : "['auth:X-User']";
+    if (verifies) policy += fmt::format(", credentials: {{ identity: {} }}", identity);
     constexpr auto authorize = "authorize: { url: 'http://127.0.0.1:3000/userinfo', forward: { X-User: 'json:/sub' } }";
     return fmt::format(
         R"(server: {{ listeners: [{{ bind: '127.0.0.1:8080' }}] }}
@@ -40,7 +41,7 @@ routes:
         scenario.store_timeout / 1ms, scenario.cache_max_age > 0s ? "{ max_age: 900ms }" : "{ size: 0 }",
         scenario.is_encrypted ? "'" ONCEGATE_TEST_DATA "/simulation-keys.txt'" : "null", scenario.ttl / 1ms,
         scenario.tombstone / 1ms, scenario.rejects_expired_keys ? "reject" : "execute", policy,
-        verifies ? authorize : "");
+        verifies && !scenario.looks_up_users ? authorize : "");
 }
 
 void Tokens::add_operations() {
@@ -123,14 +124,21 @@ void Tokens::check_response(const RequestId& id, const Message& response) const 
             world().scenario.switches_verification && user_of(original.caller) == user_of(id.caller);
         expect(original.key == id.key && (original.caller == id.caller || has_same_user), id.key,
                "{} received the response to {}, which belongs to another caller", id.text(), original.text());
-        reach(Reached::verified_replay, original.caller != id.caller);
+        expect(original.caller == id.caller || verified_.contains(id.number), id.key,
+               "{} received a replay although the upstream has not accepted its new token", id.text());
+        reach(world().scenario.looks_up_users ? Reached::looked_up_replay : Reached::verified_replay,
+              original.caller != id.caller);
     }
     const auto code = json_member(response.body, "code");
     expect(code != R"("key-reused")", id.key, "{} was rejected, although its requests are equal", id.text());
-    if (code != R"("credentials-mismatch")") return;
+    const bool follows_failed_lookup =
+        code == R"("unauthorized")" || (code == R"("upstream-unreachable")" && response.status() == 503);
+    if (code != R"("credentials-mismatch")" && !follows_failed_lookup) return;
     const auto& records = operations_[static_cast<std::size_t>(id.key)].records;
     expect(std::ranges::any_of(records, [&](const Life& life) { return life.token != id.caller; }), id.key,
            "{} was refused, although no other token has sent its operation", id.text());
+    reach(Reached::failed_lookup, follows_failed_lookup);
+    if (follows_failed_lookup) return;
     const auto is_foreign = [&](const Life& life) {
         return !life.is_verified || user_of(life.token) != user_of(id.caller);
     };
@@ -188,10 +196,17 @@ void Tokens::on_request_head(const Message& request) {
 }
 
 void Tokens::identify_user(Link& link, const Message& request) {
-    const auto id = RequestId::of(request);
-    verified_.insert(id.number);
-    after(random_between(0ms, 3ms), [&link, user = user_of(id.caller)] {
-        link.send(fmt::format("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{{\"sub\":{}}}", user));
+    // A lookup has no X-Request-Id, but it continues the request's trace.
+    const auto id = requests_.at(std::stoul(request.field("traceparent").substr(3, 16), nullptr, 16) - 1);
+    const bool fails = world().scenario.looks_up_users && world().injects(25);
+    const int status = fails ? one_of({0, 401, 403, 429, 500, 200}) : 200;
+    note(id.key, "upstream: answers the lookup of {} with {}{}", id.text(), status, fails ? ", as a fault" : "");
+    if (fails) verified_.erase(id.number);
+    if (!fails) verified_.insert(id.number);
+    // A late 200 is a fault too.
+    after(fails && status == 200 ? 3s : random_between(0ms, 3ms), [&link, status, user = user_of(id.caller)] {
+        if (status == 0) return link.close();
+        link.send(fmt::format("HTTP/1.1 {} Status\r\nContent-Length: 9\r\n\r\n{{\"sub\":{}}}", status, user));
         link.is_busy = false;
     });
 }

@@ -71,7 +71,7 @@ class Tokens {
     std::deque<Operation> operations_;
     std::vector<RequestId> requests_;  ///< By RequestId::number. The member `caller` is the token.
     std::set<int> unauthorized_;       ///< The numbers of the requests that the upstream answers with 401.
-    std::set<int> verified_;           ///< The numbers of the requests whose user the upstream has named.
+    std::set<int> verified_;           ///< The numbers of the requests whose user the upstream named when last asked.
 };
 
 }  // namespace oncegate::simulation

@@ -121,8 +121,8 @@ std::string causes_of_execution(int replayed) {
 }
 
 constexpr auto stable_scope =
-    "Verify the caller or give the route a stable scope, and list any token of a gateway in credentials.ignore\n"
-    "(see \"Choose a scope\" in the manual).";
+    "Verify the caller with credentials.identity or --identify, and check the log for a failed identity lookup.\n"
+    "List any token of a gateway in credentials.ignore (see \"Choose a scope\" in the manual).";
 constexpr auto repeatable = "Read the service's log, and use a request that can succeed for each value of {random}.";
 constexpr auto missing_scope = "The request lacks a value that the route's scope requires.";
 constexpr auto dropped_key = "Oncegate received no key. Check that each gateway forwards the key, or set --key-header.";
@@ -207,7 +207,8 @@ Verdict check_other_caller(std::string_view subject, const Response& response, b
     if (is_replay(response)) {
         return failure(subject, "received the replay of the first caller's response",
                        "Oncegate cannot distinguish the callers. If a gateway identifies them in a header, add that\n"
-                       "header to the route's scope (see \"Choose a scope\" in the manual).");
+                       "header to the route's scope. With an identity lookup, check that its id differs between users\n"
+                       "(see \"Choose a scope\" in the manual).");
     }
     if (auto verdict = find_inconclusive(subject, response)) return *verdict;
     if (problem_of(response) == ProblemKind::principal_missing) return inconclusive(subject, response, missing_scope);

@@ -10,7 +10,7 @@
 #include "config/addresses.hpp"
 #include "config/load/sections.hpp"
 #include "config/policy/settings.hpp"
-#include "core/record/retry_schedule.hpp"
+#include "core/credentials/name_use.hpp"
 #include "http/known_fields.hpp"
 
 namespace oncegate::config {
@@ -215,6 +215,25 @@ void check_verified_parts(const ResolvedPolicy& resolved, const char* setting,
     }
 }
 
+/// Reports a route on which an identity lookup would make all clients one user, or could tell none apart.
+void check_identity_lookup(const ResolvedPolicy& resolved, const Route& route, Diagnostics& errors) {
+    const auto& policy = resolved.policy;
+    if (!policy.credentials.lookup) return;
+    const auto is_token = [](std::string_view name) { return base::cgi_name_equals(name, "Authorization"); };
+    const auto& edits = route.request_headers;
+    const bool is_edited = std::ranges::any_of(edits.remove, is_token) ||
+                           std::ranges::any_of(edits.set, [&](const auto& field) { return is_token(field.first); });
+    const auto& node = resolved.node_for("credentials.identity");
+    if (is_edited || (route.authorize && std::ranges::any_of(route.authorize->forward, is_token))) {
+        errors.add(node,
+                   "cannot look up the user, because {} of route '{}' replaces or removes the client's Authorization",
+                   is_edited ? "headers.request" : "authorize.forward", route.name);
+    }
+    const auto filter = core::binding_filter(policy, core::CredentialSet::recognized);
+    if (!core::use_of(filter, core::CredentialKind::header, "Authorization").in_operation_id)
+        errors.add(node, "has no effect, because route '{}' ignores Authorization; see credentials.ignore", route.name);
+}
+
 }  // namespace
 
 constinit const Table<Authorize> authorize_table = authorize_settings;
@@ -257,6 +276,7 @@ void check_auth(const Node& node, const Route& route, Diagnostics& errors) {
 void check_scope_sources(const ResolvedPolicy& resolved, const Route& route, Diagnostics& errors) {
     const auto& policy = resolved.policy;
     check_overridden_headers(resolved, route, errors);
+    check_identity_lookup(resolved, route, errors);
     for (const auto& label : policy.record.labels) {
         if (label.source == core::LabelRule::Source::jwt && !route.jwt) {
             errors.add(
@@ -273,7 +293,7 @@ void check_scope_sources(const ResolvedPolicy& resolved, const Route& route, Dia
     check_verified_parts(resolved, "scope", policy.scope, route, errors);
     check_verified_parts(resolved, "credentials.identity", policy.credentials.verified_by, route, errors);
     // Such a route takes no guards, so a new token would not find the record of a key that is not random.
-    if (!policy.credentials.verified_by.empty() && policy.credentials.for_events &&
+    if (policy.credentials.verifies_callers() && policy.credentials.for_events &&
         has_kind(policy.scope, core::ScopePart::Kind::caller)) {
         errors.add(resolved.node_for("credentials.identity"),
                    "cannot recognize a new token on a route that receives events; replace "

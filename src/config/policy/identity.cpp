@@ -311,9 +311,48 @@ std::vector<std::string> identity_keywords() {
     return keywords;
 }
 
+std::optional<std::string> lookup_path(const Node& node, Diagnostics& errors) {
+    auto path = text(node, errors);
+    if (!path || (path->starts_with('/') && is_request_target(*path))) return path;
+    return errors.reject(node, "'{}' must be a path on the route's upstream, such as /api/v1/user", *path);
+}
+
+std::optional<std::vector<std::string>> read_user_id(const Node& node, Diagnostics& errors) {
+    std::vector<std::string> pointers;
+    for (const Node* item : list_items(node, errors, "must contain at least one value, such as json:/id")) {
+        const auto source = text(*item, errors);
+        if (!source) continue;
+        if (!source->starts_with("json:/") || !is_json_pointer(source->substr(5)))
+            errors.add(*item, "'{}' must be a member of the response, such as json:/id", *source);
+        pointers.push_back(source->substr(std::min<std::size_t>(5, source->size())));
+    }
+    std::ranges::sort(pointers);  // The order must not change the digest of a user.
+    return pointers;
+}
+
+std::string show_user_id(const core::IdentityLookup& lookup) {
+    std::vector<std::string> sources;
+    sources.reserve(lookup.id.size());
+    for (const auto& pointer : lookup.id) sources.push_back("json:" + pointer);
+    return yaml_text(sources);
+}
+
+constexpr Setting<core::IdentityLookup> lookup_settings[] = {
+    {"get", member<&core::IdentityLookup::get>(), text_value("URL path with optional query", lookup_path), required,
+     "The path at which the route's upstream describes the user of a token."},
+    {"id", member<&core::IdentityLookup::id, read_user_id, show_user_id>(),
+     single_or_list(one_of("json:/POINTER"), "`json:/POINTER`, or a list of them"), required,
+     "The strings or integers in the response that together identify the user."},
+};
+
 void read_caller_identity(const Node& node, Diagnostics& errors, CredentialRule& rule) {
     rule.identity = core::CallerIdentity::unknown;
     rule.verified_by.clear();
+    rule.lookup.reset();
+    if (node.kind == Node::Kind::mapping) {
+        Section(node, errors).read(lookup_settings, rule.lookup.emplace());
+        return;
+    }
     if (node.kind != Node::Kind::list) {
         const auto value = text(node, errors);
         if (!value) return;
@@ -323,7 +362,8 @@ void read_caller_identity(const Node& node, Diagnostics& errors, CredentialRule&
             return;
         }
         errors.add(node,
-                   "must be unknown, static_token or a list of verified values, such as [auth:X-User] or [jwt:sub]");
+                   "must be unknown, static_token or a list of verified values, such as [auth:X-User] or [jwt:sub], "
+                   "or a lookup, such as {{ get: /user, id: json:/id }}");
         return;
     }
     auto parts = read_parts<ScopePart>(node, errors, verified_syntax, "use 'unknown' if no value is verified");
@@ -339,6 +379,7 @@ void read_caller_identity(const Node& node, Diagnostics& errors, CredentialRule&
 }
 
 std::string show_caller_identity(const CredentialRule& rule) {
+    if (rule.lookup) return show_block<lookup_settings>(rule.lookup);
     return rule.verified_by.empty() ? std::string(core::to_string(rule.identity)) : yaml_text(rule.verified_by);
 }
 
@@ -350,7 +391,8 @@ constexpr Setting<CredentialRule> credential_settings[] = {
     {"ignore", member<&CredentialRule::ignore, read_credentials>(), credential_list,
      "Values that may change between retries, in the format of `credentials.include`."},
     {"identity", member<&CredentialRule::identity, read_caller_identity, show_caller_identity>(),
-     single_or_list(one_of(identity_keywords), "`unknown`, `static_token` or a list of verified values"),
+     or_mapping<lookup_settings>(single_or_list(one_of(identity_keywords), ""),
+                                 "`unknown`, `static_token`, a mapping for a lookup, or a list of verified values"),
      "How to tell whether two different tokens belong to the same caller."},
 };
 

@@ -43,6 +43,9 @@ const CredentialName forwarded_certificate{CredentialKind::header, "x-forwarded-
 const CredentialName workload_label{CredentialKind::header, "spiffe-client-ip"};
 /// No header has an empty name.
 const CredentialName supplement_start{CredentialKind::header, ""};
+/// The last entry of a supplement can hold an identity_setting() under this name. No value is stored under it, and
+/// version 1.5.0 takes it for a query parameter that may vary.
+const CredentialName setting_entry{CredentialKind::query, std::string(1, '\0')};
 /// The result of combined_digest() without values.
 constexpr std::string_view none_combined{"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0", value_digest_bytes - 1};
 
@@ -140,6 +143,7 @@ std::optional<CredentialBinding> parse_binding(std::string_view bytes) {
             binding.combined = digest.substr(1);
             continue;
         }
+        if (kind == setting_entry.first && name == setting_entry.second) continue;
         binding.digests.emplace(CredentialName(kind, name), digest);
         if ((flags & long_flag) != 0) binding.long_values.emplace(kind, name);
     }
@@ -228,6 +232,9 @@ class CredentialComparison {
         const auto is_final = [&](const CredentialName& name) {
             // The current settings decide, so that an addition to `credentials.ignore` repairs earlier records too.
             if (!is_compared(filter_, name)) return false;
+            if (proof == CallerProof::same_user && name.first == CredentialKind::header &&
+                name.second == "authorization")
+                return false;
             if (proof == CallerProof::verified && !use_of(filter_, name.first, name.second).binds_verified_caller)
                 return false;
             found = name;
@@ -317,6 +324,16 @@ std::string bind_credentials(const CredentialSource& source, CredentialValues cr
     append_supplement(out, credentials.size(), key, rule,
                       read_supplement(source, binding_filter(source.policy, set, rule)));
     return out;
+}
+
+void bind_identity_setting(std::string& binding, const CallerDigest& setting) {
+    append_bound_value(binding, setting_entry, false, {reinterpret_cast<const char*>(setting.data()), setting.size()});
+}
+
+bool has_identity_setting(const Record& record, const CallerDigest& setting) {
+    std::string entry;
+    bind_identity_setting(entry, setting);
+    return record.fingerprint.credentials.ends_with(entry);
 }
 
 std::string compared_digests(const Policy& policy, std::string_view binding) {

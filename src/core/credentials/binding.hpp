@@ -22,6 +22,10 @@ std::string bind_credentials(const CredentialSource& source, CredentialSet set,
 std::string bind_credentials(const CredentialSource& source, CredentialValues credentials, CredentialSet set,
                              const std::optional<ScopePrefix>& owner);
 
+/// Adds the identity_setting() of a route to the result of bind_credentials().
+void bind_identity_setting(std::string& binding, const CallerDigest& setting);
+bool has_identity_setting(const Record& record, const CallerDigest& setting);
+
 /// Returns the digests in `binding` that are compared. Two requests with one key and equal results have the same
 /// caller.
 std::string compared_digests(const Policy& policy, std::string_view binding);
@@ -38,7 +42,8 @@ std::string operation_id(const Fingerprint& fingerprint);
 /// What shows, apart from its credentials, that a request has the caller of a record.
 enum class CallerProof : std::uint8_t {
     none,
-    verified,  ///< Both have the same caller_digest(), so only the values with NameUse::binds_verified_caller count.
+    same_user,  ///< An identity lookup has named the same user for both, so Authorization may differ.
+    verified,   ///< Both have the same caller_digest(), so only the values with NameUse::binds_verified_caller count.
 };
 
 /// Returns nullopt if the request may use `record`. Otherwise it returns the name of a value that differs, such as

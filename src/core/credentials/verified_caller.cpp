@@ -22,8 +22,7 @@ Result<std::optional<CallerDigest>, Error> caller_digest(const Policy& policy, c
         present.emplace(parts[index].kind == ScopePart::Kind::auth ? base::to_lower(name) : name, *value);
         names_caller = names_caller || is_verified_part(parts[index]);
     }
-    std::optional<CallerDigest> digest;
-    if (!names_caller) return digest;
+    if (!names_caller) return std::optional<CallerDigest>();
 
     // After a change of this input, a retry with a new token would receive 409 instead of its replay.
     base::Sha256 hash;
@@ -33,8 +32,29 @@ Result<std::optional<CallerDigest>, Error> caller_digest(const Policy& policy, c
         hash.update_prefixed(name);
         hash.update_prefixed(value);
     }
-    std::copy_n(hash.finish().begin(), sizeof(CallerDigest), digest.emplace().begin());
-    return digest;
+    return std::optional(shortened(hash.finish()));
+}
+
+CallerDigest identity_setting(const CredentialRule& rule, std::vector<std::string> sources) {
+    for (const auto& part : rule.verified_by) {
+        const auto name = scope_part_name(part);
+        sources.push_back(part.kind == ScopePart::Kind::auth ? base::to_lower(name) : name);
+    }
+    std::ranges::sort(sources);
+    if (rule.lookup) {
+        sources.push_back("get " + rule.lookup->get);
+        sources.insert(sources.end(), rule.lookup->id.begin(), rule.lookup->id.end());
+    }
+    base::Sha256 hash;
+    hash.update_prefixed("oncegate identity setting 1");
+    for (const auto& source : sources) hash.update_prefixed(source);
+    return shortened(hash.finish());
+}
+
+CallerDigest shortened(const base::Digest& digest) {
+    CallerDigest result{};
+    std::copy_n(digest.begin(), result.size(), result.begin());
+    return result;
 }
 
 }  // namespace oncegate::core

@@ -18,4 +18,11 @@ namespace oncegate::core {
 Result<std::optional<CallerDigest>, Error> caller_digest(const Policy& policy, const ScopeSource& source,
                                                          std::string_view salt);
 
+/// Returns a digest of `credentials.identity` and of `sources`, which name the services that supply its values. The
+/// digests of two callers can be compared only if their routes had the same result.
+CallerDigest identity_setting(const CredentialRule& rule, std::vector<std::string> sources);
+
+/// Returns the first bytes of `digest`.
+CallerDigest shortened(const base::Digest& digest);
+
 }  // namespace oncegate::core

@@ -162,18 +162,27 @@ enum class CallerIdentity : std::uint8_t {
     static_token,  ///< A caller's token never changes, so two tokens belong to two callers.
 };
 
-/// Adjusts the rules in core/credentials/name_use. Only presets and `signature` set the members after `verified_by`.
+/// The mapping form of `credentials.identity`. See core/credentials/identity_lookup.
+struct IdentityLookup {
+    std::string get;              ///< The path and query at which the route's upstream describes a token's user.
+    std::vector<std::string> id;  ///< JSON pointers to the values that together identify the user.
+};
+
+/// Adjusts the rules in core/credentials/name_use. Only presets and `signature` set the members after `lookup`.
 struct CredentialRule {
     std::vector<CredentialPart> include;  ///< Takes precedence over `ignore`.
     std::vector<CredentialPart> ignore;
     CallerIdentity identity = CallerIdentity::unknown;
     /// The list form of `identity`, which is then CallerIdentity::unknown. See core/credentials/verified_caller.
     std::vector<ScopePart> verified_by;
+    std::optional<IdentityLookup> lookup;  ///< The mapping form of `identity`, which excludes the other two.
     CredentialSet largest_set = CredentialSet::all;
     bool for_events = false;            ///< Tenant headers are not compared.
     bool trusts_access_key_id = false;  ///< With a random key, an AWS signature may differ.
     std::string signature_header;       ///< Never compared, because it changes between retries.
 
+    /// Returns true if `identity` can show that two tokens belong to one caller.
+    bool verifies_callers() const { return lookup || !verified_by.empty(); }
     /// Returns true if callers share the records of random keys. Senders of events do not, because several of them can
     /// deliver the same event ID.
     bool shares_random_keys() const { return largest_set == CredentialSet::all; }

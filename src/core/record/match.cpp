@@ -35,9 +35,9 @@ class Matcher {
 
     Match match_continued(const RecordPtr& record) const {
         // A different request under the ID of another token is no reason to refuse this one.
-        if (record->state == State::tombstone || !has_fingerprint(*record) || find_difference(*record))
-            return ContinueAt{request_.id};
-        return OwnRecord(record);
+        if (record->state == State::tombstone || !has_fingerprint(*record)) return ContinueAt{request_.id};
+        auto match = compare(record);
+        return std::holds_alternative<Mismatch>(match) ? ContinueAt{request_.id} : match;
     }
 
  private:
@@ -60,10 +60,25 @@ class Matcher {
         // The credentials come first, so that another caller cannot test guesses about the original request.
         auto difference = find_difference(*record);
         if (difference && (later == nullptr || !owns_through(*record, *later)))
-            return Mismatch{ProblemKind::credentials_mismatch, has_fingerprint(*record), std::move(*difference)};
+            return refuse_credentials(*record, std::move(*difference));
         if (!has_fingerprint(*record))
             return Mismatch{request_.is_comparable ? ProblemKind::key_reused : ProblemKind::not_replayable};
         return OwnRecord(record);
+    }
+
+    /// A 409 is final for most clients, so it is sent only if no lookup can show that the request has the record's
+    /// user.
+    Match refuse_credentials(const Record& record, std::string difference) const {
+        auto kind = ProblemKind::credentials_mismatch;
+        const auto& lookup = request_.lookup;
+        if (lookup && has_comparable_caller(record)) {
+            auto other = differing_credential(request_.source, record, request_.now_seconds, CallerProof::same_user);
+            if (other) return Mismatch{kind, has_fingerprint(record), std::move(*other)};
+            if (!lookup->is_fresh) return CheckToken();
+            if (lookup->result == LookupResult::unauthorized) kind = ProblemKind::unauthorized;
+            if (lookup->result == LookupResult::unavailable) kind = ProblemKind::upstream_unreachable;
+        }
+        return Mismatch{kind, has_fingerprint(record), std::move(difference)};
     }
 
     bool has_fingerprint(const Record& record) const {
@@ -72,23 +87,41 @@ class Matcher {
     }
 
     bool has_verified_caller(const Record& record) const {
-        return request_.caller && request_.caller == record.fingerprint.caller;
+        return request_.caller && request_.caller == record.fingerprint.caller &&
+               (!request_.lookup || request_.lookup->is_fresh);
+    }
+
+    /// Returns true if `record` has a caller that was verified with the route's current setting.
+    bool has_comparable_caller(const Record& record) const {
+        return record.fingerprint.caller && has_identity_setting(record, request_.identity_setting);
+    }
+
+    /// Returns true if a list in `credentials.identity` shows that the request is not from the caller of `record`.
+    bool has_other_caller(const Record& record) const {
+        const auto& rule = policy_.credentials;
+        if (rule.verified_by.empty() || request_.caller == record.fingerprint.caller) return false;
+        // A request without a caller counts as on a route without the setting, unless its session may be ignored.
+        return (request_.caller || !rule.ignore.empty()) && has_comparable_caller(record);
     }
 
     /// Returns the name of a credential in which the request differs from `record`, or nullopt.
     std::optional<std::string> find_difference(const Record& record) const {
         // A binding omits some values that the fingerprint compares, so equal bindings also need equal settings.
         const auto& own = request_.fingerprint;
-        if (!own.credentials.empty() && own.credentials == record.fingerprint.credentials &&
-            own.spec == record.fingerprint.spec)
-            return std::nullopt;
-        const auto proof = has_verified_caller(record) ? CallerProof::verified : CallerProof::none;
-        return differing_credential(request_.source, record, request_.now_seconds, proof);
+        std::optional<std::string> difference;
+        if (own.credentials.empty() || own.credentials != record.fingerprint.credentials ||
+            own.spec != record.fingerprint.spec) {
+            const auto proof = policy_.credentials.lookup ? CallerProof::same_user : CallerProof::verified;
+            difference = differing_credential(request_.source, record, request_.now_seconds,
+                                              has_verified_caller(record) ? proof : CallerProof::none);
+        }
+        if (!difference && has_other_caller(record)) difference = verified_caller_difference;
+        return difference;
     }
 
     /// Returns true if the request has the credentials of `later`, and both records have the same caller.
     bool owns_through(const Record& redirect, const Record& later) const {
-        return later.state != State::tombstone && !find_difference(later) &&
+        return later.state != State::tombstone && !find_difference(later) && !has_other_caller(redirect) &&
                has_same_caller(request_.source.key, redirect, later, request_.now_seconds);
     }
 

@@ -8,6 +8,7 @@
 #include <string>
 #include <variant>
 
+#include "core/credentials/identity_lookup.hpp"
 #include "core/credentials/selection.hpp"
 #include "core/policy/problem.hpp"
 #include "core/record/record.hpp"
@@ -38,22 +39,32 @@ struct Presented {
     const Fingerprint& fingerprint;
     bool is_comparable;  ///< If false, those settings cannot be applied, so a different fingerprint proves nothing.
     std::int64_t now_seconds;                 ///< The Unix time.
-    std::optional<CallerDigest> caller = {};  ///< The result of caller_digest().
+    std::optional<CallerDigest> caller = {};  ///< The result of caller_digest() or user_digest().
+    CallerDigest identity_setting{};          ///< Of the route.
+    std::optional<LookupState> lookup = {};   ///< Set if the route has an identity lookup that applies to the request.
 };
 
 /// The records that were read for ReadRelated. A null value means that the store has none.
 using RelatedRecords = std::map<RecordId, RecordPtr>;
+
+/// The value of Mismatch::credential if only `credentials.identity` tells two callers apart.
+inline constexpr std::string_view verified_caller_difference = "credentials.identity";
 
 /// The request may not use the key.
 struct Mismatch {
     ProblemKind kind;
     bool may_be_retry = false;    ///< The request has the fingerprint of the record.
     std::string credential = {};  ///< For `credentials_mismatch`, the result of differing_credential().
+
+    /// Returns true if an identity lookup has failed, so that a retry may still receive the response.
+    bool is_temporary() const { return kind == ProblemKind::unauthorized || kind == ProblemKind::upstream_unreachable; }
 };
 /// The result depends on the record `id`. Add it to the related records, and call match_record() again.
 struct ReadRelated {
     RecordId id;
 };
+/// The result depends on a fresh identity lookup. Send one, and compare the request again.
+struct CheckToken {};
 /// The record is outdated. The request must continue with `current`, or claim the key again if that is null.
 struct Outdated {
     RecordPtr current = nullptr;
@@ -68,17 +79,17 @@ struct ContinueAt {
     RecordId id;
 };
 
-using Match = std::variant<OwnRecord, Mismatch, ReadRelated, Outdated, FollowsRedirect, ContinueAt>;
+using Match = std::variant<OwnRecord, Mismatch, ReadRelated, CheckToken, Outdated, FollowsRedirect, ContinueAt>;
 
 /// Compares `request` with `record`, the record of its key, and with the redirects of that key (core/record/redirect).
 Match match_record(const Presented& request, const RecordPtr& record, const RelatedRecords& related);
 
 /// Compares `request` with a record that has its key under another ID, such as the holder of its guard. The result is a
-/// Mismatch, a finished OwnRecord, or ContinueAt for an unfinished record of the request's verified caller.
+/// Mismatch, CheckToken, a finished OwnRecord, or ContinueAt for an unfinished record of the request's verified caller.
 Match match_other_record(const Presented& request, const RecordPtr& record);
 
-/// Compares `request` with the record to which ContinueAt has led it. The result is an OwnRecord, or ContinueAt with
-/// the request's own ID if the record has since expired or been replaced.
+/// Compares `request` with the record to which ContinueAt has led it. The result is an OwnRecord, CheckToken, or
+/// ContinueAt with the request's own ID if the record has since expired or been replaced.
 Match match_continued_record(const Presented& request, const RecordPtr& record);
 
 /// Returns `record` if it belongs to the request whose attempt claimed the key with the fingerprint `claimed`. If the

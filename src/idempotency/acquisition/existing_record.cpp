@@ -3,13 +3,12 @@
 #include "core/credentials/binding.hpp"
 #include "idempotency/acquisition/steps.hpp"
 #include "idempotency/conflict/blocked_key.hpp"
+#include "idempotency/lookup/lookup.hpp"
 #include "idempotency/store_call.hpp"
 
 namespace oncegate::idempotency::acquisition {
 
 namespace {
-
-Task<Step> act_on_match(Progress& progress, const core::Match& match, const RecordPtr& record);
 
 using acquisition::perform;
 
@@ -30,22 +29,10 @@ Task<Step> refuse_mismatch(Progress& progress, core::Mismatch mismatch, RecordPt
         auto step = co_await act_on_own_holder(progress);
         if (step) co_return std::move(*step);
     }
-    if (core::is_resolved_by_retry(*record))
+    if (core::is_resolved_by_retry(*record) && !mismatch.is_temporary())
         report_refused_retry(progress.request, "differs from the first request in its credentials, target or content");
     if (mismatch.may_be_retry) co_await extend_block(progress.engine.store, progress.keyed, record);
     co_return progress.comparison.rejection(mismatch, *record);
-}
-
-Task<Step> read_related(Progress& progress, core::Match match, RecordPtr record) {
-    core::RelatedRecords related;
-    while (std::holds_alternative<core::ReadRelated>(match)) {
-        const auto id = std::get<core::ReadRelated>(match).id;
-        auto found = co_await lookup(progress.request, progress.engine.store, id);
-        if (!found) co_return progress.store_unavailable();
-        related[id] = share(std::move(*found));
-        match = core::match_record(progress.comparison.presented(), record, related);
-    }
-    co_return co_await act_on_match(progress, match, record);
 }
 
 Task<Step> act_on_match(Progress& progress, const core::Match& match, const RecordPtr& record) {
@@ -53,23 +40,48 @@ Task<Step> act_on_match(Progress& progress, const core::Match& match, const Reco
     if (const auto* mismatch = std::get_if<core::Mismatch>(&match)) return refuse_mismatch(progress, *mismatch, record);
     if (const auto* outdated = std::get_if<core::Outdated>(&match)) return ready(DecideAgain{outdated->current});
     if (const auto* next = std::get_if<core::FollowsRedirect>(&match)) return ready(*next);
-    if (const auto* next = std::get_if<core::ContinueAt>(&match)) return ready(continue_at(progress, next->id));
-    return read_related(progress, match, record);
+    return ready(continue_at(progress, std::get<core::ContinueAt>(match).id));
 }
 
 /// The request's fingerprint must have the settings of `record`.
-Task<Step> compare_and_act(Progress& progress, const RecordPtr& record, bool has_other_id) {
+core::Match compare(const Progress& progress, const RecordPtr& record, bool has_other_id,
+                    const core::RelatedRecords& related = {}) {
     const auto presented = progress.comparison.presented();
-    const auto match = has_other_id                   ? core::match_other_record(presented, record)
-                       : progress.is_at_other_token() ? core::match_continued_record(presented, record)
-                                                      : core::match_record(presented, record, {});
+    if (has_other_id) return core::match_other_record(presented, record);
+    if (progress.is_at_other_token()) return core::match_continued_record(presented, record);
+    return core::match_record(presented, record, related);
+}
+
+bool is_incomplete(const core::Match& match) {
+    return std::holds_alternative<core::ReadRelated>(match) || std::holds_alternative<core::CheckToken>(match);
+}
+
+/// Supplies what `match` asks for until the comparison has a result.
+Task<Step> complete_match(Progress& progress, core::Match match, RecordPtr record, bool has_other_id) {
+    core::RelatedRecords related;
+    for (; is_incomplete(match); match = compare(progress, record, has_other_id, related)) {
+        const auto* read = std::get_if<core::ReadRelated>(&match);
+        if (read == nullptr) {
+            co_await look_up_afresh(progress.engine, progress.keyed);
+            continue;
+        }
+        auto found = co_await lookup(progress.request, progress.engine.store, read->id);
+        if (!found) co_return progress.store_unavailable();
+        related[read->id] = share(std::move(*found));
+    }
+    co_return co_await act_on_match(progress, match, record);
+}
+
+Task<Step> compare_and_act(Progress& progress, const RecordPtr& record, bool has_other_id) {
+    const auto match = compare(progress, record, has_other_id);
     // In these cases, the request keeps the response while it waits for the store or the upstream.
-    const bool keeps_response = std::holds_alternative<core::ReadRelated>(match) ||
-                                progress.policy.replay.mode == core::ReplayRule::Content::refresh;
+    const bool keeps_response =
+        is_incomplete(match) || progress.policy.replay.mode == core::ReplayRule::Content::refresh;
     if (keeps_response && record->response &&
         !progress.request.client.account().try_add(async::Resource::memory, record->response->body.size()))
         return ready(progress.request.refuse(async::Resource::memory));
-    return act_on_match(progress, match, record);
+    return is_incomplete(match) ? complete_match(progress, match, record, has_other_id)
+                                : act_on_match(progress, match, record);
 }
 
 Task<Step> recompute_and_act(Progress& progress, RecordPtr record, bool has_other_id) {

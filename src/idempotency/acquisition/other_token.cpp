@@ -2,6 +2,7 @@
 
 #include "core/record/guard.hpp"
 #include "idempotency/acquisition/steps.hpp"
+#include "idempotency/lookup/lookup.hpp"
 #include "idempotency/store_call.hpp"
 
 namespace oncegate::idempotency::acquisition {
@@ -21,8 +22,8 @@ Task<Step> read_other_token(Progress& progress) {
 }
 
 Task<std::optional<Step>> act_on_own_holder(Progress& progress) {
-    const auto& keyed = progress.keyed;
-    if (!keyed.fingerprint.caller || !keyed.identity.needs_guard) co_return std::nullopt;
+    auto& keyed = progress.keyed;
+    if ((!keyed.fingerprint.caller && !keyed.identity.lookup) || !keyed.identity.needs_guard) co_return std::nullopt;
     auto id = co_await identify_guard(keyed);
     if (!id) co_return Step(std::move(id).error());
     const store::FindGuard find{*id};
@@ -37,8 +38,12 @@ Task<std::optional<Step>> act_on_own_holder(Progress& progress) {
     Comparison comparison(keyed);
     const auto adopted = co_await comparison.adopt_spec(holder->fingerprint);
     if (!adopted) co_return Step(adopted.error());
-    const auto match = core::match_other_record(comparison.presented(), holder);
-    if (std::holds_alternative<core::Mismatch>(match)) co_return std::nullopt;
+    const auto compare = [&] { return core::match_other_record(comparison.presented(), holder); };
+    if (std::holds_alternative<core::CheckToken>(compare())) co_await look_up_afresh(progress.engine, keyed);
+    const auto match = compare();
+    // After a failed lookup, the holder may still be the request's own, so the client must be told to retry.
+    const auto* mismatch = std::get_if<core::Mismatch>(&match);
+    if (mismatch != nullptr && !mismatch->is_temporary()) co_return std::nullopt;
     co_return co_await act_on_other(progress, std::move(holder));
 }
 

@@ -64,11 +64,12 @@ milliseconds remaining_wait(const Progress& progress) {
 Task<Result<void, proxy::Rejection>> authorize_again(Progress& progress) {
     progress.stored_request.reset();  // It has the old headers of the authorization service.
     auto& request = progress.request;
-    const auto& keyed = progress.keyed;
+    auto& keyed = progress.keyed;
+    if (keyed.identity.lookup) keyed.identity.lookup->is_fresh = false;
     auto authorized = co_await proxy::authorize(request);
     if (!authorized || !request.authorization) co_return authorized;
     if (core::auth_scope_matches(progress.policy.scope, keyed.identity.scope, *request.authorization) &&
-        read_verified_caller(request, keyed.identity) == keyed.fingerprint.caller)
+        (keyed.identity.lookup || read_verified_caller(request, keyed.identity) == keyed.fingerprint.caller))
         co_return authorized;
     auto changed =
         proxy::rejection(core::ProblemKind::in_flight,

@@ -35,11 +35,13 @@ std::string_view advice_for_token(const KeyedRequest& keyed, const core::Record&
     const auto& caller = keyed.fingerprint.caller;
     if (caller && caller == record.fingerprint.caller) return "credentials.include lists that header";
     if (core::mixes_users(policy, keyed.identity.scope)) return core::mixed_users_advice;
-    if (policy.credentials.verified_by.empty()) {
-        return "to give a new token its replay, verify the caller as "
-               "deploy/docs/how-to/policies.md#choose-a-scope describes";
+    if (!policy.credentials.verifies_callers()) {
+        return "to give a new token its replay, set credentials.identity or --identify; see "
+               "deploy/docs/how-to/policies.md#choose-a-scope";
     }
     if (!caller || !record.fingerprint.caller) return "credentials.identity has not verified the callers of both";
+    if (!core::has_identity_setting(record, keyed.request.snapshot().route(keyed.request.route_index).identity_setting))
+        return "the first request was verified with another setting of credentials.identity";
     return "their verified callers differ too, and only a verified scope gives each caller its own keys";
 }
 
@@ -49,7 +51,7 @@ void report_credential(const KeyedRequest& keyed, const core::Record& record, co
     std::string_view advice;
     if (name.ends_with(":authorization")) {
         advice = advice_for_token(keyed, record);
-    } else if (!core::affects_response(role_of_credential(name))) {
+    } else if (name != core::verified_caller_difference && !core::affects_response(role_of_credential(name))) {
         // Ignoring a header such as X-Dry-Run would replay the response to another request.
         advice =
             "add that value to credentials.ignore only if it identifies no caller and does not change the operation";
@@ -57,6 +59,23 @@ void report_credential(const KeyedRequest& keyed, const core::Record& record, co
     request.warn("credentials on route",
                  fmt::format("a request differs from the first request with its key in {}{}{}; key_hash {}", name,
                              advice.empty() ? "" : "; ", advice, request.info.key_hash));
+}
+
+/// Returns the error for a retry with a new token whose lookup has failed with the result that `kind` stands for.
+proxy::Rejection failed_lookup(const KeyedRequest& keyed, core::ProblemKind kind) {
+    if (kind == core::ProblemKind::unauthorized) {
+        auto error =
+            proxy::rejection(kind, "The service does not accept this token. Refresh it, and retry with the same key.");
+        const auto& challenge = keyed.identity.challenge;
+        error.problem.www_authenticate = challenge.empty() ? R"(Bearer error="invalid_token")" : challenge;
+        return error;
+    }
+    auto error = proxy::rejection(kind,
+                                  "The idempotency key was first used with another token, and the service cannot "
+                                  "confirm the user of this one now. Retry with the same key.",
+                                  503);
+    error.problem.retry_after = core::InFlightRule::retry_after;
+    return error;
 }
 
 }  // namespace
@@ -77,13 +96,21 @@ Task<Result<void, proxy::Rejection>> Comparison::adopt_spec(const core::Fingerpr
 
 core::Presented Comparison::presented() const {
     const auto& identity = keyed_.identity;
-    return {identity.id,    identity.credentials(keyed_.request), fingerprint(),
-            is_comparable_, base::unix_time_ms() / 1000,          keyed_.fingerprint.caller};
+    const auto& request = keyed_.request;
+    return {.id = identity.id,
+            .source = identity.credentials(request),
+            .fingerprint = fingerprint(),
+            .is_comparable = is_comparable_,
+            .now_seconds = base::unix_time_ms() / 1000,
+            .caller = keyed_.fingerprint.caller,
+            .identity_setting = request.snapshot().route(request.route_index).identity_setting,
+            .lookup = identity.lookup};
 }
 
 proxy::Rejection Comparison::rejection(const core::Mismatch& mismatch, const core::Record& record) const {
     using core::ProblemKind;
     const auto kind = mismatch.kind;
+    if (mismatch.is_temporary()) return failed_lookup(keyed_, kind);
     if (kind == ProblemKind::credentials_mismatch) {
         report_credential(keyed_, record, mismatch.credential);
         if (core::affects_response(role_of_credential(mismatch.credential)))

@@ -45,10 +45,12 @@ Task<store::StoreResult<RecordPtr>> take_guard(const proxy::RouteContext& reques
 void report_held_guard(const proxy::RouteContext& request) {
     ++request.metrics().token_conflicts;
     // static_token would end the verification.
-    const auto* advice = request.route.policy->credentials.verified_by.empty()
-                             ? "; if the tokens of this API never change, set credentials.identity to static_token; "
-                               "otherwise, verify the caller"
-                             : "";
+    const auto* advice =
+        request.route.policy->credentials.verifies_callers()
+            ? ""
+            : "; to give a new token its replay, set credentials.identity to { get: PATH, id: json:/id } "
+              "or use --identify; if the tokens of this API never change, set credentials.identity to "
+              "static_token";
     request.warn("token conflict on route",
                  fmt::format("a request was not forwarded, because an equal request used its key with another "
                              "Authorization header{}; key_hash {}",

@@ -6,24 +6,17 @@
 
 #include "base/json/document.hpp"
 #include "base/text/ascii.hpp"
+#include "core/credentials/identity_lookup.hpp"
 #include "http/content_coding.hpp"
 
 namespace oncegate::proxy {
 
 namespace {
 
-/// Returns the text of the value at `pointer`. It is never changed to make it valid, because the values of two callers
-/// could then become equal. For the same reason, an integer keeps all its digits.
+/// A value is never changed to make it valid, because the values of two callers could then become equal.
 Result<std::string_view, Error> header_value_at(const base::JsonDocument& document, std::string_view pointer) {
-    using Kind = base::JsonDocument::Kind;
-    const auto node = base::json_find(document, pointer);
-    if (!node) return Error{"is missing"};
-    const auto kind = document.kind(*node);
-    if (kind != Kind::string && kind != Kind::number) return Error{"is not a string or an integer"};
-    const auto text = document.text(*node);
-    if (kind == Kind::number && text.find_first_of(".eE") != text.npos) return Error{"is not a string or an integer"};
-    if (text.empty()) return Error{"is empty"};
-    if (std::ranges::any_of(text, base::is_control) || base::trim_ows(text) != text)
+    const auto text = core::identifier_at(document, pointer);
+    if (text && (std::ranges::any_of(*text, base::is_control) || base::trim_ows(*text) != *text))
         return Error{"is not valid in a header"};
     return text;
 }

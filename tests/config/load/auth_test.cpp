@@ -153,6 +153,7 @@ TEST_CASE("the values that verify a caller are checked and explained") {
         return "idempotency: { record: { labels: { user: '" + source + "' } } }";
     };
     const std::string plain = "idempotency: {}";
+    const std::string lookup = "{ get: /user, id: ['json:/tenant', 'json:/id'] }";
     const std::string jwt = "jwt: { issuer: ['https://a', 'https://b'] }, ";
     const std::vector<std::pair<std::string, std::string>> invalid{
         {forward("{ X-User: sub }") + plain, "use json:/POINTER or header:NAME"},
@@ -164,6 +165,15 @@ TEST_CASE("the values that verify a caller are checked and explained") {
         {forward("{ Idempotency-Key: 'json:/a' }") + plain, "contains the idempotency key"},
         {identity("'auth:X-User'"), "a list of verified values"},
         {identity("[]"), "at least one part"},
+        {identity("{ get: 'http://app/user', id: 'json:/id' }"), "must be a path on the route's upstream"},
+        {identity("{ get: /user, id: id }"), "such as json:/id"},
+        {identity("{ get: /user, id: [] }"), "at least one value"},
+        {identity("{ get: /user }"), "required"},
+        {"headers: { request: { set: { authorization: x } } }, " + identity(lookup), "replaces or removes"},
+        {"headers: { request: { remove: [Authorization] } }, " + identity(lookup), "replaces or removes"},
+        {forward("[Authorization]") + identity(lookup), "authorize.forward of route"},
+        {"idempotency: { scope: [route], credentials: { ignore: ['header:Authorization'], identity: " + lookup + " } }",
+         "ignores Authorization"},
         {identity("['header:X-User']"), "unknown value"},
         {identity("['auth:X-User']"), "requires an authorization service"},
         {identity("['jwt:sub']"), "requires token verification"},
@@ -180,6 +190,7 @@ TEST_CASE("the values that verify a caller are checked and explained") {
         CHECK(errors.find(message) != std::string::npos);
     }
     load_valid(with(jwt + identity("['jwt:iss', 'jwt:sub']")));
+    load_valid(with(identity(lookup)));
 
     const auto config = load_valid(with(forward("{ X-User: 'json:/sub' }") + identity("['auth:X-User']")));
     const auto head =

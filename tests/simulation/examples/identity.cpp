@@ -185,11 +185,62 @@ void labels() {
     check(lists(fmt::format(R"("{}")", repeated("x", 128))));
 }
 
+Answer user(int id) { return {200, "", fmt::format(R"({{"id":{}}})", id)}; }
+
+void looked_up_users() {
+    const auto token = [](std::string_view name) {
+        return with(fmt::format("Authorization: Bearer {}-{}", name, state().key));
+    };
+    const auto retry = [&](const Answer& lookup, std::string_view result, Where where = Where::current()) {
+        state().answers = {lookup};
+        send(token("new"), result, where);
+    };
+    begin({"credentials: { identity: { get: /user, id: 'json:/id' } }"});
+    for (const bool is_random : {false, true}) {
+        new_key({user(1)}, is_random);
+        send(token("old"), executed);
+        retry(user(1), replayed);
+        retry({401}, "unauthorized");  // The cache must not hide that the token was revoked.
+        retry({500}, "upstream-unreachable");
+        retry({403}, refused);
+        retry(user(2), refused);
+        retry(user(1), replayed);
+        wait(70s);
+        state().answers = {user(2)};
+        send(token("old"), replayed);
+
+        new_key({{500}}, is_random);
+        send(token("old"), executed);
+        retry(user(1), refused);
+    }
+}
+
+void users_with_equal_credentials() {
+    const auto as = [](int id, std::string_view result, Where where = Where::current()) {
+        state().answers = {{200, id == 0 ? "" : fmt::format("X-User: {}", id)}};
+        send(with(fmt::format("Cookie: session={}", id)), result, where);
+    };
+    const auto authorize = [](std::string_view path) {
+        return fmt::format("authorize: {{ url: 'http://127.0.0.1:3000/{}', forward: [X-User] }}", path);
+    };
+    begin(
+        {.policy = "credentials: { identity: ['auth:X-User?'], ignore: ['cookie:session'] }", .route = authorize("a")});
+    as(1, executed);
+    as(2, refused);
+    as(0, refused);
+    as(1, replayed);
+    state().settings.route = authorize("b");  // This service has other IDs for the same users.
+    reload();
+    as(7, replayed);
+}
+
 }  // namespace
 
 void run_identity_examples() {
     claimed_callers();
     verified_callers();
+    looked_up_users();
+    users_with_equal_credentials();
     compared_values();
     signed_events();
     labels();

@@ -1,0 +1,39 @@
+#pragma once
+// Keeps the results of recent identity lookups, which only first requests may use.
+
+#include <mutex>
+#include <unordered_map>
+
+#include "base/clock.hpp"
+#include "core/credentials/identity_lookup.hpp"
+#include "core/record/record.hpp"
+
+namespace oncegate::idempotency {
+
+struct LookedUpUser {
+    core::LookupResult result = core::LookupResult::unavailable;
+    base::Digest user{};  ///< The result of core::read_user(), if the user is identified.
+};
+
+/// Keeps a user for a minute, and a failure for five seconds. Thread-safe.
+class UserCache {
+ public:
+    /// The oldest half of the entries is dropped at this size, which is about 6 MB.
+    static constexpr std::size_t max_entries = 50'000;
+
+    std::optional<LookedUpUser> find(const base::Digest& key, base::SteadyClock::time_point now) const;
+    /// A lookup without an answer does not replace a user, because it says nothing about the token.
+    void insert(const base::Digest& key, const LookedUpUser& value, base::SteadyClock::time_point now);
+
+ private:
+    struct Entry {
+        LookedUpUser value;
+        base::SteadyClock::time_point expires;
+    };
+    using Entries = std::unordered_map<base::Digest, Entry, core::RecordIdHash>;
+
+    mutable std::mutex mutex_;
+    Entries newer_, older_;
+};
+
+}  // namespace oncegate::idempotency
